@@ -19,6 +19,7 @@ import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { ModelsProtocol, type ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
+import type { ServerJobs } from '#actors/model-pool/servers/server-jobs.ts';
 import { gridPlacement } from '#actors/placement/grid-placement.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';
 import { placementActor } from '#actors/placement/placement.actor.ts';
@@ -75,6 +76,8 @@ export interface GridArgs {
   readonly peers?: GridPeers;
   /** Undefined: usage that waits for the database is kept in memory only. */
   readonly usageJournal?: UsageJournal;
+  /** Undefined: no model server is started. */
+  readonly serverJobs?: () => ServerJobs;
   /** The simulation shortens the waits before work makes room. */
   readonly waitTimes?: WaitTimes | undefined;
   /** For the simulation's invariants. */
@@ -84,7 +87,7 @@ export interface GridArgs {
 /** Starts the actors and connects them. This is the only place that wires actor definitions together. */
 export function spawnGrid(
   system: System,
-  { services, audience, randomBytes, peers, usageJournal, waitTimes, onPlacement, revive = () => null }: GridArgs,
+  { services, audience, randomBytes, peers, usageJournal, serverJobs, waitTimes, onPlacement, revive = () => null }: GridArgs,
 ): GridRefs {
   // Placement, jobs and devices refer to each other, so each is reached through a thunk.
   let allJobs: JobRoutes;
@@ -99,7 +102,7 @@ export function spawnGrid(
     id: 'models',
     actor: modelsActor,
     restart: 'permanent',
-    args: { services, pool: modelPoolActor, allModels: () => allModels },
+    args: { services, pool: modelPoolActor, serverJobs, allModels: () => allModels },
   });
   const others = (): ReadonlyMap<string, PlacementRef> => peers?.others('placement', PlacementProtocol) ?? new Map();
   let placementStarts = 0;

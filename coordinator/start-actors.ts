@@ -12,6 +12,7 @@ import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { historyActor } from '#actors/history/history.actor.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
+import { ServerJobs } from '#actors/model-pool/servers/server-jobs.ts';
 import { noticeActor } from '#actors/notice/notice.actor.ts';
 import { sendNotice } from '#actors/notice/send-notice.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
@@ -107,6 +108,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     services,
     audience,
     revive: (found) => gateway()?.revive(found) ?? null,
+    serverJobs: (): ServerJobs => new ServerJobs(services.store, guarded),
     usageJournal: openUsageJournal(path.join(dataFolder, 'usage'), coordinatorId),
     randomBytes: (length) => randomBytes(length),
     peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },

@@ -16,7 +16,7 @@ import type { ErasureFilter } from './client/api/erasures.ts';
 import { awaitErasure } from './client/await-erasure.ts';
 import { connectionOf } from './client/credentials.ts';
 import { findEnvironment, findErasure, findJob, findJobs, findLock, type JobFilter, newest } from './client/find-one.ts';
-import { createGridClient } from './client/grid-client.ts';
+import { createGridClient, type GridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
 import { protectInputs } from './client/results/used-results.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
@@ -52,6 +52,9 @@ export interface RunOptions {
   /** The job's id, a UUID. Submitting the same job with the same id again returns the existing job, so a retry is safe. */
   readonly id?: string;
 }
+
+/** The job of one replica, the port on which its command serves OpenAI's API, and the time that it may take to start (default: 900). */
+export type ServerDefinition = JobDefinition & { readonly port: number; readonly startSeconds?: number };
 
 /** A client of one grid. It holds no connection open, so it needs no closing. Expected failures are `GridError`s. */
 export interface Client extends Fleet, Deployments {
@@ -163,6 +166,18 @@ export interface Client extends Fleet, Deployments {
     /** Starts to load a model before its first request. It needs an admin key, as does `unload`. */
     load(name: string): Promise<ModelReport>;
     unload(name: string): Promise<ModelReport>;
+    /**
+     * Registers or replaces a model whose server the grid starts on demand (docs/models/servers.md). It needs an admin key, as does `remove`.
+     *
+     * @throws GridError CONFLICT for the name of a stored model, and what `run` throws
+     */
+    serve(
+      name: string,
+      server: ServerDefinition,
+      options?: Pick<RunOptions, 'cwd'>,
+    ): Promise<ModelReport & { readonly warnings: string[] }>;
+    /** Removes a model server or a stored model. */
+    remove(name: string): Promise<unknown>;
   };
 }
 
@@ -281,6 +296,8 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       delete: async (id) => void (await client.deleteEnvironment(await findEnvironment(client, id))),
     },
     models: {
+      serve: (model, server, { cwd = '.' } = {}) => serveModel(client, model, server, cwd),
+      remove: client.deleteModel,
       list: () => client.models(),
       get: (model) => client.model(model),
       set: (model, change) => client.configureModel(model, change),
@@ -319,4 +336,17 @@ function namingOption(error: unknown): unknown {
     cause: error.cause,
     ...(error.fix !== undefined && { fix: error.fix }),
   });
+}
+
+async function serveModel(
+  client: GridClient,
+  name: string,
+  { port, startSeconds, ...job }: ServerDefinition,
+  cwd: string,
+): ReturnType<Client['models']['serve']> {
+  const [{ packDefinition }, { uploadJobs }] = await Promise.all([import('./client/pack-job.ts'), import('./client/submit-job.ts')]);
+  const packed = await packDefinition(job, cwd, randomUUID(), { variables: process.env });
+  const [{ spec } = packed] = (await uploadJobs(client, [packed]).finally(() => packed.close())).jobs;
+  const model = await client.serveModel(name, { spec, port, startSeconds, timeoutSeconds: job.limits?.timeoutSeconds });
+  return { ...model, warnings: warningsOf(packed) };
 }

@@ -39,7 +39,7 @@ export type { ExecSession } from './client/exec-session.ts';
 export type { PortMapping } from './client/publish/port-mapping.ts';
 export type { PublishedPorts, PublishOptions } from './client/publish/publish-ports.ts';
 export type { TranscribeOptions } from './client/transcription-stream.ts';
-export { type Client, connect, type ConnectOptions, type RunOptions } from './connect.ts';
+export { type Client, connect, type ConnectOptions, type RunOptions, type ServerDefinition } from './connect.ts';
 export type {
   Deployment,
   DeployOptions,

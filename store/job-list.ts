@@ -46,11 +46,13 @@ export interface ListedJob extends Omit<JobRow, 'partition' | 'spec'> {
 }
 
 export interface JobListQuery {
-  /** Null: all tenants. */
+  /** Null: all tenants, and the replicas of model servers. */
   readonly tenant: string | null;
   readonly limit: number;
   /** True: only the private jobs (contract/jobs/private-job.ts). Otherwise all others. */
   readonly arePrivate?: boolean;
+  /** Only the replicas of model servers. */
+  readonly areServers?: true;
   /** Only jobs that come after this one in the list. */
   readonly before?: Pick<JobRow, 'submittedAt' | 'id'> | undefined;
   /** Only jobs that are in the history of this device (`deviceWork`), or have an attempt there that may still vote. */

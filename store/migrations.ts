@@ -74,6 +74,7 @@ import { TimingsOfJobs } from './migrations/2027-01-02-timings-of-jobs.ts';
 import { UpOptions } from './migrations/2027-01-02-up-options.ts';
 import { Workspaces } from './migrations/2027-01-02-workspaces.ts';
 import { CopyUses } from './migrations/2027-01-03-copy-uses.ts';
+import { ModelServers } from './migrations/2027-01-03-model-servers.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -153,4 +154,5 @@ export const migrations = [
   { name: '2027-01-02-up-options', class: UpOptions },
   { name: '2027-01-02-workspaces', class: Workspaces },
   { name: '2027-01-03-copy-uses', class: CopyUses },
+  { name: '2027-01-03-model-servers', class: ModelServers },
 ];

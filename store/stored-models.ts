@@ -1,7 +1,9 @@
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { AdapterPart } from '#contract/inference/adapted-model.ts';
+import type { ServerOrder } from '#contract/inference/model-server.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ModelTrial } from '#contract/inference/model-trial.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
 /** An adapter in the object store, as a part of a model. */
 export interface StoredAdapter extends AdapterPart {
@@ -45,10 +47,21 @@ export interface ModelSettingsRow {
   readonly settings: ModelSettings;
 }
 
+export interface ModelServerRow {
+  readonly order: ServerOrder;
+  /** The job of each replica, with the tenant and the key of the admin who registered it. */
+  readonly spec: JobSpec;
+  readonly tenant: string;
+  readonly keyId: string;
+  readonly createdAt: number;
+  /** What the server has last reported about its model. */
+  readonly traits?: { readonly contextSize: number; readonly images: boolean };
+}
+
 /** Methods for the models that the grid stores. */
 export interface StoredModelMethods {
   /**
-   * Stores the model under its name. Returns false if the name belongs to other files. Storing the same files again updates context and
+   * Stores the model under its name. Returns false if the name belongs to other files or to a server. Storing the same files again updates context and
    * source.
    */
   storeModel(model: StoredModelRow): Promise<boolean>;
@@ -58,6 +71,13 @@ export interface StoredModelMethods {
     model: Pick<StoredModelRow, 'name' | 'sha256'>,
     change: { readonly header?: GgufHeader; readonly contextSize?: number; readonly rangeTable?: string; readonly trial?: ModelTrial },
   ): Promise<StoredModelRow | null>;
+  listModelServers(): Promise<readonly ModelServerRow[]>;
+  /** Adds or replaces the server of its name. Returns false if a stored model has that name. */
+  saveModelServer(server: ModelServerRow): Promise<boolean>;
+  /** Does nothing if the server was replaced or removed. */
+  saveServerTraits(sha256: string, traits: ModelServerRow['traits']): Promise<void>;
+  /** Removes the server and its settings. Returns whether there was one. */
+  removeModelServer(name: string): Promise<boolean>;
   listModelSettings(): Promise<readonly ModelSettingsRow[]>;
   /**
    * Stores what `change` returns for the current settings of all models. Changes are serialized; if `change` throws, nothing is written.

@@ -1,7 +1,7 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceFault, DeviceSummary } from '#contract/api/live.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import type { Store } from '#store/store.ts';
 
 const FAULTS_SHOWN_FOR_MS = 24 * 3_600_000;
@@ -24,7 +24,7 @@ export async function withFaults(
       if (counts === undefined) return device;
       const pauses = counts.some(({ isRunning }) => isRunning) ? await placement.pauses(device.id, ASK) : [];
       const faults = counts.map((count): DeviceFault => {
-        const isVisible = !isPrivateJob(count.job) && (tenant === null || count.tenant === tenant);
+        const isVisible = !isPrivateJob(count.job) && isVisibleTo(tenant, count.job, count.tenant);
         const pausedUntil = Math.max(0, ...pauses.flatMap(({ job, until }) => (job === count.job ? until : [])));
         return { job: isVisible ? count.job : null, failures: count.failures, lastAt: count.at, ...(pausedUntil > 0 && { pausedUntil }) };
       });

@@ -3,7 +3,7 @@ import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
 import { EXEC_WAIT_MS } from '#contract/exec/exec.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -61,7 +61,7 @@ export function createDeviceService({ store, devices, placement, clock }: Device
     async activity(id, tenant) {
       await rowOf(id);
       const [running, ledgers] = await Promise.all([store.runningAttempts(id), placement.ledgers(id, ASK)]);
-      const visible = running.filter((attempt) => !isPrivateJob(attempt.job) && (tenant === null || attempt.tenant === tenant));
+      const visible = running.filter((attempt) => !isPrivateJob(attempt.job) && isVisibleTo(tenant, attempt.job, attempt.tenant));
       return {
         attempts: visible.map(({ job, shard, leasedAt, suspended }) => ({ job, shard, leasedAt, ...(suspended && { suspended }) })),
         otherAttempts: running.length - visible.length,

@@ -61,7 +61,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   reclaim: ({ attempts }, fences) => attempts.reclaim(fences),
   displace: ({ attempts }, order) => attempts.displace(order),
   claimsChanged: ({ inference }) => inference.models.memory.shardsChanged(),
-  freeForJob: ({ inference }, claim) => inference.models.memory.freeForJob(claim),
+  freeForJob: ({ inference }, { claim, claimant, servers }) => inference.models.memory.freeForJob(claim, claimant, servers),
   jobEnded: ({ attempts }, job) => attempts.jobEnded(job),
   onRecord({ context, args, attempts }, leased) {
     for (const stray of attempts.strays(leased)) void takeBack(args.services, stray, context.clock.wall());

@@ -18,7 +18,7 @@ import type { Fence, ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
-import type { EvictionTerms, Urgency } from '#actors/services/scheduling/memory-rule.ts';
+import type { EvictionTerms, Urgency, MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { ModelNeed } from '../model-pool/model-need.ts';
 import type { GrantedLease } from './attempts/awaited-commands.ts';
@@ -65,7 +65,7 @@ export const DeviceProtocol = protocol('device', {
   /** From placement: the claims of shards in the session's ledger may have changed. */
   claimsChanged: tell(),
   /** From placement: a waiting shard needs this memory, which models hold. */
-  freeForJob: tell<ResourceClaim>(),
+  freeForJob: tell<{ claim: ResourceClaim; claimant: MemoryClaimant; servers: readonly string[] }>(),
   /** The job has ended, so no commands will arrive for its pending leases. */
   jobEnded: tell<string>(),
   /** From the periodic scan: this device's stored leases that were also present at the previous scan. */

@@ -1,6 +1,6 @@
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { needsOf } from '#contract/jobs/job-spec.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isServerJob } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { JobService } from './jobs.protocol.ts';
@@ -10,7 +10,8 @@ function checkNamed(id: unknown): void {
 }
 
 function checkNew(id: string): void {
-  if (isPrivateJob(id)) throw new GridError('CONFLICT', 'this job id is reserved', { path: 'id', fix: 'use a fresh random UUID' });
+  if (isPrivateJob(id) || isServerJob(id))
+    throw new GridError('CONFLICT', 'this job id is reserved', { path: 'id', fix: 'use a fresh random UUID' });
 }
 
 /** The service for API keys, to which a private job does not exist. Every method whose first argument is a job's id is covered. */

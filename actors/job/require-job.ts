@@ -1,3 +1,4 @@
+import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
@@ -6,7 +7,7 @@ import type { Store } from '#store/store.ts';
 export async function requireJob(store: Pick<Store, 'findJob'>, id: string, tenant: string | null): Promise<JobRow> {
   const job = await store.findJob(id);
   // Another tenant's job looks like a missing one, so that ids cannot be probed.
-  if (job === null || (tenant !== null && job.tenant !== tenant)) {
+  if (job === null || !isVisibleTo(tenant, job.id, job.tenant)) {
     throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
   }
   return job;

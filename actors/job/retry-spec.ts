@@ -26,6 +26,8 @@ export function checkRepeatable({ id, spec }: JobRow): void {
   if (spec.build !== undefined) {
     throw new GridError('CONFLICT', `job ${id} is a build and cannot be retried`, { fix: 'retry the job that asked for the environment' });
   }
+  if (spec.server !== undefined)
+    throw new GridError('CONFLICT', `job ${id} is a replica of a model`, { fix: `start one with \`corpgrid models load ${spec.name}\`` });
   if (spec.open !== undefined) {
     throw new GridError('CONFLICT', `job ${id} is an open job, so it cannot be retried`, { fix: 'run that client again' });
   }

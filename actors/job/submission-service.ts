@@ -9,6 +9,7 @@ import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { outlivesFailure, SKIPPED } from '#contract/jobs/needs.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
+import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { cmdRefusal, substitutionCheck } from '#contract/jobs/shard-command.ts';
 import { objectsOfSpec, sharedObjectsOf } from '#contract/jobs/spec-objects.ts';
 import { MAX_INLINE_SHARDS } from '#contract/primitives.ts';
@@ -96,7 +97,8 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
   for (const id of needsOf(spec)) {
     const job = await store.findJob(id);
     const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
-    if (job === null || job.tenant !== tenant) throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
+    if (job === null || !isVisibleTo(tenant, job.id, job.tenant))
+      throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
     // A schedule's run gets all its steps, also if an early one has failed before the others are submitted.
     const toleratesFailure = outlivesFailure(spec, id) || job.reason === SKIPPED || spec.schedule !== undefined;
     if ((job.state === 'failed' || job.state === 'cancelled') && !toleratesFailure) {

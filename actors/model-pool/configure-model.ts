@@ -38,7 +38,11 @@ export async function configureModel(
   if (name === undefined)
     throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
   const stored = storedModels.find((row) => row.name === name);
-  checkLoadSettings(name, stored, change);
+  const isServer = known.some((found) => found.model.name === name && found.isServer);
+  const ofCommand = (['contextSize', 'kvCache'] as const).find((key) => isServer && change[key] !== undefined);
+  if (ofCommand !== undefined)
+    throw new GridError('BAD_REQUEST', `the command of ${name} sets this`, { path: ofCommand, fix: 'run `corpgrid models serve` again' });
+  checkLoadSettings(name, stored, isServer ? { ...change, sequences: undefined } : change);
   if (change.template != null && known.some(({ model }) => model.name === name && model.size === UPSTREAM_SIZE))
     throw new GridError('BAD_REQUEST', `an upstream applies the chat template of ${name}`, {
       path: 'template',

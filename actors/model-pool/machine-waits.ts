@@ -78,7 +78,7 @@ export class MachineWaits {
   }
 
   get report(): Unserved[] {
-    const { context, replicas, splits } = this.#parts;
+    const { context, replicas, splits, servers } = this.#parts;
     const counts = [
       ...this.#unservedGroups().map(({ first: { scope }, count }) => ({ scope, waiting: count })),
       ...this.#refused.flatMap(({ scope, at }) => (context.clock.now() - at < REFUSAL_REPORT_WINDOW_MS ? { scope, waiting: 0 } : [])),
@@ -86,7 +86,12 @@ export class MachineWaits {
     const byScope = new Map<string, Unserved>();
     for (const { scope, waiting } of counts) {
       const key = JSON.stringify(scope);
-      const sum = byScope.get(key) ?? { scope, waiting: 0, refused: 0, reason: replicas.whyNot({ scope }, splits.whyNot()).message };
+      const sum = byScope.get(key) ?? {
+        scope,
+        waiting: 0,
+        refused: 0,
+        reason: (servers?.whyNot(scope) ?? replicas.whyNot({ scope }, splits.whyNot())).message,
+      };
       byScope.set(key, { ...sum, waiting: sum.waiting + waiting, refused: sum.refused + Number(waiting === 0) });
     }
     return [...byScope.values()];

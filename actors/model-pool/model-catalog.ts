@@ -6,12 +6,12 @@ import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
 import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
-import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
 
 import { childId } from './child-id.ts';
 import { fitKindOf } from './fit-kind.ts';
@@ -32,9 +32,17 @@ import type {
 
 export interface ModelsArgs {
   readonly services: Services<
-    'listModelSettings' | 'listStoredModels' | 'modelsFirstSeen' | 'recordModels' | 'reputations' | 'updateStoredModel'
+    | 'listModelServers'
+    | 'saveServerTraits'
+    | 'listModelSettings'
+    | 'listStoredModels'
+    | 'modelsFirstSeen'
+    | 'recordModels'
+    | 'reputations'
+    | 'updateStoredModel'
   >;
   readonly pool: ActorDefinition<typeof ModelPoolProtocol, ModelPoolArgs>;
+  readonly serverJobs?: ModelPoolArgs['serverJobs'];
   /** The models of all coordinators. Default: this actor. */
   readonly allModels?: () => ModelsRef;
 }
@@ -47,6 +55,8 @@ interface Entry {
   createdAt: number;
   /** The file that the grid stores, or null. */
   stored: StoredModelRow | null;
+  /** For a model whose server the grid starts. */
+  server?: ModelServerRow | undefined;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
   isOfferedWithSpaces?: boolean | undefined;
@@ -81,7 +91,7 @@ export class ModelCatalog {
     this.#serving = serving;
   }
 
-  get pools(): ReadonlyMap<string, Pick<Entry, 'model' | 'ref'>> {
+  get pools(): ReadonlyMap<string, Pick<Entry, 'model' | 'ref' | 'server'>> {
     return this.#pools;
   }
 
@@ -126,7 +136,8 @@ export class ModelCatalog {
 
   /** Sets the creation time of an offered model. A stored model keeps that of its row. */
   firstSeen(model: ModelRow, at: number): void {
-    for (const entry of this.#pools.values()) if (entry.stored === null && isServedBy(model, entry.model)) entry.createdAt = at;
+    for (const entry of this.#pools.values())
+      if (entry.stored === null && entry.server === undefined && isServedBy(model, entry.model)) entry.createdAt = at;
   }
 
   stored(row: StoredModelRow): void {
@@ -138,6 +149,17 @@ export class ModelCatalog {
     entry.createdAt = createdAt;
     entry.ref.stored(row);
     this.#configureAdapters(row);
+  }
+
+  /** A changed server gets a new pool, and the replicas of the old one finish their replies. */
+  served(server: ModelServerRow): void {
+    const { model: name, sha256 } = server.order;
+    const former = this.#pools.get(name);
+    if (former?.model.sha256 === sha256) return;
+    const entry = this.#open({ name, sha256, size: UPSTREAM_SIZE, contextSize: server.traits?.contextSize ?? UPSTREAM_CONTEXT }, null);
+    Object.assign(entry, { server, createdAt: server.createdAt });
+    former?.ref.close({ successor: entry.ref });
+    this.#offerAgain(name);
   }
 
   configured({ name, settings: next }: ModelSettingsRow): void {
@@ -160,17 +182,18 @@ export class ModelCatalog {
     entry.stored = null;
     this.configured({ name, settings: DEFAULT_SETTINGS });
     // A device that offers its own copy of the file keeps the model available. Otherwise only running completions go on.
-    if (!this.#isStoredOrOffered(entry)) this.#close(name);
+    if (entry.server !== undefined || !this.#isStoredOrOffered(entry)) this.#close(name);
   }
 
-  /** Makes the stored models and the settings equal to these rows. */
-  replaceStored(models: readonly StoredModelRow[], rows: readonly ModelSettingsRow[]): void {
-    const kept = new Set(models.map(({ name }) => name));
-    for (const [name, entry] of this.#pools) if (entry.stored !== null && !kept.has(name)) this.removed(name);
+  /** Makes the stored models, the settings and the servers equal to these rows. */
+  replaceStored(models: readonly StoredModelRow[], rows: readonly ModelSettingsRow[], servers: readonly ModelServerRow[]): void {
+    const kept = new Set([...models.map(({ name }) => name), ...servers.map(({ order }) => order.model)]);
+    for (const [name, entry] of this.#pools) if ((entry.server ?? entry.stored) !== null && !kept.has(name)) this.removed(name);
     for (const name of this.#settings.keys())
       if (!rows.some((row) => row.name === name)) this.configured({ name, settings: DEFAULT_SETTINGS });
     for (const row of rows) this.configured(row);
     for (const row of models) this.stored(row);
+    for (const row of servers) this.served(row);
   }
 
   /** Removes the models that no device has, if that was also the case at the previous check. */
@@ -211,8 +234,10 @@ export class ModelCatalog {
     });
   }
 
-  #isStoredOrOffered({ stored, model }: Entry): boolean {
-    return stored !== null || [...this.#offers.values()].some(({ models }) => models.some((offered) => isServedBy(offered, model)));
+  #isStoredOrOffered({ stored, server, model }: Entry): boolean {
+    return (
+      (server ?? stored) !== null || [...this.#offers.values()].some(({ models }) => models.some((offered) => isServedBy(offered, model)))
+    );
   }
 
   #entryOf(wanted: ModelRow, stored: StoredModelRow | null = null, needsReload = false): Entry {
@@ -229,19 +254,28 @@ export class ModelCatalog {
     this.#pools.delete(second);
     const entry = this.#open(wanted, stored);
     for (const one of former) one?.ref.close({ successor: entry.ref, isReload: one.model.sha256 === sha256 });
-    // Models that had either name are assigned their names again.
+    this.#offerAgain(name);
+    return entry;
+  }
+
+  /** Assigns the offered models of this name their names again. */
+  #offerAgain(name: string): void {
     for (const offer of this.#offers.values())
       this.#forwardOffer({ ...offer, models: offer.models.filter((offered) => offered.name === name) });
-    return entry;
   }
 
   #open(model: ModelRow, stored: StoredModelRow | null): Entry {
     // The id must be new, because an earlier pool of this name may still be finishing completions.
     const id = childId(++this.#poolsStarted, model.name);
-    const known = (): KnownModel => ({ stored: entry.stored, offers: this.#offersOf(model), settings: this.settingsOf(model.name) });
-    const { services, pool, allModels = () => this.#context.self } = this.#args;
+    const known = (): KnownModel => ({
+      stored: entry.stored,
+      server: entry.server,
+      offers: this.#offersOf(model),
+      settings: this.settingsOf(model.name),
+    });
+    const { services, pool, serverJobs, allModels = () => this.#context.self } = this.#args;
     const onTried = (trial: ModelTrial): void => void (entry.trial = trial);
-    const args = { services, model, known, onTried, serving: this.#serving, allModels };
+    const args = { services, model, known, onTried, serving: this.#serving, allModels, serverJobs };
     const ref = this.#context.spawn({ id, actor: pool, restart: 'transient', args });
     const entry: Entry = { model, ref, createdAt: this.#context.clock.wall(), stored, offering: new Set(), wasMissing: false };
     this.#pools.set(model.name, entry);
@@ -255,6 +289,10 @@ export class ModelCatalog {
 
   #forwardOffer(offer: Offer): void {
     for (const offered of offer.models) {
+      if (offered.replica !== undefined) {
+        this.#forwardReplica(offer, offered);
+        continue;
+      }
       const {
         sequences: _sequences,
         needsBytes: _needsBytes,
@@ -272,6 +310,19 @@ export class ModelCatalog {
       else entry.offering.delete(offer.device);
       entry.ref.offered(offerOf(offer, offered));
     }
+  }
+
+  /** The replica of a removed or replaced server is no model. */
+  #forwardReplica(offer: Offer, offered: OfferedModel): void {
+    const { name, sha256, contextSize, images = false } = offered;
+    const entry = this.#pools.get(name);
+    if (entry?.server?.order.sha256 !== sha256) return;
+    entry.ref.offered(offerOf(offer, offered));
+    entry.server = { ...entry.server, traits: { contextSize, images } };
+    // The pool shares this object.
+    Object.assign(entry.model, { contextSize });
+    // After a failure, the next start stores them.
+    this.#context.pipe(this.#args.services.store.saveServerTraits(sha256, entry.server.traits), () => {});
   }
 
   /** The offers of all devices that have the model's file. */
@@ -295,7 +346,7 @@ export class ModelCatalog {
   }
 
   #foundOf(entry: Entry): FoundModel {
-    const { ref, model, createdAt, stored: row, kind, offering, trial } = entry;
+    const { ref, model, createdAt, stored: row, kind, offering, trial, server } = entry;
     const hosts = this.#hostsOf(entry);
     const settings = this.settingsOf(model.name);
     const own = row === null ? kind : kindOf(row.header);
@@ -308,7 +359,15 @@ export class ModelCatalog {
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
     };
-    return { pool: ref, model, createdAt, settings, ...traits };
+    // Until a server has run, it gets images but is not listed as reading them.
+    const served =
+      server &&
+      ({
+        isServer: true,
+        images: server.traits?.images === false ? 'text only' : 'accepted',
+        hasReadImages: server.traits?.images ?? false,
+      } as const);
+    return { pool: ref, model, createdAt, settings, ...traits, ...served };
   }
 }
 
@@ -325,12 +384,13 @@ function keepsSpaces({ model, stored, kind, isOfferedWithSpaces }: Entry): boole
 }
 
 function offerOf({ device, ref }: Offer, offered: OfferedModel): KnownModel['offers'][number] {
-  const { sequences: capacity = Number.POSITIVE_INFINITY, needsBytes, layers, largeBatches, images } = offered;
+  const { sequences: capacity = Number.POSITIVE_INFINITY, needsBytes, layers, largeBatches, images, replica } = offered;
   return {
     device,
     ref,
     capacity,
     ...(images === true && { images }),
+    ...(replica && { replica }),
     ...(needsBytes === undefined ? {} : { need: { needsBytes, layers, largeBatches } }),
   };
 }

@@ -15,6 +15,7 @@ import { bestCandidate, loadable, type Replica, type UsualMs } from './model-poo
 import type { PoolSituation } from './no-replica.ts';
 
 export interface ModelHostsArgs {
+  readonly isServer?: boolean;
   readonly model: ModelRow;
   readonly stored: StoredModelRow | null;
   readonly settings: ModelSettings;
@@ -29,11 +30,13 @@ export class ModelHosts {
   /** The file that the grid stores, or null. */
   stored: StoredModelRow | null;
   settings: ModelSettings;
+  readonly #isServer: boolean;
   /** The memory estimates of devices with their own file. They are kept across reconnects. */
   readonly #needs = new Map<string, ModelNeed>();
   readonly #offeringImages = new Set<string>();
 
-  constructor({ model, serving, stored, settings }: ModelHostsArgs) {
+  constructor({ model, serving, stored, settings, isServer = false }: ModelHostsArgs) {
+    this.#isServer = isServer;
     this.model = model;
     this.serving = serving;
     this.stored = stored;
@@ -109,6 +112,7 @@ export class ModelHosts {
   }
 
   needAt(device: string): ModelNeed {
+    if (this.#isServer) return { needsBytes: 0, isServer: true };
     return needOf(this.model, this.storedFor(device), this.#needs.get(device), this.settings);
   }
 
@@ -119,7 +123,7 @@ export class ModelHosts {
   }
 
   acceptsImages(device: string): boolean {
-    return acceptsImages(this.#imageSupport, device);
+    return this.#isServer || acceptsImages(this.#imageSupport, device);
   }
 
   whyNoImages(): GridError | null {

@@ -35,6 +35,8 @@ export interface ModelNeed {
   readonly sizing?: ModelSizing | undefined;
   /** The model needs ONNX Runtime, which uses no GPU. */
   readonly isOnnx?: true;
+  /** A job has claimed the model's memory, and runs its server. */
+  readonly isServer?: true;
 }
 
 /** What determines the memory of a model that the grid stores, or would store. */

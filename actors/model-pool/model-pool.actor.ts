@@ -3,7 +3,7 @@ import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-
 import type { ModelTrial } from '#contract/inference/model-trial.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
-import type { StoredModelRow } from '#store/stored-models.ts';
+import type { StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
 
 import { MachineWaits } from './machine-waits.ts';
 import { Residencies } from './residencies.ts';
@@ -17,6 +17,8 @@ import { RecentSpeeds } from './recent-speeds.ts';
 import { AVOIDED_IDLE_MS, Replicas } from './replicas.ts';
 import { RequestQueues } from './request-queues.ts';
 import { RequestScheduler } from './request-scheduler.ts';
+import type { ServerJobs } from './servers/server-jobs.ts';
+import { ServerReplicas } from './servers/server-replicas.ts';
 import { Slots } from './slots.ts';
 import { recordSaved } from './replica-entry.ts';
 import { Splits } from './split/splits.ts';
@@ -25,6 +27,7 @@ import { Splits } from './split/splits.ts';
 export interface KnownModel {
   /** The file that the grid stores, or null. */
   readonly stored: StoredModelRow | null;
+  readonly server?: ModelServerRow | undefined;
   readonly settings?: ModelSettings;
   /** The offers of connected devices that have their own copy of the file. */
   readonly offers: readonly Parameters<ModelPoolRef['offered']>[0][];
@@ -39,6 +42,7 @@ export interface ModelPoolArgs {
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** The models of all coordinators, through which a split finds its machines. */
   readonly allModels: () => ModelsRef;
+  readonly serverJobs?: (() => ServerJobs) | undefined;
   readonly onTried?: (trial: ModelTrial) => void;
 }
 
@@ -52,14 +56,12 @@ const SCALE_MS = 1_000;
 export const modelPoolActor = defineActor({
   protocol: ModelPoolProtocol,
   mailbox: { capacity: 16_384 },
-  start(context, { services, model, serving, allModels, known, onTried = () => {} }: ModelPoolArgs) {
-    const { stored, offers, settings = DEFAULT_SETTINGS } = known();
+  start(context, args: ModelPoolArgs) {
+    const { services, model, serving, onTried = () => {} } = args;
+    const known = args.known();
     const serve = (): void => scheduler.serve();
-    const hosts = new ModelHosts({ model, stored, settings, serving });
-    const queues = new RequestQueues();
-    const replicas = new Replicas({ context, services, hosts, changed: serve });
-    const splits = new Splits({ context, services, hosts, replicas, allModels, hasQueue: () => queues.size > 0, changed: serve });
-    const parts = { context, hosts, replicas, splits, queues };
+    const parts = createParts(context, args, known, serve);
+    const { hosts, replicas, splits, queues, servers } = parts;
     const slots = new Slots(parts);
     const waits = new MachineWaits(parts);
     const residencies = new Residencies(parts, slots);
@@ -70,14 +72,16 @@ export const modelPoolActor = defineActor({
     const speeds = new RecentSpeeds();
 
     context.showState(() => stateOf(parts));
-    for (const offer of offers) replicas.offered(offer);
+    for (const offer of known.offers) enter(parts, offer);
     context.every(AVOIDED_IDLE_MS / 2, () => replicas.releaseIdle());
     context.every(SCALE_MS, () => {
       // No message announces that a download is too slow, or that a wait or a residency is over.
       serve();
       residencies.publish();
-      if (!slots.isClosed) size.restoreKept();
+      if (servers !== undefined) servers.tick();
+      else if (!slots.isClosed) size.restoreKept();
       size.scale();
+      if (servers !== undefined) endWhenClosed();
     });
     context.every(SCALE_MS, () => peers.offload());
     context.every(QUARANTINE_POLL_MS, refreshQuarantines);
@@ -98,26 +102,31 @@ export const modelPoolActor = defineActor({
     }
 
     function endWhenClosed(): void {
-      if (slots.isClosed && queues.size === 0 && !slots.hasOwners) context.stop();
+      if (slots.isClosed && queues.size === 0 && !slots.hasOwners && servers?.isSettled !== false) context.stop();
     }
 
     return {
       offered(offer) {
-        replicas.offered(offer);
+        enter(parts, offer);
         serve();
       },
       withdrawn(device) {
-        replicas.withdraw(device);
+        servers?.withdrawn(device);
+        replicas.unloadOn(device);
+        replicas.forget(device);
         serve();
       },
-      back: (session) => void replicas.resume(session),
+      back: (session) => void (servers === undefined && replicas.resume(session)),
+      servedAgain: () => servers?.forgetFailures(),
       state({ device, memoryBytes, engine = null, hold, placement, ...report }) {
         const entry = replicas.wholeAt(device);
         if (entry === undefined) return;
+        if (servers !== undefined && (report.state === 'failed' || report.state === 'unloaded')) return servers.withdrawn(device);
         Object.assign(entry, { memoryBytes, engine, placement });
         trial.onState(entry, report.state, report.reason);
         residencies.reported(entry, report.state, hold);
         replicas.state(entry, report);
+        servers?.limitSequences();
         serve();
       },
       savedStates: ({ device, ...use }) => recordSaved(replicas.wholeAt(device), use),
@@ -173,6 +182,7 @@ export const modelPoolActor = defineActor({
       },
       configured(next) {
         replicas.configure(next);
+        servers?.limitSequences();
         trial.configured();
         splits.configured();
         serve();
@@ -180,6 +190,7 @@ export const modelPoolActor = defineActor({
       close({ successor, isReload = false }) {
         slots.isClosed = true;
         if (successor !== null) scheduler.handOver(successor, isReload);
+        servers?.close();
         splits.close(isReload);
         hosts.stored = null;
         for (const entry of replicas.all) replicas.drain(entry, true, false);
@@ -195,6 +206,7 @@ export const modelPoolActor = defineActor({
       report: () => ({
         ...replicas.report(queues.size, splits.reports),
         queued: queues.size,
+        server: servers?.report,
         trial: trial.report,
         unserved: waits.report,
         overflow: waits.overflow,
@@ -204,10 +216,26 @@ export const modelPoolActor = defineActor({
   },
 });
 
+function createParts(context: PoolParts['context'], args: ModelPoolArgs, known: KnownModel, changed: () => void): PoolParts {
+  const { services, model, serving, allModels, serverJobs: jobs } = args;
+  const { stored, server, settings = DEFAULT_SETTINGS } = known;
+  const hosts = new ModelHosts({ model, stored, settings, serving, isServer: server !== undefined });
+  const queues = new RequestQueues();
+  const replicas = new Replicas({ context, services, hosts, changed });
+  const splits = new Splits({ context, services, hosts, replicas, allModels, hasQueue: () => queues.size > 0, changed });
+  const parts = { context, hosts, replicas, splits, queues };
+  return { ...parts, servers: server && jobs && new ServerReplicas({ ...parts, server, jobs, allModels, log: services.log, changed }) };
+}
+
+function enter({ replicas, servers }: PoolParts, { replica, ...offer }: KnownModel['offers'][number]): void {
+  if (servers === undefined) replicas.offered(offer);
+  else if (replica !== undefined) servers.offered(offer, replica);
+}
+
 function stateOf({ hosts, queues, replicas }: PoolParts): object {
   return {
     model: hosts.model.name,
     waiting: queues.size,
-    replicas: replicas.all.map(({ ref: _ref, split, ...rest }) => ({ ...rest, stages: split?.devices })),
+    replicas: replicas.all.map(({ ref: _ref, split, server, ...rest }) => ({ ...rest, job: server?.job, stages: split?.devices })),
   };
 }

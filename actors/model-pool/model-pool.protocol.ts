@@ -1,8 +1,10 @@
 import type { StageBackend, StageEvent, StageCapacity } from '#actors/device/models/stage-claim.ts';
 import type { ModelBar } from '#contract/agent/model-bars.ts';
+import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
+import type { ServerReport } from '#contract/inference/model-server.ts';
 import type { DeviceLimits, ModelSettings } from '#contract/inference/model-settings.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
@@ -16,7 +18,7 @@ import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rule
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
-import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
 import type { MemoryClaimant, MemoryObstacle } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { ModelNeed } from './model-need.ts';
@@ -168,6 +170,7 @@ export interface PoolReport {
   readonly minBytes?: number | null;
   readonly settings?: ModelSettings;
   readonly replicas: ReplicaReport[];
+  readonly server?: ServerReport | undefined;
   readonly trial?: ModelTrial | undefined;
   /** Acquirers in the queues, and the recent measurements. Coordinators of data format 1 leave both out. */
   readonly queued?: number;
@@ -209,7 +212,14 @@ export interface PoolRoom {
 /** One model: its replicas, their memory, and which replica a generation gets. */
 export const ModelPoolProtocol = protocol('model-pool', {
   /** `capacity`: concurrent completions. `need`: the device's memory estimate for its own file, if it reports one. */
-  offered: tell<{ device: string; ref: DeviceRef; capacity: number; need?: ModelNeed; images?: boolean }>(),
+  offered: tell<{
+    device: string;
+    ref: DeviceRef;
+    capacity: number;
+    need?: ModelNeed;
+    images?: boolean;
+    replica?: UpstreamReport['replica'];
+  }>(),
   /** The device no longer offers the model, because its upstream has dropped it. */
   withdrawn: tell<string>(),
   /** A device session starts. Its offers do not include the models that it has downloaded since its agent started. */
@@ -279,6 +289,8 @@ export const ModelPoolProtocol = protocol('model-pool', {
   judged: tell(),
   /** The grid stores the file, so any device can download it. Null: the file was removed. */
   stored: tell<StoredModelRow | null>(),
+  /** An admin has registered the same server again, which ends the pause after its failure. */
+  servedAgain: tell(),
   /** Settings have changed that need no reload. */
   configured: tell<ModelSettings>(),
   /** Unloads idle replicas now and the others when they finish, then stops the pool. Queued requests move to the successor. */
@@ -305,6 +317,7 @@ export interface OfferedModel extends ModelRow {
    */
   readonly needsBytes?: number | undefined;
   readonly layers?: number | undefined;
+  readonly replica?: UpstreamReport['replica'];
   readonly largeBatches?: ModelNeed['largeBatches'];
   /** The model accepts images on this device. */
   readonly images?: boolean | undefined;
@@ -333,6 +346,8 @@ export interface FoundModel {
   readonly replyAgents?: AgentVersions | undefined;
   /** Agents without `replyRevision` are known to keep the spaces of its text. */
   readonly keepsSpaces?: boolean | undefined;
+  /** The grid starts the model's server. */
+  readonly isServer?: boolean;
   /** The architecture of a stored file. */
   readonly architecture?: string | undefined;
   /** Left out by coordinators up to data format 2. */
@@ -354,6 +369,7 @@ export const ModelsProtocol = protocol('models', {
   /** The devices that are most suitable for the stages of a model. */
   stageHosts: ask<HostQuery, readonly StageHost[]>(),
   stored: tell<StoredModelRow>(),
+  served: tell<ModelServerRow>(),
   removed: tell<string>(),
   configured: tell<ModelSettingsRow>(),
   /** The memory of the connected devices that serve models. */

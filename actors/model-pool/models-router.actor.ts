@@ -154,6 +154,11 @@ export const modelsRouterActor = defineActor({
         foundModels.forget(row.name);
         for (const models of all()) models.stored(row);
       },
+      served(row) {
+        lookups.clear();
+        foundModels.forget(row.order.model);
+        for (const models of all()) models.served(row);
+      },
       removed(name) {
         lookups.clear();
         foundModels.forget(name);

@@ -5,7 +5,6 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import { haveSamePools } from '#contract/pools/pool-rules.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
-import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { ModelCatalog, type ModelsArgs } from './model-catalog.ts';
 import { ModelsProtocol, type ServingDevice } from './model-pool.protocol.ts';
@@ -24,6 +23,7 @@ export const modelsActor = defineActor({
     const { pools } = catalog;
     /** Counts change notifications, so that `reload` can detect one that arrived during its read. */
     let notifications = 0;
+    let orphans: readonly string[] = [];
 
     /** Messages from another coordinator are lost while the two are disconnected, so the store is the source of truth. */
     function reload(): void {
@@ -37,16 +37,25 @@ export const modelsActor = defineActor({
       });
     }
 
-    async function readStore(): Promise<readonly [readonly StoredModelRow[], readonly ModelSettingsRow[]]> {
-      return Promise.all([services.store.listStoredModels(), services.store.listModelSettings()]);
+    async function readStore(): Promise<Parameters<ModelCatalog['replaceStored']>> {
+      return Promise.all([services.store.listStoredModels(), services.store.listModelSettings(), services.store.listModelServers()]);
     }
 
-    const [storedModels, settingsRows] = await services.retrying(readStore);
-    for (const row of settingsRows) catalog.configured(row);
-    for (const row of storedModels) catalog.stored(row);
+    /** Cancels the jobs of removed or replaced servers whose coordinator ended before them. They get one check's time for their replies. */
+    async function cancelOrphans(): Promise<void> {
+      const jobs = args.serverJobs?.();
+      const open = (await jobs?.open()) ?? [];
+      const before = orphans;
+      orphans = open.flatMap(({ id, sha256 }) => ([...pools.values()].some(({ model }) => model.sha256 === sha256) ? [] : id));
+      for (const id of orphans) if (before.includes(id)) await jobs?.cancel(id);
+    }
+
+    catalog.replaceStored(...(await services.retrying(readStore)));
     context.every(CATALOG_CHECK_MS, () => {
       reload();
       catalog.review();
+      // After a failure, the next check tries again.
+      context.pipe(cancelOrphans(), () => {});
     });
 
     async function firstSeen(models: readonly ModelRow[]): Promise<readonly number[]> {
@@ -87,6 +96,8 @@ export const modelsActor = defineActor({
       found({ device, ref, model }) {
         const pool = pools.get(model)?.ref;
         if (pool === undefined) return void ref.unloadModel({ model });
+        // The offer of a model server is enough.
+        if (pools.get(model)?.server !== undefined) return;
         // The load is a no-op on the device, and lets the pool free the memory once the model is unused.
         context.pipe(pool.load({ device }, ASK), (result) => {
           if (!result.ok) ref.unloadModel({ model, pool });
@@ -105,6 +116,11 @@ export const modelsActor = defineActor({
       stored(row) {
         notifications += 1;
         catalog.stored(row);
+      },
+      served(row) {
+        notifications += 1;
+        catalog.served(row);
+        pools.get(row.order.model)?.ref.servedAgain();
       },
       removed(name) {
         notifications += 1;

@@ -1,4 +1,5 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
+import { mergeServerReports } from '#contract/inference/model-server.ts';
 import type { ModelTrial } from '#contract/inference/model-trial.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';
 
@@ -110,6 +111,7 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     fitsOn: [...new Set(reports.flatMap(({ fitsOn }) => fitsOn))].sort(),
     fitsGpusOf: [...new Set(reports.flatMap(({ fitsGpusOf }) => fitsGpusOf))].sort(),
     trial: reports.flatMap(({ trial }) => trial ?? []).sort((a, b) => passedChecks(b) - passedChecks(a))[0],
+    server: mergeServerReports(reports.flatMap(({ server }) => server ?? [])),
     room: undefined,
     queued: reports.reduce((sum, { queued = 0 }) => sum + queued, 0),
     unserved: reports.flatMap(({ unserved = [] }) => unserved),

@@ -4,6 +4,7 @@ import type { ModelHosts } from './model-hosts.ts';
 import type { ModelPoolProtocol } from './model-pool.protocol.ts';
 import type { Replicas } from './replicas.ts';
 import type { RequestQueues } from './request-queues.ts';
+import type { ServerReplicas } from './servers/server-replicas.ts';
 import type { Splits } from './split/splits.ts';
 
 /** What a model's pool has: the machines that could run the model, its whole and split replicas, and the waiting requests. */
@@ -13,4 +14,6 @@ export interface PoolParts {
   readonly replicas: Replicas;
   readonly splits: Splits;
   readonly queues: RequestQueues;
+  /** Present if the replicas are jobs. */
+  readonly servers?: ServerReplicas | undefined;
 }

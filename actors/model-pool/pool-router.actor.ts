@@ -119,6 +119,7 @@ export const poolRouterActor = defineActor({
       // Devices send to the pool of their own coordinator, and generations to the pool that assigned their replica.
       offered: misrouted,
       withdrawn: misrouted,
+      servedAgain: misrouted,
       back: misrouted,
       limitsChanged: misrouted,
       draining: misrouted,

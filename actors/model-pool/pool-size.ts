@@ -25,13 +25,18 @@ export class PoolSize {
 
   /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */
   scale(): void {
-    const { hosts, replicas, splits, queues } = this.#parts;
+    const { hosts, replicas, splits, queues, servers } = this.#parts;
     const load = this.#measureLoad();
     // An upstream queues requests where the grid cannot see them, and using another one takes no memory.
-    if (load.slotsOfOne === UPSTREAM_SEQUENCES && load.active > load.ready && load.waiting === 0) return void replicas.grow(1);
+    if (servers === undefined && load.slotsOfOne === UPSTREAM_SEQUENCES && load.active > load.ready && load.waiting === 0)
+      return void replicas.grow(1);
     const scaling = this.#autoscale.decide(load);
     if (scaling === null) return;
     if ('shrink' in scaling) return replicas.shrink();
+    if (servers !== undefined) {
+      for (const entry of replicas.all) entry.retiring = false;
+      return queues.items[0] && servers.start({ claimant: 'batch', scope: queues.items[0].scope });
+    }
     const forImages = queues.items.every(({ images }) => images === true);
     const scopes = [...new Map(queues.items.map(({ scope }) => [keyOfScope(scope), scope])).values()];
     const useless = new Set([...hosts.outside(scopes), ...(forImages ? replicas.textOnly : [])]);
@@ -39,7 +44,8 @@ export class PoolSize {
   }
 
   load(device: string | undefined, forTrial = false): void {
-    const { context, hosts, replicas, splits } = this.#parts;
+    const { context, hosts, replicas, splits, servers } = this.#parts;
+    if (servers !== undefined) return servers.load(device);
     checkLoadable(hosts.model.name, hosts.stored, 'name');
     if (forTrial) {
       // The test load after a pull prefers trusted devices, because the admin has had no chance yet to limit the model to them.
@@ -54,7 +60,7 @@ export class PoolSize {
   }
 
   unload(device: string | undefined): void {
-    const { hosts, replicas, splits, queues } = this.#parts;
+    const { hosts, replicas, splits, queues, servers } = this.#parts;
     const { name } = hosts.model;
     if (device === undefined && hosts.settings.keepLoaded) {
       throw new GridError('CONFLICT', `model ${name} cannot be unloaded while it is set to be kept loaded`, {
@@ -62,11 +68,12 @@ export class PoolSize {
       });
     }
     const wasReady = replicas.all.some(({ state }) => state === 'ready');
+    if (device === undefined) servers?.cancelStarts();
     splits.unloadOn(device);
     replicas.unloadOn(device);
     if (wasReady || device !== undefined) return;
     // Requests that waited for the load would start it again immediately.
-    for (const { owner, scope } of queues.drain()) owner.noReplica(replicas.whyNot({ scope }, splits.whyNot()));
+    for (const { owner, scope } of queues.drain()) owner.noReplica(servers?.whyNot(scope) ?? replicas.whyNot({ scope }, splits.whyNot()));
   }
 
   #measureLoad(): PoolLoad {

@@ -148,9 +148,11 @@ export class Replicas {
     if (entry !== undefined) entry.hasFile = true;
   }
 
-  withdraw(device: string): void {
-    this.unloadOn(device);
+  /** Removes a whole replica without telling its device. */
+  forget(device: string): ReplicaEntry | undefined {
+    const entry = this.#whole.get(device);
     this.#whole.delete(device);
+    return entry;
   }
 
   /** At the start of a session, reloads the model if the device had it ready before. Returns whether it did. */
@@ -479,7 +481,8 @@ export class Replicas {
     return new ReplicaArrival(this.#hosts.model.size, this.#args.context.clock.now());
   }
 
-  #unload({ ref }: ReplicaEntry): void {
+  #unload({ ref, server }: ReplicaEntry): void {
+    if (server !== undefined) return server.stop();
     ref.unloadModel({ model: this.#hosts.model.name, pool: this.#args.context.self });
   }
 

@@ -136,8 +136,9 @@ export class RequestScheduler {
   }
 
   /** Starts a load. Returns `held` if other work has the memory, and a pool if a split replica is starting on its coordinator. */
-  #loadFor(request: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'held' | 'nowhere' | ModelPoolRef {
-    const { replicas, splits } = this.#parts;
+  #loadFor(request: QueuedRequest, exclude: readonly string[]): 'loading' | 'later' | 'held' | 'nowhere' | ModelPoolRef {
+    const { replicas, splits, servers } = this.#parts;
+    if (servers !== undefined) return replicas.comesSoon(exclude) || servers.startFor(request) ? 'loading' : 'nowhere';
     const { images, scope, redirects = 0 } = request;
     const whole = replicas.loadFor(exclude, scope, claimantOf(request));
     if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude, scope)) return whole;

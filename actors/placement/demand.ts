@@ -1,3 +1,4 @@
+import type { MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts';
 import { type AccessNeeds, accessNeedsOf } from '#contract/agent/access-order.ts';
 import { type GpuChoice, gpuChoiceOf } from '#contract/agent/gpu-choice.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
@@ -81,6 +82,7 @@ export interface Demand {
   readonly hasFileTimes?: boolean;
   readonly hasWorker?: boolean;
   readonly isSession?: boolean;
+  readonly server?: JobSpec['server'];
   readonly hasWorkspace?: boolean;
   readonly isCaptured?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
@@ -158,6 +160,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     hasFileTimes: (spec.fileTimes ?? spec.received?.times) !== undefined,
     hasWorker: spec.worker !== undefined,
     ...(isSession(spec) && { isSession: true }),
+    ...(spec.server && { server: spec.server }),
     ...(spec.workspace && { hasWorkspace: true }),
     ...(captureIn(spec.env) !== undefined && { isCaptured: true }),
     ...(spec.deployment !== undefined && { followsWorker: true }),
@@ -173,8 +176,9 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
-    mayQueue: !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && spec.open?.calls === undefined,
-    isAwaited: spec.open !== undefined || spec.build !== undefined,
+    mayQueue:
+      !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && (spec.open?.calls ?? spec.server) === undefined,
+    isAwaited: spec.open !== undefined || spec.build !== undefined || spec.server?.purpose.claimant === 'request',
     mayInterrupt: allowsRepetition(spec) && spec.build === undefined && !isSession(spec),
     checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),
   };
@@ -184,6 +188,11 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
 function workOf({ args, shards }: Pick<JobSpec, 'args' | 'shards'>): string {
   const asked = 'inputs' in shards ? [shards.inputs.length, shards.inputs[0]] : 'table' in shards ? shards.table.object : shards;
   return sha256Hex(Buffer.from(JSON.stringify([args, asked])));
+}
+
+/** A model server takes room as a model does. */
+export function claimantOf(demand: Demand | undefined): MemoryClaimant {
+  return demand?.server?.purpose.claimant ?? 'job';
 }
 
 export function rankOf(grade: SandboxGrade | undefined): number {

@@ -9,6 +9,8 @@ import {
   newLedger,
   removeClaim,
   useOf,
+  modelsGivingWay,
+  serversOf,
 } from '#actors/services/scheduling/machine-ledger.ts';
 import type { AccessOffer } from '#contract/agent/access-order.ts';
 import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
@@ -36,9 +38,10 @@ import {
   SESSIONS,
   SHARED_MEMORY_LIMIT,
   WORKSPACES,
+  MODEL_SERVERS,
 } from '#contract/agent/protocol-level.ts';
 
-import { rankOf, type Demand } from './demand.ts';
+import { rankOf, type Demand, claimantOf } from './demand.ts';
 
 export type { ResourceClaim };
 
@@ -86,6 +89,7 @@ export interface FleetNode {
   /** The agent can suspend an attempt so that other work gets its slot. */
   readonly displaces: boolean;
   readonly runsCaptures?: boolean;
+  readonly runsServers?: boolean;
   readonly runsSessions?: boolean;
   readonly savesWorkspaces?: boolean;
   readonly hasQueues: boolean;
@@ -171,6 +175,7 @@ export function fleetNode({
     hasRegularInputs: featuresOfLevel(c.level).includes(REGULAR_INPUTS),
     sharesMemory: featuresOfLevel(c.level).includes(SHARED_MEMORY_LIMIT),
     displaces: featuresOfLevel(c.level).includes(DISPLACEMENTS),
+    runsServers: featuresOfLevel(c.level).includes(MODEL_SERVERS),
     runsSessions: featuresOfLevel(c.level).includes(SESSIONS),
     savesWorkspaces: featuresOfLevel(c.level).includes(WORKSPACES),
     runsCaptures: featuresOfLevel(c.level).includes(CAPTURES),
@@ -301,7 +306,8 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
     taken.push({ index: best, memoryMiB: demand.vramMiB ?? (gpu.totalMiB || node.memoryMiB) });
   }
   const { cores, diskMiB, inputMiB = 0 } = demand;
-  return addClaim(node.ledger, { cores, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken });
+  const server = demand.server && { serves: demand.server.order.model };
+  return addClaim(node.ledger, { cores, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken, ...server });
 }
 
 export function refund(node: FleetNode, claim: ResourceClaim): void {
@@ -325,11 +331,12 @@ export function without(node: FleetNode, amounts: readonly ResourceClaim[] | 'sh
   return { ...node, freeSlots: node.freeSlots + slots, ledger, gpus };
 }
 
-/** A copy of the machine without the models that give way to jobs. The machine itself if it has no model. */
-export function withoutModels(node: FleetNode): FleetNode {
+/** A copy of the machine without the models that give way to this demand or to any job, and without their servers. */
+export function withoutModels(node: FleetNode, demand?: Demand): FleetNode {
   if (node.ledger.models.length === 0) return node;
-  const yielding = node.ledger.models.filter(({ model }) => model?.givesWayToJobs);
-  return without(node, yielding);
+  const yielding = modelsGivingWay(node.ledger, claimantOf(demand));
+  const servers = serversOf(node.ledger, yielding);
+  return without(node, [...yielding, ...servers], servers.length);
 }
 
 /** The load of a model that waits for memory on this machine, if any. */

@@ -1,8 +1,10 @@
 import { freeMiB } from '#actors/services/scheduling/machine-ledger.ts';
 import { accessBlock } from '#contract/agent/access-order.ts';
 import { forbidsExec, forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
+import { modelBarOf } from '#contract/agent/model-bars.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { holdsInputs, inputsBlock } from '#contract/data/job-sizes.ts';
+import { permits } from '#contract/inference/model-settings.ts';
 import { kernelBlock } from '#contract/jobs/kernels/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
@@ -32,7 +34,7 @@ export interface Reputation {
 }
 
 /**
- * Why this machine may not run this job, permanently or for now; null if it may. The result does not depend on other attempts. Mains power
+ * Why this machine may not run this job, permanently or for now; null if it may. Other attempts matter only to a model server. Mains power
  * is required unless the job or the machine allows battery, and an unknown power source does not count as mains.
  */
 export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Reputation | undefined, at: number): DeviceReason | null {
@@ -102,7 +104,19 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
   if (isDiskFull(vitals)) return 'diskFull';
   if (reputation?.quarantined === true) return 'quarantine';
   if (reputation !== undefined && reputation.backoffUntil > at) return 'backoff';
-  return null;
+  return demand.server === undefined ? null : serverBlock(node, demand.server);
+}
+
+/** A model server must also be where its model and its requests may be. */
+function serverBlock(node: FleetNode, { order, purpose: { scope, limits, device } }: NonNullable<Demand['server']>): DeviceReason | null {
+  if (node.runsServers !== true) return 'agentVersion';
+  if (!node.kinds.includes('inference')) return 'kind';
+  if (scope !== undefined && !mayHave(node.membership, scope)) return 'pool';
+  const traits = { trusted: node.trusted, site: node.site, pools: node.membership.pools };
+  if (!permits(limits, traits) || !permits(scope?.limits ?? {}, traits) || (device ?? node.device) !== node.device) return 'excluded';
+  if (modelBarOf(node.vitals) !== undefined) return 'owner';
+  // A machine has one replica of a model. In `roomBlock`, this rule would make a second replica evict the first.
+  return [...node.ledger.shards].some(({ serves }) => serves === order.model) ? 'slots' : null;
 }
 
 /** Why a machine that may run the job has no free capacity for it; null when it has. */
@@ -139,7 +153,7 @@ export function hasRoomAlone(node: FleetNode, demand: Demand): boolean {
 
 /** Whether only the models that give way to jobs keep an attempt from the machine. */
 export function isBlockedByModels(node: FleetNode, demand: Demand): boolean {
-  return node.ledger.models.length > 0 && roomBlock(node, demand) !== null && roomBlock(withoutModels(node), demand) === null;
+  return node.ledger.models.length > 0 && roomBlock(node, demand) !== null && roomBlock(withoutModels(node, demand), demand) === null;
 }
 
 /** The principals whose devices work or have voted on a shard. */

@@ -96,7 +96,7 @@ export class ShardAttempts {
     if (sessionEpoch < (attempt?.sessionEpoch ?? 0)) return;
     // The attempt is probably still running, so no second one starts before its session has ended. Callers wait for a
     // deployment, though, and only one of its attempts can commit.
-    if (event === 'suspect' && (hasEffects(spec) || isSession(spec)) && spec.deployment === undefined) return;
+    if (event === 'suspect' && (hasEffects(spec) || isSession(spec) || spec.server) && spec.deployment === undefined) return;
     if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
     // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
     const checkpointsStored = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;

@@ -11,7 +11,6 @@ import { fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { type Context, defineActor, type Timer } from '#runtime/actor/actor.ts';
 import { messageOf } from '#runtime/errors.ts';
-import type { Log } from '#runtime/observe/log.ts';
 
 import { DriverFailure, failureOf } from './attempt-failure.ts';
 import { AttemptFiles } from './attempt-files.ts';
@@ -41,7 +40,6 @@ export interface AttemptArgs extends ExecutionArgs, SuspensionArgs, Pick<Transfe
   readonly gridUrl: () => string;
   readonly peerService?: { readonly downloads: Transfer['peers'] } | undefined;
   readonly workFolder: string;
-  readonly log: Log;
 }
 
 function refuseCheckpoint({ command, owner, log }: AttemptArgs, { sha256, size }: Body, reason: string): void {
@@ -126,8 +124,8 @@ export const attemptActor = defineActor({
       const removal = files.remove();
       // A download or a process that is still ending may write to the folder meanwhile.
       endUse?.(() => Promise.allSettled([finishing, removal]).then(() => files.remove()));
-      // The grid gives the attempt's licences to another program once this actor has stopped.
-      if (command.confirmsStop === true && !finished) await Promise.allSettled([finishing, removal]);
+      // The grid gives the attempt's licences to another program once this actor has stopped. A server returns its home folder.
+      if ((command.confirmsStop ?? command.process?.server) !== undefined && !finished) await Promise.allSettled([finishing, removal]);
       await removal;
     });
 

@@ -27,17 +27,21 @@ import { sessionRestorer } from '#agent/interactive/restore-session.ts';
 import type { WorkspaceUpload } from '#agent/interactive/workspace/workspace-upload.ts';
 import { workerOwnerOf, type WorkerSeats } from '#agent/session/worker-seats.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { scratchMiBOf } from '#contract/jobs/process-fields.ts';
 import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
-import type { Body } from '#contract/primitives.ts';
+import { type Body, MIB } from '#contract/primitives.ts';
+import type { Log } from '#runtime/observe/log.ts';
 
 import type { AttemptFiles } from './attempt-files.ts';
 import { runChecked } from './checked-run.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
+import { withServerHome } from './server-home.ts';
 
 export interface ExecutionArgs {
   readonly command: AttemptSpec;
   readonly runner: JobRunner;
+  readonly log: Log;
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
@@ -73,7 +77,7 @@ interface ExecutionContext extends Required<Pick<PreparedAttempt, 'buildCache' |
 /** Undefined if the attempt has no use for it, or if a coordinator up to data format 2 does not name the tenant. */
 export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () => number): BuildCache | undefined {
   const { job, terms, process } = args.command;
-  if (terms === undefined || (process?.build ?? process?.environment) === undefined) return undefined;
+  if (terms === undefined || (process?.build ?? process?.environment ?? process?.server) === undefined) return undefined;
   return openBuildCache({ folder: args.cacheFolder, now, layers: args.layers }, terms.scope, transfer, (name, cache) =>
     args.jobData?.holdings.addObject(job, terms, name, cache),
   );
@@ -100,6 +104,15 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
     } finally {
       seat?.leave();
     }
+  }
+
+  function runProcess(process: PreparedProcess): Promise<DriverResult> {
+    const model = order?.server?.model;
+    if (model === undefined) return runWhenStarted(process);
+    const onLost = (error: unknown): void => args.log.warn({ model, error }, 'the home folder of a model server was not kept');
+    const place = { model, folder: `${folder}-server`, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onLost };
+    // A server has no successful end.
+    return withServerHome(place, (home) => runWhenStarted({ ...process, okExitCodes: [], server: { home, growth: args.user?.growth } }));
   }
 
   function workerIn(seat: WorkerSeat): PreparedWorker | undefined {
@@ -159,7 +172,7 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
       { ...args.user, idleSeconds: order.session.idleSeconds },
       { ...context, folder, mayDiscardResult: args.confirmEnd !== undefined },
     );
-  return order === undefined ? runWhenStarted() : withPreparedProcess(order, { ...processContext, restoreSession }, runWhenStarted);
+  return order === undefined ? runWhenStarted() : withPreparedProcess(order, { ...processContext, restoreSession }, runProcess);
 }
 
 /** Runs a request with the checkpoints that its command asks for, and from the command's checkpoint if that is valid. */

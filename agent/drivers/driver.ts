@@ -147,6 +147,8 @@ export interface PreparedProcess {
   /** The command is a persistent worker. Its request lists the files of the attempt's own layers (`Layer.isOwn`) as `files`. */
   readonly worker?: PreparedWorker | undefined;
   readonly session?: PreparedSession | undefined;
+  /** For a model server: its home folder, and how far its memory may exceed the limit. */
+  readonly server?: { readonly home: string; readonly growth: MemoryGrowth | undefined };
   /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
   readonly secrets?: readonly string[] | undefined;
   /**

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { type CheckedFile, isUnchanged, type LoadedAdapter, type ModelFile } from '#agent/inference/model-file.ts';
+import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory, type LargeBatch, largeBatchesOf } from '#contract/gguf/memory-estimate.ts';
 import { type AdapterPart, modelIdentityOf } from '#contract/inference/adapted-model.ts';
@@ -28,6 +29,7 @@ export interface OfferedUpstream {
   readonly projector?: undefined;
   readonly takesImages: boolean;
   readonly contextSize: number;
+  readonly replica?: UpstreamReport['replica'];
   readonly engine: StartEngine;
 }
 

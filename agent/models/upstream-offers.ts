@@ -16,14 +16,18 @@ export class UpstreamOffers {
   /** Undefined until a server has been asked. */
   reports: UpstreamReport[] | undefined;
   onChange = (): void => {};
-  readonly #byServer = new Map<string, readonly OfferedUpstream[]>();
+  readonly #byServer = new Map<string | object, readonly OfferedUpstream[]>();
 
   get all(): OfferedUpstream[] {
-    return [...this.#byServer.values()].flat().slice(0, MAX_OFFERED_MODELS);
+    // A long list of an upstream must not hide a server that the grid has started.
+    return [...this.#byServer.values()]
+      .flat()
+      .sort((a, b) => Number(!a.replica) - Number(!b.replica))
+      .slice(0, MAX_OFFERED_MODELS);
   }
 
   /** Replaces the models of one server. */
-  set(server: string, offers: readonly OfferedUpstream[]): void {
+  set(server: string | object, offers: readonly OfferedUpstream[]): void {
     if (offers.length === 0) this.#byServer.delete(server);
     else this.#byServer.set(server, offers);
     this.reports = this.all.map(({ file, takesImages, engine: _engine, ...offer }) => ({
@@ -36,7 +40,9 @@ export class UpstreamOffers {
 
   /** The capabilities for a new session. A coordinator up to version 0.3.0 learns of the models only from these. */
   addTo(capabilities: Capabilities): Capabilities {
-    const models = (this.reports ?? []).map((report) => ({ ...report, size: UPSTREAM_SIZE }));
+    const models = (this.reports ?? [])
+      .filter(({ replica }) => replica === undefined)
+      .map((report) => ({ ...report, size: UPSTREAM_SIZE }));
     return { ...capabilities, models: [...capabilities.models, ...models].slice(0, MAX_OFFERED_MODELS) };
   }
 }

@@ -2,9 +2,12 @@ import type { AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import type { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import type { SessionPolicy } from '#agent/interactive/policy/session-policy.ts';
 import type { UserInput } from '#agent/interactive/user-input.ts';
+import type { SandboxServer } from '#agent/models/sandbox-server.ts';
 import type { DisplaceOrder } from '#contract/agent/agent-link.ts';
 
 import type { MeasuredAttempt } from './memory-review.ts';
+import type { RunningShard } from './session.protocol.ts';
+import { reservedBy } from './within-limits.ts';
 
 /** What the agent's session knows about one of its attempts. */
 export interface SessionAttempt extends MeasuredAttempt {
@@ -14,6 +17,7 @@ export interface SessionAttempt extends MeasuredAttempt {
   readonly policy: SessionPolicy | undefined;
   /** Undefined while the attempt is too far back in the queue to fetch its files. */
   ref?: AttemptRef;
+  server?: SandboxServer | undefined;
   /** Wall clock, ms. */
   startedAt?: number;
   /** Counted in heartbeats, because some clocks continue during sleep. */
@@ -28,4 +32,19 @@ export interface SessionAttempt extends MeasuredAttempt {
    * a batch scheduler's signal may have ended it.
    */
   runsAgain?: boolean;
+}
+
+/** What the machine's user is told about an attempt that has started. */
+export function describeAttempt({
+  command,
+  startedAt = 0,
+  suspendedAt = 0,
+  memoryBytes,
+  preemption,
+  displacement,
+}: SessionAttempt): RunningShard {
+  const { job, shard, about: { name = null, tenant = null, submittedBy = null } = {} } = command;
+  const suspended = preemption?.isSuspended === true;
+  const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null, ...(displacement && { displaced: true as const }) };
+  return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended, ...kept };
 }

@@ -5,6 +5,7 @@ import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { SessionPolicy } from '#agent/interactive/policy/session-policy.ts';
 import { UserInput } from '#agent/interactive/user-input.ts';
+import { SandboxServer } from '#agent/models/sandbox-server.ts';
 import {
   type AgentHello,
   type CheckpointMessage,
@@ -16,10 +17,11 @@ import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { savingMs } from '#contract/exec/workspace.ts';
+import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
 
 import { AttemptQueue } from './attempt-queue.ts';
-import type { SessionAttempt } from './attempt-state.ts';
+import { type SessionAttempt, describeAttempt } from './attempt-state.ts';
 import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
 import { createMemoryReview } from './memory-review.ts';
@@ -140,12 +142,7 @@ export class SessionAttempts {
   }
 
   describe(): RunningShard[] {
-    return this.started().map(({ command, startedAt = 0, suspendedAt = 0, memoryBytes, preemption, displacement }) => {
-      const { job, shard, about: { name = null, tenant = null, submittedBy = null } = {} } = command;
-      const suspended = preemption?.isSuspended === true;
-      const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null, ...(displacement && { displaced: true as const }) };
-      return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended, ...kept };
-    });
+    return this.started().map(describeAttempt);
   }
 
   /** The cores that an attempt has reserved. */
@@ -247,6 +244,7 @@ export class SessionAttempts {
     if (attempt === undefined) return;
     this.#attempts.delete(key);
     attempt.lease?.close();
+    attempt.server?.withdraw();
     if (this.#queue.isWaiting(attempt)) this.#queue.remove(attempt);
     this.stopActor(fence, () => {
       if (attempt.command.confirmsStop === true) this.#parts.uplink.confirmStop(fence);
@@ -351,6 +349,17 @@ export class SessionAttempts {
     );
   }
 
+  #serverFor(command: AttemptSpec): SandboxServer | undefined {
+    const { job, fence, process } = command;
+    const { upstreams: offers, modelArgs } = this.#args;
+    const fail = (reason: string): void => {
+      this.#parts.uplink.failed(command, { reason, fault: 'program' });
+      this.stop(fence);
+    };
+    const release = (): void => this.release(command, SERVER_UNLOADED);
+    return process?.server && new SandboxServer({ job, order: process.server, host: modelArgs.host, offers, fail, release });
+  }
+
   /** False if the agent is being stopped, in which case the same signal may have ended a program early (host-signal.ts). */
   async #isProgramEndValid(maxMs?: number): Promise<boolean> {
     return (await this.#args.awaitHostSignal?.(maxMs)) === true && !this.isStopping;
@@ -420,7 +429,11 @@ export class SessionAttempts {
   #spawn(attempt: SessionAttempt, isQueued: boolean): AttemptRef {
     const { command } = attempt;
     const { fence, job, shard } = command;
-    const onStarted = (process: RunningProcess): void => void (attempt.process = process);
+    attempt.server = this.#serverFor(command);
+    const onStarted = (process: RunningProcess): void => {
+      attempt.process = process;
+      attempt.server?.started(process);
+    };
     const onMemory = (bytes: number): void => this.memory.measured(attempt, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
     const isLeaving = (): boolean => attempt.preemption?.isLeaving === true || this.#parts.drain.closing;
@@ -463,6 +476,7 @@ export class SessionAttempts {
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {
       attempt.preemption?.end();
+      attempt.server?.withdraw(true);
       if (reason === 'crashed') this.#owner.failed({ fence, job, shard, reason: 'the agent could not carry it out' });
     });
     return ref;
@@ -478,7 +492,8 @@ export class SessionAttempts {
     const isKeptDuringPause = (vitals.outsideHours === true || willDeliverResult) && command.longSuspensions === true;
     if (vitals.paused !== undefined && !isKeptDuringPause) preemption?.leave(this.#pauseReason());
     else if (cause !== null && mustRelease) preemption?.leave(RELEASE_REASONS.displaced, cause);
-    else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASE_REASONS[cause]);
+    else if (cause !== null && (command.process?.worker?.leavesAtOnce ?? command.process?.server))
+      preemption?.leave(RELEASE_REASONS[cause]);
     else preemption?.update(cause);
   }
 }

@@ -88,6 +88,9 @@ export const WORKSPACES = 'workspaces';
 /** The agent understands `GenerationRequest.givenFields`. */
 export const GIVEN_FIELDS = 'given-fields';
 
+/** The agent understands `server` in a command. */
+export const MODEL_SERVERS = 'model-servers';
+
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and 0.3.0 has 2. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -114,6 +117,7 @@ const LEVELS: readonly (readonly string[])[] = [
     CONFIRMED_STOPS,
     WORKSPACES,
     GIVEN_FIELDS,
+    MODEL_SERVERS,
   ],
 ];
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { Label, Sha256 } from '../primitives.ts';
+import { JobId, Label, Sha256 } from '../primitives.ts';
 
 export const MAX_OFFERED_MODELS = 256;
 
@@ -11,5 +11,7 @@ export const UpstreamReport = z.object({
   contextSize: z.int().positive(),
   sequences: z.int().min(1).max(4096),
   images: z.boolean(),
+  /** For a server that the grid has started: its job, and how long its command took until it answered. */
+  replica: z.object({ job: JobId, startMs: z.number().nonnegative() }).optional(),
 });
 export type UpstreamReport = z.infer<typeof UpstreamReport>;

@@ -7,6 +7,7 @@ import { isRecord, parseJson } from '../json-value.ts';
 import { PoolNames } from '../pools/pool-names.ts';
 import { DeviceId, Label, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
+import type { ServerReport } from './model-server.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
 import { EFFORT_LEVELS, EFFORT_VARIABLES } from './reasoning-effort.ts';
 import type { ModelTrial } from './model-trial.ts';
@@ -202,6 +203,8 @@ export interface ModelReport {
   readonly projector: { readonly sha256: string; readonly size: number } | null;
   /** True if the grid stores the file, so that devices can download it. */
   readonly stored: boolean;
+  /** For a model whose server the grid starts. */
+  readonly server?: ServerReport;
   readonly source: string | null;
   readonly createdAt: number | null;
   readonly facts: ModelFacts | null;

@@ -8,6 +8,7 @@ import { type BuildOrder, EnvironmentRequest } from '../environments/environment
 import { type EnvironmentBuild, type EnvironmentForm, fitsPlatforms } from '../environments/job-platforms.ts';
 import { fitsSession, SESSION_FIELDS } from '../exec/session.ts';
 import { Project } from '../exec/workspace.ts';
+import type { ReplicaPurpose, ServerOrder } from '../inference/model-server.ts';
 import { JobId, Label, MAX_SHARDS, ObjectRef } from '../primitives.ts';
 import { findUnstorableText } from '../unstorable-text.ts';
 import { FileRoles } from './spec/file-roles.ts';
@@ -207,6 +208,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly workerGroup?: string | undefined;
   /** Only the coordinator creates such jobs: the id of the deployment whose turns are its shards. */
   readonly deployment?: string | undefined;
+  /** Only the coordinator creates such jobs: a replica of a model server. */
+  readonly server?: { readonly order: ServerOrder; readonly purpose: ReplicaPurpose } | undefined;
   /** Only the coordinator sets this, for the jobs of a schedule's run. */
   readonly schedule?: { readonly name: string; readonly dueAt: number } | undefined;
 };
@@ -248,7 +251,7 @@ export function hasRandomIds(spec: JobSpec): boolean {
 
 /** Whether agents are asked to record which files the job's command did not find. Nobody would read the records of the grid's own jobs. */
 export function isWatched({ id, spec }: { readonly id: string; readonly spec: JobSpec }): boolean {
-  const isInternal = spec.build !== undefined || spec.deployment !== undefined || isPrivateJob(id);
+  const isInternal = (spec.build ?? spec.deployment ?? spec.server) !== undefined || isPrivateJob(id);
   return spec.run !== undefined && spec.watch !== false && !isInternal;
 }
 

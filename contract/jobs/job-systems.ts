@@ -34,13 +34,13 @@ export function environmentsOf({
 export function needsLinux(spec: JobSpec): boolean {
   const { module, merge, environment, run } = spec;
   const hasImage = environment !== undefined && imageOf(environment) !== undefined;
-  return module !== undefined || merge !== undefined || hasImage || hasAccess(spec) || isLinuxOnlyWorker(run);
+  return module !== undefined || merge !== undefined || hasImage || hasAccess(spec) || isLinuxOnlyWorker(run) || spec.server !== undefined;
 }
 
 /** Whether the job needs Linux namespaces, for an image, shared folders or a network. The reduced sandbox (grade `own`) has none. */
 export function needsFullSandbox(spec: JobSpec): boolean {
   const { kind, mounts = [], network, build, environment = build?.request, builtEnvironment } = spec;
   const hasImage = builtEnvironment?.layout === 'root' || (environment !== undefined && imageOf(environment) !== undefined);
-  const hasNetwork = network?.grid === true || (network?.allow?.length ?? 0) > 0;
+  const hasNetwork = spec.server !== undefined || network?.grid === true || (network?.allow?.length ?? 0) > 0;
   return kind === 'process' && (hasImage || captureIn(spec.env) !== undefined || mounts.length > 0 || hasNetwork);
 }

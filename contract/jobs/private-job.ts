@@ -17,3 +17,20 @@ export function privateJobId(uuid: string): string {
 export function isPrivateJob(id: string): boolean {
   return id.startsWith(PREFIX);
 }
+
+/** The second and third group of the id of a model server's replica. Such a job sees all tenants' prompts, so it exists only for admins. */
+export const SERVER_JOB_MARK = '-5e4e-85e4-';
+
+/** @param hex at least 23 hexadecimal digits */
+export function serverJobId(hex: string): string {
+  return `${hex.slice(0, 8)}${SERVER_JOB_MARK}8${hex.slice(8, 11)}-${hex.slice(11, 23)}`;
+}
+
+export function isServerJob(id: string): boolean {
+  return id.startsWith(SERVER_JOB_MARK, 8);
+}
+
+/** Whether a key that is limited to this tenant may see the job. Null stands for an admin. */
+export function isVisibleTo(tenant: string | null, id: string, owner: string): boolean {
+  return tenant === null || (owner === tenant && !isServerJob(id));
+}

@@ -199,4 +199,4 @@ export type JobWait = z.infer<typeof JobWait>;
 /**
  * Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets.
  */
-export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'pool' | 'agentVersion';
+export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'server' | 'pool' | 'agentVersion';

@@ -14,6 +14,7 @@ import {
   type PullReport,
   UnloadModel,
 } from '../inference/models.ts';
+import { ServeModel } from '../inference/serve-model.ts';
 import { ADMINS, AUDITORS, json, type Routes, VIEWERS } from './route.ts';
 
 const ByName = z.object({ name: ModelName });
@@ -86,7 +87,7 @@ export const MODEL_MANAGEMENT_ROUTES = {
   },
   'DELETE /api/models/:name': {
     id: 'removeModel',
-    summary: 'Remove a stored model',
+    summary: 'Remove a stored model or a model server',
     roles: ADMINS,
     params: ByName,
     response: json<{ offeredBy?: string[] }>(),
@@ -115,6 +116,15 @@ export const MODEL_MANAGEMENT_ROUTES = {
     body: ConfigureModel,
     response: json<Partial<ModelReport> & { name: string; settings: ModelSettings }>(),
     audit: ['models', 'change/changed the settings of the model {target}'],
+  },
+  'PUT /api/models/:name/server': {
+    id: 'serveModel',
+    summary: 'Register or replace a model whose server the grid starts on demand',
+    roles: ADMINS,
+    params: ByName,
+    body: ServeModel,
+    response: json<ModelReport>(),
+    audit: ['models', 'register/registered the model server {target}'],
   },
   'POST /api/models/:name/load': {
     id: 'loadModel',

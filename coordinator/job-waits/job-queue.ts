@@ -4,7 +4,7 @@ import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
 import { isSamePerson, ownerOf } from '#contract/api/person.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import { reservationOf } from '#contract/jobs/requirements.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import type { JobWait, Obstacle } from '#contract/jobs/why-pending.ts';
@@ -27,6 +27,7 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
     'long shards would lose their progress if they gave up their memory or GPU; ask for less, or ask their owner to save checkpoints',
   effects: 'shards with a network or secrets are interrupted only if their owner gave `--retries`',
   session: 'sessions are never interrupted; they end when they are idle, or when their owner cancels them',
+  server: 'a model server is in use or kept loaded; an admin stops it with `corpgrid models unload`',
   pool: 'the machines’ pool forbids it; an admin allows it with `corpgrid pools set POOL --make-room on`',
   agentVersion: 'the agents are too old to suspend shards for it; an admin can upgrade them',
 };
@@ -64,7 +65,7 @@ export class JobQueue {
     const holders = await this.#readJobs(holderIds.slice(0, MAX_HOLDERS));
     const [job] = await this.#readJobs([id]);
     if (job === undefined || holders.length === 0) return undefined;
-    const isVisible = (other: KnownJob): boolean => other.tenant === job.tenant && !isPrivateJob(other.id);
+    const isVisible = (other: KnownJob): boolean => isVisibleTo(job.tenant, other.id, other.tenant) && !isPrivateJob(other.id);
     const visible = holders.filter(isVisible);
     const sumOf = (jobs: readonly KnownJob[]): number => jobs.reduce((sum, other) => sum + shardsOf(other.id), 0);
     // A job is named only if the jobs that the user may see have at least half of the running shards.

@@ -13,9 +13,12 @@ import { GridError } from '#runtime/errors.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 import { mayCall } from '../inference/model-names.ts';
+import { saveServer } from './save-server.ts';
 
 /** The models that the grid serves or could serve. Any key may list them; only administrators may change them. */
-export function modelRoutes(serve: Serve, { models, deviceService, services }: GatewayArgs): void {
+export function modelRoutes(serve: Serve, args: GatewayArgs): void {
+  const { models, deviceService, services } = args;
+
   serve('GET /api/models', async ({ by }) => {
     const reports = await models.list(undefined, SLOW_ASK);
     const listed = await withPlans(
@@ -51,12 +54,18 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
     return found === null ? changed : reportOf(found.pool);
   });
 
+  serve('PUT /api/models/:name/server', async ({ params: { name }, body, by }) => {
+    await saveServer(args, name, body, by);
+    return reportOf(await poolOf(name));
+  });
+
   serve('POST /api/models/:name/load', async ({ params: { name }, body: { device, split, forTrial } }) => {
     if (split !== undefined) await forceSplit(name, split, device);
     const pool = await poolOf(name);
     const before = await pool.report(undefined, SLOW_ASK);
     // Without a device, one replica anywhere is what was asked for.
     if (device === undefined && before.replicas.some(({ state }) => state !== 'offered' && state !== 'failed')) return reportOf(pool);
+    if (device !== undefined && before.server !== undefined) await deviceService.find(device);
     await pool.load({ device, forTrial }, SLOW_ASK);
     return reportOf(pool);
   });
@@ -101,7 +110,7 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
     return reports.map((report) => {
       const { model, stored, settings = DEFAULT_SETTINGS } = report;
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
-      return { ...modelReport(report), ...waitingOf(report, by), ...(split && { split }) };
+      return { ...modelReport(report), ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };
     });
   }
 
@@ -114,6 +123,11 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
 
 export function unknownModel(name: string): GridError {
   return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
+}
+
+/** A server's command may hold a password, and its log any tenant's prompt. */
+function serverOf({ server }: PoolReport, by: Principal | undefined): Pick<ModelReport, 'server'> | undefined {
+  return server && { server: by === undefined || by.role === 'admin' ? server : { state: server.state } };
 }
 
 /** The requests that lack a machine. Only admins see those of other tenants, because the reason names the tenant's device pools. */

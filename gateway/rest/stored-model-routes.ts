@@ -13,7 +13,7 @@ const CHECK_TIMEOUT = { timeoutMs: 600_000 };
 const PREVIEW_TIMEOUT = { timeoutMs: 60_000 };
 
 /** Adds models to the grid's store, and removes them. Only for administrators. */
-export function storedModelRoutes(serve: Serve, { models, modelDownloads }: GatewayArgs): void {
+export function storedModelRoutes(serve: Serve, { models, modelDownloads, services }: GatewayArgs): void {
   serve('POST /api/models', async ({ body, by }) => {
     const { name, sha256, size } = await modelDownloads.add({ ...body, tenant: by.tenant }, CHECK_TIMEOUT);
     return { name, sha256, size };
@@ -43,7 +43,9 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads }: Gate
   });
 
   serve('DELETE /api/models/:name', async ({ params: { name } }) => {
-    const removed = await modelDownloads.remove(name, SLOW_ASK);
+    const wasServer = await services.store.removeModelServer(name);
+    if (wasServer) models.removed(name);
+    const removed = wasServer || (await modelDownloads.remove(name, SLOW_ASK));
     const left = (await models.list(undefined, SLOW_ASK)).find(({ model }) => model.name === name);
     const offeredBy = left?.replicas.map(({ device }) => device) ?? [];
     if (removed) return { name, removed, offeredBy };

@@ -7,6 +7,7 @@ import { hideModels } from '#contract/inference/hidden-models.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { JOBS_AT_ONCE, JobsBefore } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
+import { isServerJob } from '#contract/jobs/private-job.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -147,7 +148,8 @@ export function openJobSocket(
         if (hasRoom(room)) emitJob([room], 'job', delta);
       },
       jobChanged(summary) {
-        if (summary.isOfDeployment !== true) emitJob(['tenants', `tenant:${summary.tenant}`], 'jobs:changed', summary);
+        const rooms = isServerJob(summary.id) ? ['tenants'] : ['tenants', `tenant:${summary.tenant}`];
+        if (summary.isOfDeployment !== true) emitJob(rooms, 'jobs:changed', summary);
       },
       // Sent to all tenants: the ids are random, and their jobs no longer exist.
       jobsGone: (ids) => void io.emit('jobs:gone', ids),

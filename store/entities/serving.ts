@@ -48,6 +48,16 @@ export const ModelSetting = defineEntity({
   },
 });
 
+/** A model whose server the grid starts on demand. */
+export const ModelServer = defineEntity({
+  name: 'ModelServer',
+  tableName: 'model_servers',
+  properties: {
+    name: p.text().primary(),
+    server: p.json(),
+  },
+});
+
 /** Token usage. Each completion is counted once. */
 export const Usage = defineEntity({
   name: 'Usage',

@@ -1,7 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { SKIPPED } from '#contract/jobs/needs.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isServerJob } from '#contract/jobs/private-job.ts';
 
 import { interruptionsField } from '../job-tally.ts';
 import type { NoticeMethods, NoticeRow, StoredTarget } from '../notices.ts';
@@ -30,7 +30,7 @@ function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
 export function notifyOfJob(job: string): RawBuilder<unknown> {
   return insertFor(sql`
     select tenant, 'job.' || state, id, spec ->> 'name', reason, finished_at, notify, warning, spec -> 'schedule' ->> 'name' from jobs
-    where id = ${job}::uuid and not ${isPrivateJob(job)}::boolean and deployment is null and spec -> 'build' is null
+    where id = ${job}::uuid and not ${isPrivateJob(job) || isServerJob(job)}::boolean and deployment is null and spec -> 'build' is null
       and reason is distinct from ${SKIPPED}
   `);
 }

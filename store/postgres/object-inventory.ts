@@ -22,6 +22,7 @@ const REFERRERS = sql`
     'model ' || name from stored_models
   union all select (regexp_matches(versions::text, '[0-9a-f]{64}', 'g'))[1], 'deployment ' || name from deployments
   union all select (regexp_matches(steps::text, '[0-9a-f]{64}', 'g'))[1], 'schedule ' || name from schedules
+  union all select (regexp_matches(server ->> 'spec', '[0-9a-f]{64}', 'g'))[1], 'model ' || name from model_servers
   union all select sha256, 'file ' || id from api_files
   union all select list, 'chunk list of ' || sha256 from chunk_lists
   union all select built->'archive'->>'sha256', 'environment ' || id from environments where built is not null

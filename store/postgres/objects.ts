@@ -53,6 +53,7 @@ export const REFERENCED_OBJECTS = sql`
   union all select unnest(array[projector->>'sha256', projector->>'chunks']) from stored_models where projector is not null
   union all select (regexp_matches(versions::text, '[0-9a-f]{64}', 'g'))[1] from deployments
   union all select (regexp_matches(steps::text, '[0-9a-f]{64}', 'g'))[1] from schedules
+  union all select (regexp_matches(server ->> 'spec', '[0-9a-f]{64}', 'g'))[1] from model_servers
   union all select sha256 from api_files
   union all select list from chunk_lists
   union all select built->'archive'->>'sha256' from environments where built is not null

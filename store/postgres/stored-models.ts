@@ -2,7 +2,7 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 
 import { ModelSetting, StoredModel } from '../entities/serving.ts';
-import type { ModelSettingsRow, StoredModelMethods, StoredModelRow } from '../stored-models.ts';
+import type { ModelSettingsRow, StoredModelMethods, StoredModelRow, ModelServerRow } from '../stored-models.ts';
 import { type Database, inTransaction, type Queryable } from './transaction.ts';
 
 export function storedModelMethods(db: Database, orm: MikroORM): StoredModelMethods {
@@ -11,11 +11,11 @@ export function storedModelMethods(db: Database, orm: MikroORM): StoredModelMeth
     async storeModel(m) {
       const { rows } = await sql`
         insert into stored_models (name, sha256, size, chunks, header, adapter, projector, context_size, source, created_at)
-        values (
+        select
           ${m.name}, ${m.sha256}, ${m.size}, ${m.chunks}, ${JSON.stringify(m.header)}::jsonb,
           ${m.adapter && JSON.stringify(m.adapter)}::jsonb, ${m.projector ? JSON.stringify(m.projector) : null}::jsonb,
           ${m.contextSize}, ${m.source}, ${m.createdAt}
-        )
+        where not exists (select from model_servers where name = ${m.name})
         on conflict (name) do update set
           projector = coalesce(excluded.projector, stored_models.projector), source = excluded.source, context_size = excluded.context_size,
           trial = null
@@ -42,6 +42,32 @@ export function storedModelMethods(db: Database, orm: MikroORM): StoredModelMeth
       // The settings are deleted first, so that a failure between the two statements leaves no settings for a later model of this name.
       await em.nativeDelete(ModelSetting, { name });
       return (await em.nativeDelete(StoredModel, { name })) === 1 ? row : null;
+    },
+    async listModelServers() {
+      const { rows } = await sql<{ server: ModelServerRow }>`select server from model_servers order by name`.execute(db);
+      return rows.map(({ server }) => server);
+    },
+    async saveModelServer(server) {
+      const name = server.order.model;
+      const { rows } = await sql`
+        insert into model_servers (name, server) select ${name}, ${JSON.stringify(server)}::jsonb
+        where not exists (select from stored_models where name = ${name})
+        on conflict (name) do update set server = excluded.server returning name
+      `.execute(db);
+      return rows.length === 1;
+    },
+    async saveServerTraits(sha256, traits) {
+      await sql`
+        update model_servers set server = server || ${JSON.stringify({ traits })}::jsonb where server -> 'order' ->> 'sha256' = ${sha256}
+      `.execute(db);
+    },
+    async removeModelServer(name) {
+      const { rows } = await sql`
+        with removed as (delete from model_servers where name = ${name} returning name),
+          unset as (delete from model_settings where name in (select name from removed))
+        select name from removed
+      `.execute(db);
+      return rows.length === 1;
     },
     listModelSettings: () => listModelSettings(db),
     changeModelSettings(name, change) {

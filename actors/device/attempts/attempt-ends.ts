@@ -4,6 +4,7 @@ import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { causeInText } from '#contract/agent/legacy/failure-texts.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { type AttemptMemory, CROWDED } from '#contract/agent/auto-memory.ts';
+import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 
 type Ended = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 
@@ -25,7 +26,9 @@ export function attemptEndOf(
   mayRelease: boolean,
 ): Pick<AttemptEvent, 'event' | 'damagedObject'> & { readonly outcome: AttemptOutcome } {
   if (message.type === 'attemptReleased')
-    return mayRelease || message.reason === ENTERED ? { event: 'released', outcome: 'none' } : { event: 'failed', outcome: 'failed' };
+    return mayRelease || [ENTERED, SERVER_UNLOADED].includes(message.reason)
+      ? { event: 'released', outcome: 'none' }
+      : { event: 'failed', outcome: 'failed' };
   const { code, object } = message.cause ?? causeInText(message.reason);
   // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement backs off from it.
   if (code === 'stale-epoch') return { event: 'released', outcome: 'unserved' };

@@ -23,6 +23,7 @@ interface ServedModel {
   readonly pool: ModelPoolRef;
   readonly order: LoadCommand;
   readonly planFor: PlannedLoad['planFor'];
+  readonly isServer: LoadOrder['isServer'];
   state: DeviceSummary['models'][number];
   /** What the pool was last told about the replica's saved conversations. */
   saved?: SavedUse | undefined;
@@ -154,12 +155,14 @@ export class DeviceModels {
     const { need, planFor } = planLoad(given, this.#capabilities);
     this.#reloads.delete(model);
     // The name now belongs to another file or other settings. Unload the old replica first, so that its memory counts as free.
-    if ((this.#served.get(model)?.pool ?? pool) !== pool) this.unload(model);
+    if ((this.#served.get(model)?.pool ?? pool) !== pool && given.isServer !== true) this.unload(model);
     const order = { type: 'loadModel', model, sha256, ...(file === undefined ? {} : { file }) } as const;
-    this.#served.set(model, { pool, order, planFor, state: { name: model, state: 'loading', memoryBytes: 0 } });
+    this.#served.set(model, { pool, order, planFor, isServer: given.isServer, state: { name: model, state: 'loading', memoryBytes: 0 } });
     if (file?.adapter !== undefined && !this.#takesAdapters)
       return this.notLoaded(model, 'its agent is too old for models with an adapter');
-    this.memory.want(model, { ...need, ...given.urgency });
+    if (given.isServer !== true) return this.memory.want(model, { ...need, ...given.urgency });
+    this.memory.state(model, 'unloaded', 0);
+    this.#sendLoad(model, [], {});
   }
 
   /** Does nothing if `requester` is given and the name belongs to another pool. */
@@ -219,7 +222,9 @@ export class DeviceModels {
     const served = this.#served.get(model);
     const shouldTellPool = this.memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);
     if (served === undefined) return state === 'ready' ? this.#onUnrequestedModel(model) : undefined;
-    served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
+    // The engine of a model server fails whenever its job ends.
+    const shown = served.isServer && state === 'failed' ? 'unloaded' : state;
+    served.state = { name: model, state: shown, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
     if (!shouldTellPool) return;
     const engine = placement?.engine ?? this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
     served.pool.state({

@@ -6,6 +6,8 @@ import {
   type MachineLedger,
   removeClaim,
   useOf,
+  modelsGivingWay,
+  serversOf,
 } from '#actors/services/scheduling/machine-ledger.ts';
 import type { MemoryClaimant, MemoryObstacle, Holders, EvictionTerms, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
@@ -113,7 +115,7 @@ export class ModelMemory {
 
   /** The bytes of each pool that a load could have without these claims. */
   #freeWithout(gone: readonly ResourceClaim[], claimant?: MemoryClaimant, countsForeign = true): number[] {
-    const ledger = ledgerWithout(this.#ledger, gone);
+    const ledger = ledgerWithout(this.#ledger, [...new Set([...gone, ...serversOf(this.#ledger, gone)])]);
     return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
       const use = useOf(ledger, gpu);
       use.shardsMiB = Math.max(use.shardsMiB, this.#keptForJobs(at, claimant) / MIB);
@@ -174,15 +176,17 @@ export class ModelMemory {
     this.#changed();
   }
 
-  /** Evicts the models that keep a shard from this claim, as far as they give way to jobs. */
-  freeForJob(claim: ResourceClaim): void {
+  /** Evicts the models that keep a shard from this claim, as far as they give way to it. `servers` must leave in any case. */
+  freeForJob(claim: ResourceClaim, claimant: MemoryClaimant = 'job', servers: readonly string[] = []): void {
+    for (const [model, resident] of this.#residents)
+      if (servers.includes(model) && resident.state === 'ready') this.#evict(model, resident, claimant, 'job');
     const needs = this.#pools.map(({ gpu }) => partOf(claim, gpu) * MIB);
-    const most = this.#freeWithout(this.#ledger.models.filter(({ model }) => model?.givesWayToJobs));
+    const most = this.#freeWithout(modelsGivingWay(this.#ledger, claimant));
     this.#recentJobs = { bytesByPool: needs.map((bytes, at) => bytes + (this.#jobBytes[at] ?? 0)), at: this.#now() };
     this.#changed();
     const fits: LoadChoice = (free) =>
       free.every((bytes, at) => bytes >= Math.min(needs[at] ?? 0, most[at] ?? 0)) ? { bytesByPool: needs } : null;
-    this.#tryEvictFor(fits, { claimant: 'job', waits: true });
+    this.#tryEvictFor(fits, { claimant, waits: true }, 'job');
   }
 
   /** Whether generations of the model are running. */
@@ -327,7 +331,7 @@ export class ModelMemory {
       diskMiB: 0,
       memoryMiB: parts.find(({ gpu }) => gpu === null)?.mib ?? 0,
       gpus: parts.flatMap(({ gpu, mib }) => (gpu === null ? [] : { index: gpu, memoryMiB: mib })),
-      model: { words: holderName(model, terms), givesWayToJobs: terms?.givesWayTo.includes('job') === true },
+      model: { name: model, words: holderName(model, terms), givesWayTo: terms?.givesWayTo ?? [] },
     });
     this.#residents.set(model, resident);
   }
@@ -447,19 +451,21 @@ export class ModelMemory {
   }
 
   /** Evicts the models that give way, to make this choice fit. Returns false if evicting all of them would not be enough. */
-  #tryEvictFor(choice: LoadChoice, urgency: Urgency): boolean {
+  #tryEvictFor(choice: LoadChoice, urgency: Urgency, evictedFor = urgency.claimant): boolean {
     const going = [...this.#residents].filter(([, { state }]) => state === 'leaving' || state === 'yielding');
     const candidates = [...this.#residents].filter(
       ([, resident]) => resident.state === 'ready' && !resident.hasRefusedEviction && mayEvict(resident, urgency),
     );
     candidates.sort(([, a], [, b]) => a.busy - b.busy || a.used - b.used);
-    const evicted = mustLeave(candidates, (gone) => choice(this.#freeWithout(claimsOf([...going, ...gone]), urgency.claimant)) !== null);
-    for (const [model, resident] of evicted ?? []) {
-      resident.state = 'yielding';
-      resident.evictedFor = urgency.claimant;
-      this.#events.requestEviction(model, urgency.claimant);
-    }
+    const evicted = mustLeave(candidates, (gone) => choice(this.#freeWithout(claimsOf([...going, ...gone]), evictedFor)) !== null);
+    for (const [model, resident] of evicted ?? []) this.#evict(model, resident, urgency.claimant, evictedFor);
     return evicted !== null;
+  }
+
+  #evict(model: string, resident: Resident, claimant: Urgency['claimant'], evictedFor: Urgency['claimant']): void {
+    resident.state = 'yielding';
+    resident.evictedFor = evictedFor;
+    this.#events.requestEviction(model, claimant);
   }
 
   holders(claimant?: MemoryClaimant): Holders {

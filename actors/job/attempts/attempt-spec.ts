@@ -226,7 +226,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(isWatched(job) && { watch: true }),
     ...(spec.exactCores && { exactCores: true }),
     ...(hasRandomIds(spec) && { randomIds: true }),
-    ...(isSession(spec) && hasAutoMemory(spec) && { growsMemory: true }),
+    ...((isSession(spec) || spec.server !== undefined) && hasAutoMemory(spec) && { growsMemory: true }),
     ...(usesCountedResources(spec) && { confirmsStop: true }),
     through: toleratedDisturbances(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },

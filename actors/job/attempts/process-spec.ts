@@ -69,6 +69,7 @@ export async function processSpecOf(
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),
     ...(spec.publish && { session: { idleSeconds: spec.idleStopSeconds ?? DEFAULT_IDLE_SECONDS } }),
+    ...(spec.server && { server: spec.server.order }),
     ...(spec.worker && {
       worker: {
         ...spec.worker,

@@ -16,9 +16,15 @@ export function isOwedOne(job: PlaceableJob, rival: PlaceableJob): boolean {
   return personOf(job) === personOf(rival) ? isAwaited : isBuild || (cores <= 1 && gpus === 0 && memoryMiB <= SMALL_SHARD_MIB);
 }
 
+export function isRequested({ demand }: PlaceableJob): boolean {
+  return demand.server?.purpose.claimant === 'request';
+}
+
 /** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
 export function precedence(shares: Shares, job: PlaceableJob, rival: PlaceableJob, lost: ShareUsage = NO_USAGE): number {
   if (job.job === rival.job) return 0;
+  // A model serves everyone, so no share delays the server for which requests wait. Such servers take turns.
+  if (isRequested(job) || isRequested(rival)) return Number(isRequested(rival)) - Number(isRequested(job)) || byUrgency(job, rival);
   if (precedesOwnWork(shares, job, rival)) return -1;
   if (precedesOwnWork(shares, rival, job)) return 1;
   const own = shares.shareAgainst(job, rival);

@@ -23,7 +23,7 @@ export function couldServe(node: FleetNode, demand: Demand): boolean {
   const cores = Math.min(node.cores, ceilings.cores);
   const memoryMiB = Math.min(node.memoryMiB, ceilings.memoryMiB);
   if (demand.gpus === 0 && demand.cores * slots <= cores && demand.memoryMiB * slots <= memoryMiB) return false;
-  return hasRoomAlone(withoutModels(node), demand);
+  return hasRoomAlone(withoutModels(node, demand), demand);
 }
 
 /** Reserves the machine in `able` that should have room first. Among them a person has one reservation with GPUs, and one without. */

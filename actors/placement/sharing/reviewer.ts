@@ -1,7 +1,10 @@
+import { modelsGivingWay, serversOf } from '#actors/services/scheduling/machine-ledger.ts';
+import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 
+import { claimantOf } from '../demand.ts';
 import type { DeviceSessions } from '../device-sessions.ts';
-import { charge, type FleetNode, withoutModels } from '../fleet-node.ts';
+import { charge, type FleetNode, withoutModels, without } from '../fleet-node.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';
 import type { PlacementState } from '../placement.state.ts';
@@ -171,9 +174,15 @@ export class Reviewer {
     const { reservations, held } = this.#placement;
     for (const node of new Set([...reservations.granted.keys(), ...reservations.collecting.keys(), ...held.displaced.keys()])) {
       if (node.ledger.models.length === 0) continue;
-      const view = withoutModels(node);
-      const lender = reservations.lendersOn(node).find((one) => !fits(node, one) && fits(view, one));
-      if (lender !== undefined) this.#sessions.refOf(node.device)?.freeForJob(charge(view, lender.demand));
+      const lender = reservations.lendersOn(node).find((one) => !fits(node, one) && fits(withoutModels(node, one.demand), one));
+      if (lender === undefined) continue;
+      const claimant = claimantOf(lender.demand);
+      const models = modelsGivingWay(node.ledger, claimant);
+      // The device knows only memory, and a model server also holds a slot and cores.
+      const servers =
+        mustLeave(serversOf(node.ledger, models), (gone) => fits(without(node, [...models, ...gone], gone.length), lender)) ?? [];
+      const claim = charge(without(node, [...models, ...servers]), lender.demand);
+      this.#sessions.refOf(node.device)?.freeForJob({ claim, claimant, servers: servers.flatMap(({ serves }) => serves ?? []) });
     }
   }
 

@@ -5,14 +5,15 @@ import type { Demand } from '../demand.ts';
 import type { FleetNode } from '../fleet-node.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, ranMsOf } from '../lease.ts';
-import { isOwedOne, precedence } from './line.ts';
+import { isOwedOne, isRequested, precedence } from './line.ts';
 import { precedesOwnWork } from './sessions.ts';
 import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 
 /** Who may take room from whom (decision 0096). `holder` is the job that has the room, and `lost` is all that its party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
-export function interruptionBar(node: FleetNode, { mayInterrupt, isSession }: Demand): Obstacle | null {
+export function interruptionBar(node: FleetNode, { mayInterrupt, isSession, server }: Demand): Obstacle | null {
+  if (server !== undefined) return 'server';
   if (isSession === true) return 'session';
   if (!makesRoom(node.membership)) return 'pool';
   if (!node.displaces) return 'agentVersion';
@@ -28,7 +29,7 @@ export function mayRelease(lease: ChargedLease, now: number, youngMs: number): b
 
 export function mayTake(shares: Shares, job: PlaceableJob, holder: PlaceableJob, lost: ShareUsage): boolean {
   if (job.job === holder.job) return false;
-  if (precedesOwnWork(shares, job, holder)) return true;
+  if (isRequested(job) || precedesOwnWork(shares, job, holder)) return true;
   const own = shares.shareAgainst(job, holder);
   const left = shares.shareAgainst(holder, job, lost, -1);
   if (own === 0 && left > 0 && isOwedOne(job, holder)) return true;

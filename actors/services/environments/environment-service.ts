@@ -5,7 +5,7 @@ import type { EnvironmentSummary } from '#contract/api/environments.ts';
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { Clock } from '#runtime/actor/host.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
@@ -75,7 +75,7 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
     },
     async lockOfJob(id, tenant) {
       const job = await store.findJob(id);
-      if (job === null || isPrivateJob(id) || (tenant !== null && job.tenant !== tenant)) {
+      if (job === null || isPrivateJob(id) || !isVisibleTo(tenant, job.id, job.tenant)) {
         throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
       }
       const { environment, builtEnvironment } = job.spec;

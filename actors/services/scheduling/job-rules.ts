@@ -21,8 +21,8 @@ interface ReportedFailure {
 }
 
 /** Whether callers wait for the job's attempts, which therefore move at once instead of being suspended. */
-export function isInteractive({ deployment, open }: JobSpec): boolean {
-  return deployment !== undefined || open?.calls !== undefined;
+export function isInteractive({ deployment, open, server }: JobSpec): boolean {
+  return (deployment ?? open?.calls ?? server) !== undefined;
 }
 
 /** Whether two attempts of a shard may run at once on purpose. */

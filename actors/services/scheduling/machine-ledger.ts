@@ -2,6 +2,8 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
 
+import type { MemoryClaimant } from './memory-rule.ts';
+
 /** What one attempt or one model holds of a machine. */
 export interface ResourceClaim {
   readonly cores: number;
@@ -10,7 +12,9 @@ export interface ResourceClaim {
   readonly inputMiB?: number | undefined;
   readonly gpus: readonly { readonly index: number; readonly memoryMiB: number }[];
   /** Absent for an attempt. `words` name the model in messages. */
-  readonly model?: { readonly words: string; readonly givesWayToJobs: boolean };
+  readonly model?: { readonly name: string; readonly words: string; readonly givesWayTo: readonly MemoryClaimant[] };
+  /** For the attempt of a model server: its model. The attempt ends when that is unloaded. */
+  readonly serves?: string;
 }
 
 /** The use of the main memory or of one GPU's memory. A fraction of a MiB is a whole number of bytes, so the sums are exact. */
@@ -77,6 +81,15 @@ export function removeClaim(ledger: MachineLedger, claim: ResourceClaim): void {
   if (claim.model === undefined) ledger.shards.delete(claim);
   else ledger.models = ledger.models.filter((other) => other !== claim);
   count(ledger, claim, -1);
+}
+
+/** The claims of the attempts that serve these models. */
+export function serversOf({ shards }: MachineLedger, models: readonly ResourceClaim[]): ResourceClaim[] {
+  return [...shards].filter(({ serves }) => serves !== undefined && models.some(({ model }) => model?.name === serves));
+}
+
+export function modelsGivingWay({ models }: MachineLedger, to: MemoryClaimant): ResourceClaim[] {
+  return models.filter(({ model }) => model?.givesWayTo.includes(to));
 }
 
 /** A copy in which these amounts are free. An amount may be a part of a shard's claim, so the copy has only the sums of the shards. */

@@ -60,7 +60,7 @@ export function environmentOf(
   let settings = withSettings(tree.environment, {
     // Python would otherwise hold back its output until it exits, and the live log would stay empty.
     PYTHONUNBUFFERED: '1',
-    ...(process !== undefined && runtimeSettings(process.cores, process.session?.growth?.maxMiB ?? limits.memoryMiB)),
+    ...(process !== undefined && runtimeSettings(process.cores, (process.session ?? process.server)?.growth?.maxMiB ?? limits.memoryMiB)),
   });
   let own = { ...(process?.environment === undefined ? gpus?.environment : variablesOf(process.environment, tree, gpus)) };
   let given = process?.env;
@@ -76,7 +76,7 @@ export function environmentOf(
   // The CLI recommends these values for Slurm scripts, and a sandbox without mounts has the folders elsewhere.
   if (given?.['SLURM_SUBMIT_DIR'] === '/work') given = { ...given, SLURM_SUBMIT_DIR: settings['PWD'] ?? '.' };
   if (given?.['SLURM_TMPDIR'] === '/tmp') given = { ...given, SLURM_TMPDIR: settings['TMPDIR'] ?? '.' };
-  if (process?.session?.workspace?.home !== undefined) own['HOME'] = HOME_PATH;
+  if ((process?.session?.workspace ?? process?.server)?.home !== undefined) own['HOME'] = HOME_PATH;
   const hasDirectory = checkpoints !== undefined && process?.session === undefined;
   return withSettings(settings, { ...own, ...(hasDirectory && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }), ...given });
 }

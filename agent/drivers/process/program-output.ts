@@ -46,7 +46,7 @@ export interface ProgramOutput {
 export function createProgramOutput(request: PreparedAttempt, limits: ProgramLimits, end: (cause: Cause) => void): ProgramOutput {
   const { process, outputPath, log } = request;
   const pipeMode = process?.argv === undefined ? 'file' : 'result';
-  const mode = (process?.collect ?? process?.worker) === undefined ? pipeMode : 'log';
+  const mode = (process?.collect ?? process?.worker ?? process?.server) === undefined ? pipeMode : 'log';
   // A module could make its output unreadable, so that file is opened before the module runs.
   const file: Promise<FileHandle> | undefined = mode === 'file' ? open(outputPath, 'r') : undefined;
   file?.catch(() => undefined);
@@ -86,7 +86,8 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
     write(stream, bytes) {
       const isResult = stream === 'stdout' && mode === 'result';
       if (isResult) resultBytes += bytes.length;
-      else logBytes += bytes.length;
+      // A server may log for months.
+      else if (process?.server === undefined) logBytes += bytes.length;
       if (isResult ? resultBytes > limits.outputMiB * MIB : logBytes > limits.logMiB * MIB) {
         end(isResult ? 'output' : 'log');
         return undefined;

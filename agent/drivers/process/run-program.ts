@@ -177,8 +177,16 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   const output = createProgramOutput(request, limits, endFor);
   const scratch = createScratchMeter(host.clock, borrowed, needs, output.stdoutPath);
   const network = request.process?.network;
+  const growing = session ?? request.process?.server;
   const memory =
-    session && new MemoryGuard(host.clock, { tree, memoryMiB: limits.memoryMiB, growth: session.growth, warn: noteWriterFor(request) });
+    growing &&
+    new MemoryGuard(host.clock, {
+      tree,
+      memoryMiB: limits.memoryMiB,
+      growth: growing.growth,
+      isServer: !session,
+      warn: noteWriterFor(request),
+    });
   const shown = session && watchInstalls(noteWriterFor(request));
   const observed: Observed[] = [];
   let watch: LimitWatch | undefined;

@@ -164,7 +164,7 @@ export function createSandboxPool({
       isWatched: request.process?.record !== undefined,
       exactCores: request.process?.exactCores,
       randomIds: request.process?.randomIds,
-      homeFolder: request.process?.session?.workspace?.home,
+      homeFolder: (request.process?.session?.workspace ?? request.process?.server)?.home,
       checkpointFolder,
       gpus,
       environment: request.process?.environment,
@@ -221,10 +221,10 @@ function boundsOf(
   { process }: PreparedAttempt,
   limits: ProgramLimits,
 ): Pick<TreeOptions, 'memoryBytes' | 'reservedBytes' | 'cores' | 'tasks'> {
-  const session = process?.session;
+  const growing = process?.session ?? process?.server;
   return {
-    memoryBytes: (session?.growth?.maxMiB ?? limits.memoryMiB) * MIB,
-    reservedBytes: session && limits.memoryMiB * MIB,
+    memoryBytes: (growing?.growth?.maxMiB ?? limits.memoryMiB) * MIB,
+    reservedBytes: growing && limits.memoryMiB * MIB,
     cores: process?.cores,
     tasks: limits.processes,
   };
@@ -233,7 +233,7 @@ function boundsOf(
 /** Everything that is fixed when a sandbox starts. */
 function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds): string | null {
   const { job, modulePath, filesVersion, process } = request;
-  if (job === undefined || checkpointFolder !== undefined || process?.session !== undefined) return null;
+  if (job === undefined || checkpointFolder !== undefined || (process?.session ?? process?.server) !== undefined) return null;
   const layers = (process?.layers ?? []).flatMap(({ isOwn, folder }) => (isOwn ? [] : folder));
   const bounds = [limits.memoryMiB, limits.processes, process?.cores];
   return JSON.stringify([

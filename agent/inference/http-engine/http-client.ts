@@ -1,4 +1,5 @@
 import { createParser } from 'eventsource-parser';
+import type { Dispatcher } from 'undici';
 import { z } from 'zod';
 
 import type { GenerationFailure } from '#contract/inference/generation-end.ts';
@@ -29,6 +30,8 @@ const ErrorBody = z.object({ error: Message, message: Message, detail: Message }
 export interface HttpClient {
   /** @throws ServedError if the status is not 200, or the body does not match `schema` */
   get<T>(path: string, schema: z.ZodType<T>, signal: AbortSignal): Promise<T>;
+  /** As `get`, for a response whose body does not matter. */
+  probe(path: string, signal: AbortSignal): Promise<unknown>;
   post<T>(path: string, body: unknown, schema: z.ZodType<T>, signal: AbortSignal): Promise<T>;
   /**
    * Yields the data of server-sent events until the stream ends. A caller that stops reading applies back-pressure.
@@ -43,8 +46,9 @@ export interface HttpClient {
 /**
  * @param base with or without a path; paths are appended to it
  * @param key a bearer token
+ * @param dispatcher makes the connections to a server in a sandbox
  */
-export function createHttpClient(base: string, key: string | undefined): HttpClient {
+export function createHttpClient(base: string, key: string | undefined, dispatcher?: Dispatcher): HttpClient {
   const root = base.replace(/\/+$/, '');
   const headers = { 'content-type': 'application/json', ...(key === undefined ? {} : { authorization: `Bearer ${key}` }) };
 
@@ -53,7 +57,7 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
     try {
       // Redirects are refused, because they could send prompts to an unintended server.
       const how = body === undefined ? { method: 'GET' } : { method: 'POST', body: JSON.stringify(body) };
-      response = await fetch(`${root}${path}`, { ...how, headers, signal, redirect: 'error' });
+      response = await fetch(`${root}${path}`, { ...how, headers, signal, redirect: 'error', dispatcher: dispatcher as never });
     } catch (cause) {
       throw new ServedError('UPSTREAM', `the server cannot be reached: ${causeOf(cause)}`, { cause });
     }
@@ -64,6 +68,7 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
 
   return {
     get: async (path, schema, signal) => parse(schema, await readText(await request(path, undefined, signal))),
+    probe: async (path, signal) => readText(await request(path, undefined, signal)),
     post: async (path, body, schema, signal) => parse(schema, await readText(await request(path, body, signal))),
     async *events(path, body, signal, onComment) {
       const response = await request(path, body, signal);

@@ -30,7 +30,7 @@ export interface ServedTask {
 /** How to send tasks to a particular server. */
 export interface TaskCall {
   /** The server's name for the model. */
-  readonly model: string;
+  readonly model: string | undefined;
   /** The prefix of its OpenAI-compatible routes. */
   readonly prefix: '' | '/v1';
   /** Maps the server's relevance score to the range 0 to 1. Default: unchanged. */

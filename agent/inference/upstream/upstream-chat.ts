@@ -118,8 +118,8 @@ function countsOf(usage: Chunk['usage'], pieces: number): Omit<CompletionEnd, 'o
 export interface UpstreamModel extends Pick<UpstreamTraits, 'efforts'> {
   readonly host: Pick<Host, 'scheduler'>;
   readonly http: HttpClient;
-  /** The upstream's name for the model. */
-  readonly model: string;
+  /** The upstream's name for the model. Undefined for a server that lists none. */
+  readonly model: string | undefined;
   readonly kind?: ServerKind;
 }
 

@@ -1,9 +1,9 @@
 import { z } from 'zod';
 
 import { ModelChat } from '../chat/model-chat.ts';
-import { createHttpClient, type HttpClient } from '../http-engine/http-client.ts';
+import type { HttpClient } from '../http-engine/http-client.ts';
 import { ollamaModels } from './ollama-models.ts';
-import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
+import { UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
 /** Lists the models of an upstream, and finds out what kind of server it is. */
 
@@ -54,11 +54,6 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
 /** @param http for the server's `/v1` @throws ServedError if the server does not list its models */
 export async function modelCards(http: HttpClient): Promise<Card[]> {
   return (await http.get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS))).data;
-}
-
-/** @param url up to and including `/v1` @throws as `modelCards` */
-export async function upstreamModels(url: string, key: string | undefined): Promise<ListedModel[]> {
-  return describeCards(createHttpClient(rootOf(url), key), await modelCards(createHttpClient(url, key)));
 }
 
 /** Asks the server about its listed models. Ollama may load some of them for that. */

@@ -3,12 +3,12 @@ import { hasImages } from '#contract/inference/chat-image.ts';
 import { isVocabularyTask } from '#contract/inference/model-task.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import { createHttpClient } from '../http-engine/http-client.ts';
-import { tolerateSilence } from '../http-engine/long-silence.ts';
+import { createHttpClient, type HttpClient } from '../http-engine/http-client.ts';
+import { tolerateSilence, type PingedServer } from '../http-engine/long-silence.ts';
 import { type Completion, type CompletionEnd, type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
 import { completeByOllama } from './ollama-chat.ts';
-import { completeByUpstream } from './upstream-chat.ts';
+import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { ModelList } from './upstream-models.ts';
 import { tokenizeByUpstream } from './upstream-tokens.ts';
 import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
@@ -20,7 +20,7 @@ export interface UpstreamOptions {
   readonly key: string | undefined;
   /** The upstream's name for the model. */
   readonly model: string;
-  /** From `upstreamModels`. */
+  /** From `describeCards`. */
   readonly traits?: UpstreamTraits;
 }
 
@@ -33,10 +33,25 @@ function createBackend(
   { host, url, key, model, traits = UNKNOWN_TRAITS }: UpstreamOptions,
   onExit: (reason: string) => void,
 ): ServedBackend {
-  const { kind, canReason, efforts } = traits;
   const http = createHttpClient(url, key);
-  const server = { host, ping: (signal: AbortSignal) => http.get('/models', ModelList, signal) };
-  const root = createHttpClient(rootOf(url), key);
+  const ping = (signal: AbortSignal) => http.get('/models', ModelList, signal);
+  return {
+    ...upstreamRequests({ host, ping, http, root: createHttpClient(rootOf(url), key), model }, traits),
+    async open({ contextSize }, signal) {
+      const { data } = await ping(signal);
+      if (!data.some(({ id }) => id === model)) throw new Error(`the upstream at ${url} does not have the model ${model} any more`);
+      return { memoryBytes: 0, contextSize };
+    },
+    close: () => host.scheduler.microtask(() => onExit('the upstream is not used any more')),
+  };
+}
+
+/** The part of an engine that does not depend on who runs the server. `http` is for its `/v1`. */
+export function upstreamRequests(
+  server: PingedServer & Pick<UpstreamModel, 'http' | 'model'> & { readonly root: HttpClient },
+  { kind, canReason, efforts }: UpstreamTraits,
+): Omit<ServedBackend, 'open' | 'close'> {
+  const { host, http, root, model } = server;
   const compute = (work: ServedTask): Promise<number> =>
     isVocabularyTask(work.task) && kind !== 'ollama' && kind !== 'other'
       ? tokenizeByUpstream({ host, http: root, model, kind }, work)
@@ -47,11 +62,6 @@ function createBackend(
       : completeByUpstream({ host, http, model, kind, efforts }, completion);
   return {
     pid: undefined,
-    async open({ contextSize }, signal) {
-      const { data } = await server.ping(signal);
-      if (!data.some(({ id }) => id === model)) throw new Error(`the upstream at ${url} does not have the model ${model} any more`);
-      return { memoryBytes: 0, contextSize };
-    },
     async complete(completion) {
       // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
       let mayBeSilent = true;
@@ -63,6 +73,5 @@ function createBackend(
       return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
     },
     compute: (task) => tolerateSilence(server, task, compute),
-    close: () => host.scheduler.microtask(() => onExit('the upstream is not used any more')),
   };
 }

@@ -16,6 +16,7 @@ interface GuardedSession {
   /** The session may always use this much. */
   readonly memoryMiB: number;
   readonly growth: MemoryGrowth | undefined;
+  readonly isServer?: boolean;
   readonly warn: (text: string) => void;
 }
 
@@ -66,10 +67,11 @@ export class MemoryGuard {
   }
 
   #report(victim: string): void {
-    const { growth, warn } = this.#session;
+    const { growth, warn, isServer } = this.#session;
+    const noun = isServer === true ? 'server' : 'session';
     const limitMiB = Math.floor(this.limitBytes / MIB);
     const limit = growth ? `the ${mibWords(limitMiB)} of memory that its machine could give` : `its memory limit of ${mibWords(limitMiB)}`;
     this.#lastKill = { at: this.#clock.now(), limitMiB };
-    warn(`warning: the session needed more than ${limit}, so ${victim} was killed. A new session can reserve more with --memory`);
+    warn(`warning: the ${noun} needed more than ${limit}, so ${victim} was killed. A new ${noun} can reserve more with --memory`);
   }
 }

@@ -5,6 +5,8 @@ import { GridError } from '#runtime/errors.ts';
 import { follow } from '#sdk/client/follow.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import { failureFix, failureText } from './serve-command.ts';
+
 type Replica = ModelReport['replicas'][number];
 
 /** Describes the replicas that are not ready yet, as in `downloading 42 %, loading`. */
@@ -39,6 +41,24 @@ export async function untilLoaded(client: GridClient, name: string, device: stri
   throw new GridError('MODEL_FAILED', `${name} could not be loaded: ${reason}`, {
     fix: fileFixOf(reason) ?? 'see the log of the device’s agent',
   });
+}
+
+/** As `untilLoaded`, for a model server. */
+export async function untilServing(client: GridClient, name: string, device: string | undefined): Promise<ModelReport> {
+  const isReady = ({ replicas }: ModelReport): boolean =>
+    replicas.some((one) => one.state === 'ready' && (device ?? one.device) === one.device);
+  const lineOf = ({ server }: ModelReport): string => [name, server?.state, server?.jobs?.at(-1)?.reason ?? []].flat().join(': ');
+  const model = await withHeartbeat(`starting ${name}`, (progress) =>
+    follow(
+      () => listedModel(client, name),
+      (now) => isReady(now) || now.server?.failure !== undefined || now.server?.state === 'stopped',
+      listenerOf(progress, lineOf),
+    ),
+  );
+  const failure = model.server?.failure;
+  if (isReady(model)) return model;
+  if (failure === undefined) throw new GridError('MODEL_FAILED', `${name} was stopped while it was starting`);
+  throw new GridError('MODEL_FAILED', `the server of ${name} failed: ${failureText(failure)}`, { fix: failureFix(name, failure) });
 }
 
 export async function listedModel(client: GridClient, name: string): Promise<ModelReport> {

@@ -5,16 +5,17 @@ import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { problemsOf, whatWorks } from '#contract/inference/model-trial.ts';
-import type { ModelReport } from '#contract/inference/models.ts';
+import { type ModelReport, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { placementText } from '#contract/inference/replica-placement.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
 import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
-import { arrivalsOf, untilLoaded } from './load-model.ts';
+import { arrivalsOf, untilLoaded, untilServing } from './load-model.ts';
 import { modelSettingsCommand, settingsText } from './model-settings.ts';
 import { pullCommand } from './pull/pull-command.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+import { printServer, serveCommand } from './serve-command.ts';
 import { printSplit } from './split-plan.ts';
 
 interface LoadOptions extends GridOptions {
@@ -30,6 +31,7 @@ export function modelCommands(program: Command): void {
   ).action(list);
 
   pullCommand(models, printModels);
+  serveCommand(program, models);
   modelSettingsCommand(models);
 
   withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
@@ -43,16 +45,16 @@ export function modelCommands(program: Command): void {
     .option('--device <id>', 'unload it only from this device (default: all devices)')
     .action(async (name: string, options: LoadOptions) => loadOrUnload(name, 'unload', options));
 
-  withGrid(models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file')).action(
-    async (name: string, options: GridOptions) => {
-      const removed = await clientOf(options).deleteModel(name);
-      const { offeredBy = [] } = removed;
-      if (options.json) printJson(removed);
-      else if (offeredBy.length > 0)
-        print(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
-      else print(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
-    },
-  );
+  withGrid(
+    models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file, or its server'),
+  ).action(async (name: string, options: GridOptions) => {
+    const removed = await clientOf(options).deleteModel(name);
+    const { offeredBy = [] } = removed;
+    if (options.json) printJson(removed);
+    else if (offeredBy.length > 0)
+      print(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
+    else print(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
+  });
 }
 
 async function list(options: GridOptions): Promise<void> {
@@ -81,20 +83,27 @@ function printModels(models: readonly ModelReport[]): void {
     ],
     models.map((m) => [
       m.name,
-      m.facts &&
-        `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
+      m.server
+        ? 'server'
+        : m.facts &&
+          `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
       // A model of an upstream has no file.
-      m.size === 0 ? null : modelSize(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
+      m.size <= UPSTREAM_SIZE ? null : modelSize(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
       needsOf(m),
       contextOf(m),
-      [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
+      m.server && m.server.state !== 'ready'
+        ? m.server.state
+        : [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
       m.stored
         ? fitsOn(m) || (m.split?.stages ? `${m.split.stages.length} devices together` : 'no connected device')
-        : 'devices that offer it',
+        : m.server
+          ? null
+          : 'devices that offer it',
       ...(hasSettings ? [settingsText(m) || null] : []),
       ...(hasLoad ? loadOf(m) : []),
     ]),
   );
+  for (const model of models) printServer(model);
   for (const model of models) printTrial(model);
   for (const model of models) printOlderAgents(model);
   for (const { name, replicas } of models) {
@@ -150,6 +159,6 @@ async function loadOrUnload(name: string, action: 'load' | 'unload', options: Lo
   const started = await client.modelAction(name, action, { device: options.device, split });
   // Existing scripts rely on a load that returns at once.
   const waits = action === 'load' && (options.wait ?? (split !== undefined || process.stderr.isTTY));
-  const model = waits ? await untilLoaded(client, started.name, options.device) : started;
+  const model = waits ? await (started.server ? untilServing : untilLoaded)(client, started.name, options.device) : started;
   printResult(options, model, () => printModels([model]));
 }

@@ -8,6 +8,7 @@ import { EndSessionMessage, IdleSeconds, TimeLimitMessage } from '../../exec/ses
 import { MissingObjects, WorkspaceOrder } from '../../exec/workspace.ts';
 import { AdapterPart } from '../../inference/adapted-model.ts';
 import { GenerateMessage, GenerationId, ReattachMessage } from '../../inference/generation.ts';
+import { NO_TIME_LIMIT, ServerOrder } from '../../inference/model-server.ts';
 import { ComputeMessage } from '../../inference/model-task.ts';
 import { LoadPlan } from '../../inference/model-settings.ts';
 import { ContextSize } from '../../inference/models.ts';
@@ -76,6 +77,8 @@ const ProcessSpec = z.strictObject({
     /** The attempt serves calls, and its own input is not run. For agents with the feature `worker-leases`. */
     lease: LeaseTerms.optional(),
   }).optional(),
+  /** For agents with the feature `model-servers`. Only such a command has a longer time limit than `Limits` allows. */
+  server: ServerOrder.optional(),
   access: AccessOrder.optional(),
   cores: z.number().positive(),
   gpus: z.number().int().nonnegative(),
@@ -112,7 +115,7 @@ export const AttemptSpec = z.strictObject({
   framed: z.boolean(),
   /** The input digest that the vote signs: SHA-256 over the parts' hashes and the arguments. */
   inputDigest: Sha256,
-  limits: Limits,
+  limits: Limits.extend({ timeoutSeconds: Limits.shape.timeoutSeconds.or(z.literal(NO_TIME_LIMIT)) }),
   /** The launch parameters, for `kind: kernel` only. */
   kernel: KernelLaunch.optional(),
   /** For agents with the feature `gpu-grants`. Left out: the job reserves no GPU. */
@@ -141,7 +144,7 @@ export const AttemptSpec = z.strictObject({
   exactCores: z.literal(true).optional(),
   /** The program's process ids must not start at the same number in every sandbox. For agents with the feature `random-ids`. */
   randomIds: z.literal(true).optional(),
-  /** A session may exceed its memory limit while its machine has memory. For agents with the feature `session-policy`. */
+  /** A session or a model server may exceed its memory limit while its machine has memory. For agents with the feature `session-policy`. */
   growsMemory: z.literal(true).optional(),
   /** The attempt holds counted resources, so the agent answers a stop with `stopped`. For agents with the feature `confirmed-stops`. */
   confirmsStop: z.literal(true).optional(),

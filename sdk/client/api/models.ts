@@ -1,6 +1,7 @@
 import type { PreviewModel } from '#contract/inference/model-fit.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { AddModel, ConfigureModel, JoinModel, PullModel } from '#contract/inference/models.ts';
+import type { ServeModel } from '#contract/inference/serve-model.ts';
 
 import type { Query, RouteCalls, Verbs } from './transport.ts';
 
@@ -31,6 +32,8 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
       action: 'load' | 'unload',
       options: { device?: string | undefined; split?: number | undefined; forTrial?: boolean } = {},
     ) => call(`POST /api/models/:name/${action}`, { params: { name }, body: options }),
+    serveModel: (name: string, server: Omit<ServeModel, 'startSeconds'> & { startSeconds?: number | undefined }) =>
+      call('PUT /api/models/:name/server', { params: { name }, body: server, isSlow: true }),
     deleteModel: (name: string) => call('DELETE /api/models/:name', { params: { name } }),
     /** Adds a file that was uploaded whole. */
     addModel: (added: AddModel) => call('POST /api/models', { body: added, isSlow: true }),

@@ -1,5 +1,7 @@
 import { sql } from 'kysely';
 
+import { isServerJob } from '#contract/jobs/private-job.ts';
+
 import type { UnfinishedJob } from '../../open-work.ts';
 import type { JobRow } from '../../rows.ts';
 import { storableText } from '../../rules/storable-text.ts';
@@ -25,7 +27,7 @@ export function jobRowMethods(db: Database): Methods {
         select id, coalesce(outline ->> 'name', spec ->> 'name') as name from jobs
         where id = any(${strings(ids.filter(isJobId))}::uuid[]) ${tenant === null ? sql`` : sql`and tenant = ${tenant}`}
       `.execute(db);
-      return new Map(rows.map(({ id, name }) => [id, name]));
+      return new Map(rows.filter(({ id }) => tenant === null || !isServerJob(id)).map(({ id, name }) => [id, name]));
     },
     async unfinishedJobs(partitions) {
       const { rows } = await sql<UnfinishedJob>`

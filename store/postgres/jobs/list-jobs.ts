@@ -1,7 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { LINK_SESSION, personName } from '#contract/api/person.ts';
-import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
+import { PRIVATE_JOB_IDS, SERVER_JOB_MARK } from '#contract/jobs/private-job.ts';
 
 import { type JobListQuery, type JobOutline, type ListedJob, outlineOf, SETTLED_MS } from '../../job-list.ts';
 import type { JobTally } from '../../job-tally.ts';
@@ -26,7 +26,9 @@ interface CacheEntry {
 export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
   const { tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, project, arePrivate = false } = query;
   const ofKind = sql`j.id ${arePrivate ? sql`between` : sql`not between`} ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid`;
-  const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant}`;
+  const isServer = sql`strpos(j.id::text, ${SERVER_JOB_MARK}) = 9`;
+  const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant} and not ${isServer}`;
+  const servers = query.areServers ? sql`and ${isServer}` : sql``;
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
   const onDevice = device === undefined ? sql`` : sql`and j.id in (${jobsOfDevice(device)})`;
   const idOf = (digit: string): RawBuilder<unknown> => sql`${prefix?.padEnd(32, digit)}::uuid`;
@@ -41,6 +43,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const { rows } = await sql<ListedRecord>`
     select ${LISTED_JOB_COLUMNS}, j.tally, case when j.outline -> 'commandLine' is not null then j.outline end as outline
     from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${owned} ${open} ${named} ${chosen} ${scheduled} ${inProject}
+      ${servers}
     order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
   const outlines = await readOutlines(

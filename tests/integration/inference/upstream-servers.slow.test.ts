@@ -8,7 +8,6 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { createInferenceHost } from '#agent/inference/inference-host.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
-import { upstreamModels } from '#agent/inference/upstream/upstream-models.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
@@ -20,6 +19,7 @@ import { logRecord } from '#tests/support/log-record.ts';
 import { HAS_OLLAMA, type Ollama, startOllama } from '#tests/support/ollama.ts';
 import { png } from '#tests/support/png.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { upstreamModels } from '#tests/support/upstream-models.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { sampling } from './model-on-trial.ts';

@@ -3,7 +3,7 @@ import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { quorumOf } from '#contract/jobs/spec/trust.ts';
 import { SHARD_STATES, type JobState } from '#contract/jobs/job-states.ts';
 import { keepingClosed } from '#contract/jobs/open-job.ts';
-import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isPrivateJob, isServerJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { inheritedRecords } from '#store/attempt-reports.ts';
@@ -73,11 +73,12 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
         const job = tables.jobs.get(id);
         return job ? jobRow(job) : null;
       }),
-    listJobs: ({ tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, project, arePrivate = false }) =>
+    listJobs: ({ tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, project, areServers, arePrivate = false }) =>
       connection.read('listJobs', () =>
         (ids?.flatMap((id) => tables.jobs.get(id) ?? []) ?? [...tables.jobs.values()])
           .filter(({ row }) => (prefix === undefined ? row.spec.deployment === undefined : row.id.startsWith(prefix)))
-          .filter(({ row }) => isPrivateJob(row.id) === arePrivate && (tenant === null || row.tenant === tenant))
+          .filter(({ row }) => isPrivateJob(row.id) === arePrivate && isVisibleTo(tenant, row.id, row.tenant))
+          .filter(({ row }) => !areServers || isServerJob(row.id))
           .filter(({ row }) => before === undefined || bySubmission({ row }, { row: before }) < 0)
           .filter((job) => device === undefined || isOfDevice(tables, job, device))
           .filter(({ row }) => name === undefined || row.spec.name === name)
@@ -118,7 +119,7 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
       ),
     jobNames: (ids, tenant) =>
       connection.read('jobNames', () => {
-        const rows = ids.flatMap((id) => tables.jobs.get(id)?.row ?? []).filter((row) => row.tenant === (tenant ?? row.tenant));
+        const rows = ids.flatMap((id) => tables.jobs.get(id)?.row ?? []).filter((row) => isVisibleTo(tenant, row.id, row.tenant));
         return new Map(rows.map(({ id, spec }) => [id, spec.name]));
       }),
     attemptsOf: (id, range) =>

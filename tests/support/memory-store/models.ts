@@ -11,6 +11,7 @@ export function modelMethods(connection: Connection, tables: Tables): StoredMode
       connection.transaction('storeModel', async (tx) => {
         await tx.statement();
         await tx.lock('storedModel', [model.name], 'update');
+        if (tables.modelServers.has(model.name)) return false;
         const known = tables.storedModels.get(model.name);
         if (known !== undefined && !isDeepStrictEqual([known.sha256, known.adapter], [model.sha256, model.adapter])) return false;
         tx.put(
@@ -39,6 +40,31 @@ export function modelMethods(connection: Connection, tables: Tables): StoredMode
         const row = { ...known, ...change };
         tx.put(tables.storedModels, name, row);
         return row;
+      }),
+    listModelServers: () =>
+      connection.read('listModelServers', () => [...tables.modelServers.values()].sort((a, b) => (a.order.model < b.order.model ? -1 : 1))),
+    saveModelServer: (server) =>
+      connection.transaction('saveModelServer', async (tx) => {
+        await tx.statement();
+        await tx.lock('storedModel', [server.order.model], 'update');
+        if (tables.storedModels.has(server.order.model)) return false;
+        tx.put(tables.modelServers, server.order.model, server);
+        return true;
+      }),
+    saveServerTraits: (sha256, traits) =>
+      connection.transaction('saveServerTraits', async (tx) => {
+        await tx.statement();
+        const server = [...tables.modelServers.values()].find(({ order }) => order.sha256 === sha256);
+        if (server !== undefined) tx.put(tables.modelServers, server.order.model, { ...server, ...(traits && { traits }) });
+      }),
+    removeModelServer: (name) =>
+      connection.transaction('removeModelServer', async (tx) => {
+        await tx.statement();
+        await tx.lock('storedModel', [name], 'update');
+        if (!tables.modelServers.has(name)) return false;
+        tx.remove(tables.modelServers, name);
+        tx.remove(tables.modelSettings, name);
+        return true;
       }),
     listModelSettings: () => connection.read('listModelSettings', allSettings),
     changeModelSettings: (name, change) =>

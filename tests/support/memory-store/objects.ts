@@ -60,6 +60,7 @@ export function wanted(tables: Tables): ReadonlySet<string> {
   for (const job of tables.jobs.values()) for (const sha256 of objectsOf(tables, job).keys()) all.add(sha256);
   for (const { row } of tables.deployments.values())
     for (const hash of JSON.stringify(row.versions).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
+  for (const { spec } of tables.modelServers.values()) for (const hash of JSON.stringify(spec).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
   for (const { steps } of tables.schedules.values()) for (const hash of JSON.stringify(steps).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
   for (const checkpoint of tables.checkpoints.values())
     if (checkpoint !== null && keepsCheckpoints(tables, checkpoint.job))

@@ -45,7 +45,7 @@ import type {
 import type { CountedAttempt } from '#store/rules/usage-rules.ts';
 import type { DeviceWorkRow } from '#store/usage-totals.ts';
 import type { UsageRow } from '#store/usage.ts';
-import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
 import type { NoticeRow } from '#store/notices.ts';
 import type { SecretRow } from '#store/secrets.ts';
 import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
@@ -176,6 +176,7 @@ export interface Tables {
   /** Models by hash and name: when they were first recorded. */
   readonly modelsFirstSeen: Map<string, number>;
   readonly storedModels: Map<string, StoredModelRow>;
+  readonly modelServers: Map<string, ModelServerRow>;
   readonly modelSettings: Map<string, ModelSettingsRow>;
   readonly usage: Map<string, UsageRow>;
   readonly usageEntries: MemoryUsage[];
@@ -263,6 +264,7 @@ export function emptyTables(): Tables {
     models: new Map(),
     modelsFirstSeen: new Map(),
     storedModels: new Map(),
+    modelServers: new Map(),
     modelSettings: new Map(),
     usage: new Map(),
     usageEntries: [],

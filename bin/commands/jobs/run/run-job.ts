@@ -53,21 +53,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
   if (wait) checkWritable(options, job.outputs !== undefined);
   noteExpansion(options.each ?? [], typed);
   warnOfUnreadInput(options);
-  const pack = (): Promise<readonly [PackedJob]> =>
-    showPacking(
-      async (onProgress, endProgress) =>
-        [
-          await packJob(job, '.', randomUUID(), {
-            outFolders: writtenPaths(options),
-            fromFlags: true,
-            variables: process.env,
-            builder: gridBuilder(options, endProgress),
-            captureHost: captureHost(endProgress),
-            standardInput,
-            onProgress,
-          }),
-        ] as const,
-    );
+  const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options);
   // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
   try {
@@ -99,12 +85,30 @@ export async function runJob(operands: readonly string[], typed: readonly string
   }
 }
 
+/** Packs the job of a command line in the current folder, with a progress line. */
+export function packCommand(job: Parameters<typeof packJob>[0], options: RunOptions): Promise<readonly [PackedJob]> {
+  return showPacking(
+    async (onProgress, endProgress) =>
+      [
+        await packJob(job, '.', randomUUID(), {
+          outFolders: writtenPaths(options),
+          fromFlags: true,
+          variables: process.env,
+          builder: gridBuilder(options, endProgress),
+          captureHost: captureHost(endProgress),
+          standardInput,
+          onProgress,
+        }),
+      ] as const,
+  );
+}
+
 /** The command must follow `--`. Otherwise its options could be taken for those of `run` without an error. */
-function commandOf(operands: readonly string[], typed: readonly string[], { image }: RunOptions): readonly string[] {
+export function commandOf(operands: readonly string[], typed: readonly string[], { image }: RunOptions, usage = USAGE): readonly string[] {
   const command = typed.includes('--') ? typed.slice(typed.indexOf('--') + 1) : [];
   if (image !== undefined && operands.length === 0) return [IMAGE_ENTRYPOINT];
   const jobFile = operands.length === 1 && operands.find((word) => /\.(ya?ml|json)$/i.test(word));
-  const fix = jobFile ? `to run a job file: corpgrid submit ${shellWord(jobFile)}` : USAGE;
+  const fix = jobFile ? `to run a job file: corpgrid submit ${shellWord(jobFile)}` : usage;
   if (command.length === 0) throw new GridError('BAD_REQUEST', 'there is no command after --', { fix });
   const stray = operands.slice(0, -command.length);
   if (stray.length === 0) return command;

@@ -28,7 +28,7 @@ export function node(device: string, capabilities: Partial<Capabilities> = {}, v
 }
 
 export function loadModel({ ledger }: FleetNode, memoryMiB: number): ResourceClaim {
-  return addClaim(ledger, { cores: 0, diskMiB: 0, memoryMiB, gpus: [], model: { words: 'a model', givesWayToJobs: false } });
+  return addClaim(ledger, { cores: 0, diskMiB: 0, memoryMiB, gpus: [], model: { name: 'model', words: 'a model', givesWayTo: [] } });
 }
 
 type SpecInput = Partial<Record<'args' | 'resources' | 'constraints' | 'limits' | 'trust', unknown>>;

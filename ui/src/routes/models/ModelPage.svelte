@@ -21,6 +21,7 @@
   import FitSection from './FitSection.svelte';
   import { exampleRequest, fileBytesOf, isLoaded, modelState, speedText } from './model-state.ts';
   import ReplicaTable from './ReplicaTable.svelte';
+  import ServerSection from './ServerSection.svelte';
   import SettingsForm from './SettingsForm.svelte';
   import TrialReport from './TrialReport.svelte';
 
@@ -69,11 +70,11 @@
       <h1 tabindex="-1">{name}</h1>
       {#if model}
         {@const { kind, text } = modelState(model)}
-        {@const loaded = model.replicas.some(isLoaded)}
+        {@const loaded = model.replicas.some(isLoaded) || Boolean(model.server?.jobs?.length)}
         <p role="status"><Cell {kind} /> {text}</p>
         <div class="end">
           {#if mayLoad}<Button busy={action.busy} onclick={() => act(loaded ? 'unload' : 'load')}>{loaded ? 'Unload' : 'Load'}</Button>{/if}
-          {#if model.stored && may('DELETE /api/models/:name')}<Button onclick={() => removal?.open()}>Remove</Button>{/if}
+          {#if (model.stored || model.server) && may('DELETE /api/models/:name')}<Button onclick={() => removal?.open()}>Remove</Button>{/if}
           {#if may('POST /v1/chat/completions') && ['chat', 'text'].includes(kindOf(model.facts))}
             <Button look="solid" onclick={() => router.go(`/playground?model=${encodeURIComponent(name)}`)}>Open in playground</Button>
           {:else if isSpeech && may('POST /v1/audio/transcriptions')}
@@ -87,15 +88,18 @@
   {#if action.problem}<Problem problem={action.problem} />{/if}
   {#if report.problem}<Problem problem={report.problem} again={!isGone} />{/if}
   {#if model}
-    {@const { facts, adapter, projector } = model}
+    {@const { facts, adapter, projector, server } = model}
     {#if !isSpeech}<FigureBand figures={figuresOf(model)} />{/if}
     {#if model.waiting}<Notice tone="note" role="status"><p><Sentence text="{count(model.waiting.requests)} queued, because {model.waiting.reason}" /></p></Notice>{/if}
     <div class="columns">
       <div>
         {#if model.trial || (model.trial === null && !model.split)}<Section title="Trial"><TrialReport {name} trial={model.trial} /></Section>{/if}
+        {#if server?.command}<ServerSection {server} />{/if}
         <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>
           {#if model.replicas.length > 0}
             <ReplicaTable replicas={model.replicas} onaction={mayLoad ? act : undefined} />
+          {:else if server}
+            <p class="quiet">No server is ready.</p>
           {:else if isSpeech}
             <p class="quiet">Devices load this model for the transcriptions that they work on.</p>
           {:else}
@@ -106,7 +110,7 @@
         <Section title="From a program" hint="any OpenAI client"><RequestCode request={exampleRequest(name, kindOf(facts))} /></Section>
       </div>
       <div>
-        <Section title="File">
+        {#if !server}<Section title="File">
           <dl>
             {#if facts}<div><dt>Kind</dt><dd>{kindOf(facts)} ({facts.architecture})</dd></div>{/if}
             <div><dt>Size</dt><dd>{bytes(fileBytesOf(model))}{adapter ? `, with an adapter at scale ${adapter.scale}` : ''}{projector ? ', with a projector' : ''}</dd></div>
@@ -114,7 +118,7 @@
             <div><dt>Source</dt><dd>{model.source ?? 'offered by agents'}</dd></div>
             <div><dt>SHA-256</dt><dd><code>{shortHash(model.sha256)}</code> <CopyButton text={model.sha256} what="the hash" /></dd></div>
           </dl>
-        </Section>
+        </Section>{/if}
         <Section title="Settings"><SettingsForm {model} onfitquery={(query) => (fitQuery = query)} /></Section>
       </div>
     </div>
@@ -124,7 +128,7 @@
 </div>
 
 <Confirm bind:this={removal} title="Remove {name}?" confirm="Remove the model" onconfirm={remove}>
-  <p>The grid deletes its copy of the file and the model's settings. Running completions finish first.</p>
+  <p>The grid {model?.server ? 'stops its servers and deletes' : 'deletes its copy of the file and'} the model's settings. Running completions finish first.</p>
 </Confirm>
 
 <style>

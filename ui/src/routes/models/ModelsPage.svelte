@@ -112,7 +112,7 @@
             <td class="row-link"><a href={modelHref(model.name)}>{model.name}</a></td>
             <td data-label="State"><Cell {kind} />{text}</td>
             {#if hasFacts}<td class="roomy">{#if model.facts}{kindOf(model.facts)} <span>{model.facts.architecture}</span>{:else}{DASH}{/if}</td>{/if}
-            <td class="n roomy">{bytes(fileBytesOf(model))}</td>
+            <td class="n roomy">{model.server ? DASH : bytes(fileBytesOf(model))}</td>
             {#if hasFacts}<td class="n roomy">{bytes(model.needsBytes)}</td>{/if}
             <td class="n roomy">{count(model.contextSize)}</td>
             {#if hasFacts}<td class="n roomy">{model.fitsOn.length === 0 && model.split?.stages ? `${model.split.stages.length} together` : model.stored ? counted(model.fitsOn.length, 'device') : DASH}</td>{/if}

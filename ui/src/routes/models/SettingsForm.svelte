@@ -52,6 +52,8 @@
       <SelectField label="KV cache" name="kvCache" options={KV_CACHE_TYPES.map((value) => ({ value, text: value }))} bind:value={values.kvCache} />
     </div>
     <p class="quiet small">Changing one of these three reloads the model.</p>
+  {:else if model.server}
+    <NumberField label="Sequences" name="sequences" hint="The requests that one server gets at a time." min={1} max={64} step={1} placeholder="auto" bind:value={values.sequences} />
   {/if}
   <div class="grid">
     {#each SAMPLING_KEYS as key (key)}<NumberField {...SAMPLING_FIELDS[key]} placeholder="default" bind:value={values.sampling[key]} />{/each}

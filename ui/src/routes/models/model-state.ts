@@ -1,4 +1,5 @@
 import type { ModelKind } from '#contract/inference/model-kind.ts';
+import type { ServerReport } from '#contract/inference/model-server.ts';
 import { problemsOf } from '#contract/inference/model-trial.ts';
 import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 import { layersText, type StagePlacement } from '#contract/inference/split-plan.ts';
@@ -30,11 +31,20 @@ export function replicaState(replica: Replica): StateLabel {
   return { kind: state === 'failed' ? 'failed' : 'agreed', text: state };
 }
 
-export function modelState({ replicas, stored, fitsOn, split, name, trial }: ModelReport): StateLabel {
+const SERVER_STATES: Readonly<Record<ServerReport['state'], StateLabel>> = {
+  stopped: { kind: 'idle', text: 'starts on first request' },
+  waiting: { kind: 'blocked', text: 'waiting to start' },
+  starting: { kind: 'running', text: 'starting' },
+  ready: { kind: 'agreed', text: 'ready' },
+  failed: { kind: 'failed', text: 'its server has failed' },
+};
+
+export function modelState({ replicas, stored, fitsOn, split, name, trial, server }: ModelReport): StateLabel {
   const ready = replicas.filter(({ state }) => state === 'ready');
   const devices = counted(ready.flatMap(placementsOf).length, 'device');
   if (ready.length > 0)
     return { kind: 'agreed', text: `${ready.some(({ stages }) => stages !== undefined) ? 'split over' : 'ready on'} ${devices}` };
+  if (server !== undefined) return SERVER_STATES[server.state];
   const arriving = replicas.find(isArriving);
   if (arriving !== undefined) return replicaState(arriving);
   if (
@@ -59,7 +69,8 @@ export function placementsOf({ device, state, engine, memoryBytes, cpuBytes = 0,
       device: stage.device,
       detail: `${stageText(stage)}${stage.state === 'ready' ? '' : `, ${stage.state}`}`,
     }));
-  if (state !== 'ready') return [{ device, detail: '' }];
+  // The grid does not know the memory of an upstream or a model server.
+  if (state !== 'ready' || memoryBytes === 0) return [{ device, detail: '' }];
   const beside = engine !== null && cpuBytes > 0 ? `, and ${bytes(cpuBytes)} of main memory` : '';
   return [{ device, detail: `${engine ?? 'CPU'}, ${bytes(memoryBytes)}${beside}` }];
 }

@@ -6,12 +6,12 @@ import { withBrokenNames } from '#agent/inference/llama-server/llama-images.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByOllama } from '#agent/inference/upstream/ollama-chat.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
-import { upstreamModels } from '#agent/inference/upstream/upstream-models.ts';
 import { refuseUnsupported, type ServerKind, upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { realHost } from '#runtime/host.ts';
 import { events, json, scriptedHttp } from '#tests/support/scripted-http.ts';
+import { upstreamModels } from '#tests/support/upstream-models.ts';
 
 const SAMPLING = { maxTokens: 4, temperature: 0, topP: 1, seed: 1, stop: [] };
 const CHAT: GenerationRequest = { messages: [{ role: 'user', content: 'hi' }], sampling: SAMPLING };

@@ -1,0 +1,83 @@
+import type { JobService } from '#actors/job/jobs.protocol.ts';
+import type { Services } from '#actors/services.ts';
+import type { ReplicaPurpose, ServerFailure, ServerJob } from '#contract/inference/model-server.ts';
+import { BUSY_REASONS } from '#contract/jobs/why-pending.ts';
+import { isListed } from '#runtime/errors.ts';
+import type { ModelServerRow } from '#store/stored-models.ts';
+
+const MAX_JOBS = 10_000;
+const LOG_END = { bytes: 4_000, lines: 20 };
+
+/** The unfinished job of a replica. */
+export interface OpenJob {
+  readonly id: string;
+  /** Identifies the server's definition. */
+  readonly sha256: string;
+  readonly purpose: ReplicaPurpose;
+  readonly submittedAt: number;
+  /** `queued`: it waits for its environment or its inputs. */
+  readonly phase: 'queued' | 'waiting' | 'running';
+}
+
+export type JobWait = Required<Pick<ServerJob, 'reason'>> & { readonly hasNoMachine: boolean };
+
+/** Submits, reads and cancels the jobs of model servers. The store has them, so all coordinators see the same, also after a restart. */
+export class ServerJobs {
+  readonly #store: Services['store'];
+  readonly #jobs: JobService;
+
+  constructor(store: Services['store'], jobs: JobService) {
+    this.#store = store;
+    this.#jobs = jobs;
+  }
+
+  /** Each model counts as a person of its own, so that the limits of its admin do not apply. */
+  async submit(id: string, { order, spec, tenant, keyId }: ModelServerRow, purpose: ReplicaPurpose): Promise<void> {
+    const by = { tenant, keyId, name: `model ${order.model}`, role: 'admin' } as const;
+    await this.#jobs.submit({ id, spec: { ...spec, server: { order, purpose } } as typeof spec }, by).catch((error: unknown) => {
+      // Another coordinator has started this replica.
+      if (!isListed(error) || error.path !== 'id') throw error;
+    });
+  }
+
+  async cancel(id: string): Promise<void> {
+    await this.#jobs.control(id, 'cancel', null).catch((error: unknown) => {
+      if (!isListed(error) || (error.code !== 'CONFLICT' && error.code !== 'NOT_FOUND')) throw error;
+    });
+  }
+
+  /** @param name default: all models */
+  async open(name?: string): Promise<OpenJob[]> {
+    const listed = await this.#jobs.list(null, MAX_JOBS, { name, areOpen: true, areServers: true });
+    const jobs = listed.map(async ({ id, state, counts, submittedAt }): Promise<OpenJob | []> => {
+      const server = (await this.#store.findJob(id))?.spec.server;
+      const phase = state === 'queued' ? 'queued' : counts.pending > 0 ? 'waiting' : 'running';
+      return server === undefined ? [] : { id, sha256: server.order.sha256, purpose: server.purpose, submittedAt, phase };
+    });
+    return (await Promise.all(jobs)).flat();
+  }
+
+  async waitOf({ id, phase }: OpenJob): Promise<JobWait> {
+    const { text, hold, eligible, reasons, lacks } = await this.#jobs.why(id, null, null);
+    const hasMachine = hold !== 'none' || eligible > 0 || reasons.some(({ reason }) => BUSY_REASONS.has(reason) || reason === 'backoff');
+    return { reason: text, hasNoMachine: phase === 'waiting' ? !hasMachine : lacks !== undefined };
+  }
+
+  /** Undefined unless the job has failed. */
+  async failureOf(id: string): Promise<Omit<ServerFailure, 'retryAt'> | undefined> {
+    const job = await this.#store.findJob(id);
+    if (job?.state !== 'failed') return undefined;
+    const [shard] = await this.#jobs.shardReports(id, { from: 0, to: 1 }, null);
+    return { job: id, reason: shard?.failure?.message ?? job.reason ?? 'its job failed', log: await this.#logEnd(id) };
+  }
+
+  async #logEnd(id: string): Promise<string> {
+    let end = Buffer.of();
+    for (let after = ''; ;) {
+      const { entries, next } = await this.#jobs.logs(id, { index: 0, streams: ['stdout', 'stderr'], order: 'arrival', after }, null);
+      if (entries.length === 0) return end.toString().trimEnd().split('\n').slice(-LOG_END.lines).join('\n');
+      end = Buffer.concat([end, ...entries.map(({ base64 }) => Buffer.from(base64, 'base64'))]).subarray(-LOG_END.bytes);
+      after = next;
+    }
+  }
+}

@@ -1,0 +1,324 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import { ASK } from '#actors/ask-deadlines.ts';
+import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
+import {
+  type ReplicaPurpose,
+  type ServerFailure,
+  type ServerJob,
+  type ServerReport,
+  serverStateOf,
+} from '#contract/inference/model-server.ts';
+import { minReplicasOf } from '#contract/inference/model-settings.ts';
+import { serverJobId } from '#contract/jobs/private-job.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import { GridError, messageOf, statusOf } from '#runtime/errors.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { Log } from '#runtime/observe/log.ts';
+import { commandLineOf } from '#store/job-list.ts';
+import type { ModelServerRow } from '#store/stored-models.ts';
+
+import type { ModelsRef, RequestScope } from '../model-pool.protocol.ts';
+import type { Replicas, ReplicasArgs } from '../replicas.ts';
+import type { ReplicaEntry } from '../replica-entry.ts';
+import { claimantOf, type QueuedRequest, type RequestQueues } from '../request-queues.ts';
+import type { JobWait, OpenJob, ServerJobs } from './server-jobs.ts';
+
+/** The pause after a failure doubles each time. A server that had been ready is restarted once without a pause. */
+const RETRY = { minMs: 60_000, maxMs: 3_600_000 };
+/** A server that has been ready for this long has its earlier failures forgotten. */
+const STABLE_MS = 600_000;
+/** The time in which a job is placed, the failure of a crashed one is stored, or requests move to another coordinator's replica. */
+const SETTLE_MS = 3_000;
+/** A request gets the reason before its own timeout ends. */
+const REQUEST_WAIT_MS = 290_000;
+/** A job without a machine stays for `kept`, so that one can be woken or started for it. Requests wait only for `awaited`. */
+const NO_MACHINE_MS = { awaited: 15_000, kept: 300_000 };
+/** Coordinators that start a replica within one such period choose the same job id. */
+const ID_PERIOD_MS = 10_000;
+
+type Wish = Omit<ReplicaPurpose, 'limits'>;
+
+interface ServerReplicasArgs extends Omit<ReplicasArgs, 'services'> {
+  readonly server: ModelServerRow;
+  readonly jobs: () => ServerJobs;
+  readonly replicas: Replicas;
+  readonly queues: RequestQueues;
+  readonly allModels: () => ModelsRef;
+  readonly log: Log;
+}
+
+/** A purpose is compared with its stored form, which has no undefined fields. */
+const asStored = <T extends object>(value: T): T => JSON.parse(JSON.stringify(value)) as T;
+
+/**
+ * Starts and stops the jobs of one model server for its pool. Placement chooses their machines. Times are from the wall clock, in ms.
+ *
+ *   waiting ──a machine takes the job──▶ starting ──its agent offers the model──▶ ready ──unloaded or withdrawn──▶ ending
+ *   waiting ──no request is left──▶ ending ──cancelled──▶ (gone)
+ *   any state ──the job fails──▶ (gone), and no start until `retryAt`
+ *
+ * A ready job is a replica like any other, in the pool of its device's coordinator.
+ */
+export class ServerReplicas {
+  readonly #args: ServerReplicasArgs;
+  /** The unfinished jobs, as last read. */
+  #open: (OpenJob & Partial<JobWait>)[] = [];
+  /** By job: when it was first seen to be ready, and when it is to be cancelled. */
+  readonly #readyAt = new Map<string, number>();
+  readonly #endsAt = new Map<string, number>();
+  #readyElsewhere: readonly string[] = [];
+  #wish: Wish | undefined;
+  #lastEnded = '';
+  #failure: ServerFailure | undefined;
+  #failures = 0;
+  #isStale = true;
+  #isBusy = false;
+  #isClosed = false;
+
+  constructor(args: ServerReplicasArgs) {
+    this.#args = args;
+  }
+
+  /** Whether the pool may stop without leaving a job behind. */
+  get isSettled(): boolean {
+    return !this.#isBusy && !this.#isStale && this.#endsAt.size === 0;
+  }
+
+  get report(): ServerReport {
+    const { spec, order } = this.#args.server;
+    const jobs = [
+      ...this.#readyHere.map((id): ServerJob => ({ id, state: 'ready' })),
+      ...this.#coming.map(({ id, phase, reason = 'it has just been submitted' }): ServerJob =>
+        phase === 'running'
+          ? { id, state: 'starting', reason: `it does not answer on port ${order.port} yet` }
+          : { id, state: 'waiting', reason },
+      ),
+    ];
+    const state = jobs.length === 0 && this.#wish !== undefined ? 'waiting' : serverStateOf(jobs, this.#failure);
+    return { state, command: commandLineOf(spec), port: order.port, jobs, failure: this.#failure };
+  }
+
+  offered(session: Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>, { job, startMs }: NonNullable<UpstreamReport['replica']>): void {
+    const { replicas } = this.#args;
+    const known = replicas.wholeAt(session.device);
+    if (this.#endsAt.has(job)) return;
+    if (known?.ref === session.ref && known.server !== undefined) return known.server.job === job ? undefined : this.#end(job);
+    const entry = known?.ref === session.ref ? known : replicas.enter(session);
+    entry.server = { job, sequences: session.capacity, stop: () => this.withdrawn(entry.device, 0) };
+    if (!this.#readyAt.has(job)) this.#readyAt.set(job, this.#now);
+    this.#failure = undefined;
+    this.#isStale = true;
+    replicas.load(entry);
+    entry.loadingAt -= startMs;
+    if (entry.state !== 'loading' || entry.draining || this.#isClosed) entry.server.stop();
+  }
+
+  /** An admin's setting replaces the number of requests that the server takes. */
+  limitSequences(): void {
+    const { replicas, hosts } = this.#args;
+    for (const entry of replicas.all) entry.sequences = entry.capacity = hosts.settings.sequences ?? entry.server?.sequences ?? 1;
+  }
+
+  /** @param afterMs the time until the job is cancelled, in which a crash makes it fail instead */
+  withdrawn(device: string, afterMs = SETTLE_MS): void {
+    const entry = this.#args.replicas.forget(device);
+    if (entry?.server !== undefined) this.#end(entry.server.job, afterMs);
+  }
+
+  /** Starts a replica for a request that none may serve, unless one is on its way. Returns whether the request should wait. */
+  startFor(request: QueuedRequest): boolean {
+    const { context } = this.#args;
+    // A request that has failed on a replica asks again without excluding it.
+    if (request.exclude.length > 0 || this.#isClosed || context.clock.now() - request.since >= REQUEST_WAIT_MS) return false;
+    const wish = { claimant: claimantOf(request), scope: request.scope };
+    const job = this.#jobFor(wish);
+    if (job?.hasNoMachine === true) return request.isProbe !== true && this.#now - job.submittedAt < NO_MACHINE_MS.awaited;
+    if (job === undefined) this.start(wish);
+    return job !== undefined || !this.#isPaused;
+  }
+
+  /** Submits one more job, unless one is on its way or the last has failed recently. */
+  start(wish: Wish): void {
+    if (this.#wish !== undefined || this.#isPaused || this.#isClosed || this.#jobFor(wish) !== undefined) return;
+    this.#wish = wish;
+    this.#review();
+  }
+
+  /** An admin's load, which also ends the pause after a failure. */
+  load(device: string | undefined): void {
+    if (device !== undefined && this.#args.replicas.wholeAt(device) !== undefined) return;
+    this.forgetFailures();
+    this.start({ claimant: 'job', ...(device !== undefined && { device }) });
+  }
+
+  forgetFailures(): void {
+    this.#failure = undefined;
+    this.#failures = 0;
+  }
+
+  /** Cancels the jobs that are not ready. */
+  cancelStarts(): void {
+    this.#wish = undefined;
+    for (const { id } of this.#coming) this.#end(id);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#isStale = true;
+    this.cancelStarts();
+  }
+
+  /** Call it every second. It reads the store only while a job is not a ready replica of this pool. */
+  tick(): void {
+    const ready = this.#readyHere;
+    if (this.#isBelowMinimum) this.start({ claimant: 'batch' });
+    if (this.#isStale || this.#wish !== undefined || this.#endsAt.size > 0 || this.#open.some(({ id }) => !ready.includes(id)))
+      this.#review();
+  }
+
+  /** The error for a request that gets no replica. It quotes nothing of the job, which only admins may read. */
+  whyNot(scope: RequestScope): GridError {
+    const { hosts } = this.#args;
+    const job = this.#jobFor({ claimant: 'batch', scope });
+    const hasFailed = job === undefined && this.#isPaused;
+    const machine = ['no connected machine', hosts.insideText(scope) ?? [], 'can run its server'].flat().join(' ');
+    const phases = {
+      queued: 'its environment is not built yet',
+      waiting: 'its server waits for a machine',
+      running: 'its server is still starting',
+    };
+    const why = job?.hasNoMachine === true ? machine : job ? phases[job.phase] : `its server has ${hasFailed ? 'failed' : 'stopped'}`;
+    const fix = hasFailed
+      ? '`corpgrid models` shows an admin the end of its log'
+      : 'try again; `corpgrid models` shows an admin what it waits for';
+    return new GridError(hasFailed ? 'MODEL_FAILED' : 'UNREACHABLE', `model ${hosts.model.name} cannot be served now: ${why}`, { fix });
+  }
+
+  get #now(): number {
+    return this.#args.context.clock.wall();
+  }
+
+  get #isPaused(): boolean {
+    return this.#now < (this.#failure?.retryAt ?? 0);
+  }
+
+  get #readyHere(): string[] {
+    return this.#args.replicas.all.flatMap(({ server }) => server?.job ?? []);
+  }
+
+  get #isBelowMinimum(): boolean {
+    return this.#readyHere.length + this.#readyElsewhere.length < minReplicasOf(this.#args.hosts.settings);
+  }
+
+  get #coming(): (OpenJob & Partial<JobWait>)[] {
+    const ready = [...this.#readyHere, ...this.#readyElsewhere];
+    return this.#open.filter(({ id }) => !ready.includes(id) && !this.#endsAt.has(id));
+  }
+
+  get #limits(): ReplicaPurpose['limits'] {
+    const { trustedOnly, sites, pools } = this.#args.hosts.settings;
+    return asStored({ trustedOnly, sites, pools });
+  }
+
+  /** The job to wait for in place of a new one. A job that finds no room does not hold up other tenants or more urgent work. */
+  #jobFor({ claimant, scope, device }: Wish): (OpenJob & Partial<JobWait>) | undefined {
+    const isAlike = (other: Wish): boolean =>
+      (claimant === 'batch' || other.claimant === claimant) && (scope === undefined || isDeepStrictEqual(other.scope, asStored(scope)));
+    const coming = this.#coming.filter(({ purpose }) => device === undefined || purpose.device === device);
+    return (
+      coming.find(
+        ({ phase, submittedAt, hasNoMachine }) => phase !== 'waiting' || (!hasNoMachine && this.#now - submittedAt < SETTLE_MS),
+      ) ?? coming.find(({ purpose }) => isAlike(purpose))
+    );
+  }
+
+  #end(job: string, afterMs = 0): void {
+    this.#endsAt.set(job, this.#now + afterMs);
+    if (afterMs === 0) this.#review();
+  }
+
+  #review(): void {
+    const { context, changed, log, hosts } = this.#args;
+    if (this.#isBusy) return;
+    this.#isBusy = true;
+    context.pipe(this.#reconcile(), (result) => {
+      this.#isBusy = false;
+      if (!result.ok) log.warn({ model: hosts.model.name, error: result.error }, 'the jobs of a model server were not updated');
+      changed();
+    });
+  }
+
+  /** The pool handles messages meanwhile, so each step reads the fields anew. */
+  async #reconcile(): Promise<void> {
+    const jobs = this.#args.jobs();
+    await this.#read(jobs);
+    for (const [id, at] of this.#endsAt) if (at <= this.#now) await jobs.cancel(id);
+    const wish = this.#wish;
+    const isUnsettled =
+      [...this.#endsAt.values()].some((at) => at > this.#now) ||
+      this.#readyElsewhere.some((id) => this.#now - (this.#readyAt.get(id) ?? 0) < SETTLE_MS);
+    if (wish === undefined || isUnsettled) return;
+    if (!this.#isPaused && this.#jobFor(wish) === undefined && this.#isWanted(wish)) await this.#submit(jobs, wish);
+    this.#wish = undefined;
+  }
+
+  #isWanted({ claimant, scope }: Wish): boolean {
+    const { queues, replicas } = this.#args;
+    if (scope === undefined) return claimant === 'job' || this.#isBelowMinimum;
+    return queues.items.some((request) => claimant === 'batch' || !replicas.hasAssignable(replicas.excludedFor(request)));
+  }
+
+  async #read(jobs: ServerJobs): Promise<void> {
+    const { server, allModels, queues } = this.#args;
+    const known = new Set([...this.#open.map(({ id }) => id), ...this.#endsAt.keys()]);
+    const open = (await jobs.open(server.order.model)).filter(({ sha256 }) => sha256 === server.order.sha256);
+    const everywhere = this.#isClosed ? undefined : await (await allModels().find(server.order.model, ASK))?.pool.report(undefined, ASK);
+    const waits = await Promise.all(open.map(async (job) => (job.phase === 'running' ? {} : jobs.waitOf(job))));
+    for (const id of known) if (!open.some((job) => job.id === id)) this.#ended(id, await jobs.failureOf(id));
+    this.#open = open.map((job, at) => ({ ...job, ...waits[at] }));
+    this.#isStale = this.#readyHere.some((id) => !open.some((job) => job.id === id));
+    const ready = (everywhere?.server?.jobs ?? []).flatMap(({ id, state }) => (state === 'ready' ? id : []));
+    this.#readyElsewhere = ready.filter((id) => !this.#readyHere.includes(id) && !this.#endsAt.has(id));
+    for (const id of this.#readyElsewhere) if (!this.#readyAt.has(id)) this.#readyAt.set(id, this.#now);
+    const isNeeded = queues.size + (everywhere?.queued ?? 0) > 0 || this.#isBelowMinimum;
+    for (const job of this.#coming) if (this.#isObsolete(job, isNeeded)) this.#endsAt.set(job.id, 0);
+  }
+
+  /** A start continues without its requests, because a client may give up sooner than a server starts. */
+  #isObsolete({ id, phase, purpose, submittedAt, hasNoMachine }: OpenJob & Partial<JobWait>, isNeeded: boolean): boolean {
+    // The replica of another coordinator may be finishing its replies.
+    if (this.#isClosed) return phase !== 'running' || !this.#readyAt.has(id);
+    if (!isDeepStrictEqual(purpose.limits, this.#limits) && (phase !== 'running' || !this.#readyAt.has(id))) return true;
+    if (phase !== 'waiting') return false;
+    if (this.#readyAt.has(id)) return true;
+    return !isNeeded && purpose.claimant !== 'job' && this.#now - submittedAt >= (hasNoMachine ? NO_MACHINE_MS.kept : SETTLE_MS);
+  }
+
+  async #submit(jobs: ServerJobs, wish: Wish): Promise<void> {
+    const { server } = this.#args;
+    const { sha256 } = server.order;
+    const history = [sha256, this.#lastEnded, this.#open.map((job) => job.id), Math.floor(this.#now / ID_PERIOD_MS)];
+    const id = serverJobId(sha256Hex(Buffer.from(history.join())));
+    const purpose = asStored({ ...wish, limits: this.#limits });
+    try {
+      await jobs.submit(id, server, purpose);
+      this.#open.push({ id, sha256, purpose, submittedAt: this.#now, phase: 'queued' });
+      if (this.#wish === undefined) this.#end(id);
+    } catch (error) {
+      if (statusOf(error) >= 500) throw error;
+      this.#ended(id, { job: null, reason: `its job was refused: ${messageOf(error)}`, log: '' });
+    }
+  }
+
+  #ended(job: string, failure: Omit<ServerFailure, 'retryAt'> | undefined): void {
+    const readyAt = this.#readyAt.get(job);
+    this.#readyAt.delete(job);
+    this.#endsAt.delete(job);
+    this.#lastEnded = job;
+    if (readyAt !== undefined && (failure === undefined || this.#now - readyAt >= STABLE_MS)) this.#failures = 0;
+    if (failure === undefined) return;
+    const pauses = ++this.#failures - Number(readyAt !== undefined);
+    this.#failure = { ...failure, retryAt: this.#now + (pauses === 0 ? 0 : backoffMs(pauses, RETRY)) };
+  }
+}

@@ -1,0 +1,51 @@
+import { mkdir, rename } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
+import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
+import { removeLargeTree } from '#runtime/os/remove-tree.ts';
+
+/** By cache key: settles when the last attempt has returned the folder. */
+const returned = new Map<string, Promise<unknown>>();
+
+interface HomeArgs {
+  readonly model: string;
+  /** A path that does not exist, on the disk of the caches. */
+  readonly folder: string;
+  readonly cache: BuildCache | undefined;
+  /** A larger folder is not kept, because the next server would exceed its limit at once. */
+  readonly maxBytes: number;
+  readonly onLost: (error: unknown) => void;
+}
+
+/**
+ * Runs a model server with the home folder that its last replica on this machine has left, which holds its compiled kernels and downloads.
+ * Between replicas the folder is an entry of the layer cache, and is evicted and erased like the others.
+ */
+export function withServerHome<T>({ model, folder, cache, maxBytes, onLost }: HomeArgs, run: (home: string) => Promise<T>): Promise<T> {
+  const key = cache?.entryOf(`home of ${model}`) ?? model;
+  const home = path.join(folder, 'home');
+
+  async function borrow(): Promise<void> {
+    await mkdir(home, { recursive: true, mode: 0o755 });
+    const [kept] = cache?.layers?.on(key) ?? [];
+    if (kept === undefined) return;
+    await rename(path.join(kept.folder, 'home'), home).catch(onLost);
+    await cache?.layers?.remove(kept);
+  }
+
+  async function keep(): Promise<void> {
+    let bytes = 0;
+    await walkFolder(home, (_name, { blocks }) => (bytes += blocks * 512) <= maxBytes);
+    if (bytes > maxBytes) throw new Error('it exceeds --scratch');
+    const layer = await cache?.layers?.add(folder, { parent: key, packages: [], changesSha256: '', bytes }, []);
+    if (layer !== undefined) cache?.recordHolding(layer.name, 'builds');
+  }
+
+  const result = Promise.resolve(returned.get(key))
+    .then(borrow)
+    .then(() => run(home).finally(() => keep().catch(onLost)))
+    .finally(() => removeLargeTree(folder).catch(onLost));
+  returned.set(key, Promise.allSettled([result]));
+  return result;
+}

@@ -1,0 +1,106 @@
+import { Command } from 'commander';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { onOneLine, print, printResult } from '#bin/terminal/print.ts';
+import type { ServerFailure } from '#contract/inference/model-server.ts';
+import { ModelName, type ModelReport } from '#contract/inference/models.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { runCommand } from '../jobs/run-command.ts';
+import type { RunOptions } from '../jobs/run/run-options.ts';
+import { clientOf, parseWhole } from '../settings.ts';
+
+const EXAMPLE = 'corpgrid models serve qwen --port 8000 --gpus 1 --pip vllm --input weights -- vllm serve weights';
+
+/** The options of `run` that apply to a server, by their heading. */
+const RUN_OPTIONS = {
+  'Files:': 'workdir no-workdir input',
+  'Environment:': 'conda channel pip npm image lock bring no-environment env',
+  'Each replica:': 'cpus gpus gpu-memory gpu-type uses memory time processes scratch power pool priority',
+  'Access (default: none):': 'allow-host grid-models mount secret',
+};
+const DESCRIPTIONS: Readonly<Record<string, string>> = {
+  memory: 'memory limit, such as 16G (default: what its machine can spare)',
+  time: 'time limit, such as 12h (default: none)',
+  scratch: 'limit of its home folder and of what else it writes (default: 10G)',
+};
+
+interface ServeOptions extends RunOptions {
+  readonly port: string;
+  readonly startTimeout?: string;
+}
+
+export function serveCommand(program: Command, models: Command): void {
+  const command = models
+    .command('serve')
+    .usage('NAME --port PORT [options] -- COMMAND [ARG...]')
+    .argument('<name>')
+    .argument('[command...]', 'the server and its arguments')
+    .description('register a model whose server, such as vLLM, the grid starts on demand')
+    .addHelpText('before', `Example:\n  ${EXAMPLE}\n`)
+    .requiredOption('--port <port>', 'the port on which the command serves OpenAI’s API')
+    .option('--start-timeout <duration>', 'how long the command may take until it answers (default: 15m)');
+  const other = new Command();
+  runCommand(other);
+  for (const [heading, names] of Object.entries(RUN_OPTIONS)) {
+    for (const option of other.commands.flatMap(({ options }) => options).filter((one) => names.split(' ').includes(one.name()))) {
+      option.description = DESCRIPTIONS[option.name()] ?? option.description.replace('shard', 'replica');
+      command.addOption(option.helpGroup(heading));
+    }
+  }
+  withGrid(command).action((name: string, operands: string[], options: ServeOptions) => serve(name, operands, program.args, options));
+}
+
+async function serve(name: string, operands: readonly string[], typed: readonly string[], options: ServeOptions): Promise<void> {
+  const [{ commandOf, packCommand }, { showUpload }, { jobOfFlags, namingFlags }, { parseSeconds }] = await Promise.all([
+    import('../jobs/run/run-job.ts'),
+    import('../jobs/submit-packed.ts'),
+    import('#sdk/client/run-flags/job-of-flags.ts'),
+    import('#sdk/client/run-flags/units.ts'),
+  ]);
+  const usage = `give the name and the options, then --, then the command: ${EXAMPLE}`;
+  const command = commandOf(operands, typed, options, usage);
+  const problem =
+    operands.length > 0 && command.length > operands.length ? 'it is missing' : ModelName.safeParse(name).error?.issues[0]?.message;
+  if (problem !== undefined) throw new GridError('BAD_REQUEST', `the model’s name is invalid: ${problem}`, { fix: usage });
+  const port = parseWhole(options.port, '--port', 1, 65_535);
+  const startSeconds = options.startTimeout === undefined ? undefined : parseSeconds(options.startTimeout, '--start-timeout', 1);
+  const client = clientOf(options);
+  // Weights take long to upload.
+  if ((await client.whoami()).role !== 'admin')
+    throw new GridError('FORBIDDEN', 'this needs an admin key', { fix: 'ask an administrator of the grid' });
+  try {
+    const [packed] = await packCommand(jobOfFlags(command, options).job, options);
+    const [{ spec } = packed] = await showUpload(client, [packed]).finally(() => packed.close());
+    const timeoutSeconds = options.time === undefined ? undefined : spec.limits.timeoutSeconds;
+    const model = await client.serveModel(name, { spec, port, startSeconds, timeoutSeconds });
+    printResult(options, model, () =>
+      print(`${name} is registered; a request starts its server, and so does \`${CLI} models load ${name}\``),
+    );
+  } catch (error) {
+    throw namingFlags(error);
+  }
+}
+
+export function failureText({ reason, log }: ServerFailure): string {
+  return [
+    onOneLine(reason),
+    ...log
+      .split('\n')
+      .filter(Boolean)
+      .map((line) => `  | ${onOneLine(line)}`),
+  ].join('\n');
+}
+
+export function failureFix(name: string, { job }: ServerFailure): string {
+  const log = job === null ? '' : `\`${CLI} logs ${job}\` has its whole log; `;
+  return `${log}correct it with \`${CLI} models serve\`, or try again with \`${CLI} models load ${name}\``;
+}
+
+export function printServer({ name, server }: ModelReport): void {
+  const { jobs = [], failure } = server ?? {};
+  for (const { id, state, reason } of jobs)
+    print(`${name} is ${state} as job ${id}${reason === undefined ? '' : `: ${onOneLine(reason)}`}`);
+  if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
+}
