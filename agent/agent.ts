@@ -100,13 +100,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const whileInUse = options.whileInUse === true || options.dedicated === true;
     const isUnattended = (): boolean => openedSensors?.isUnattended() === true;
     const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, whileInUse, isUnattended, log });
-    const runner = await openRunner(options, compute, {
-      host,
-      isOverDiskLimit: control.isOverDiskLimit,
-      trialFolder: folder.work,
-      settingsFolder: folder.settings,
-      listSoftware,
-    });
+    const runnerFolders = { trialFolder: folder.work, settingsFolder: folder.settings };
+    const runner = await openRunner(options, compute, { ...runnerFolders, host, isOverDiskLimit: control.isOverDiskLimit, listSoftware });
     const stages = await openStages(options, compute, modelFolder);
     const capabilities = readCapabilities({
       ...offerOf(options, compute),

@@ -1,4 +1,4 @@
-import { createHttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
+import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
@@ -12,6 +12,8 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { AgentOptions } from './agent-options.ts';
 
 const POLL_MS = 5_000;
+/** A query may load a model, so one that keeps failing is not repeated for ever. */
+const MAX_QUERIES = 4;
 
 /**
  * Offers the models of one `--upstream`, and follows its list until it is cancelled. A server that does not answer keeps its last list.
@@ -28,6 +30,8 @@ export async function followUpstream(
   let known = new Map<string, OfferedUpstream>();
   /** The JSON of the last list; null while the server does not answer. */
   let listed: string | null = '';
+  let models: ListedModel[] = [];
+  let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
 
@@ -45,10 +49,15 @@ export async function followUpstream(
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
     if (JSON.stringify(cards) === listed) return;
-    const models = await describeCards(createHttpClient(rootOf(url), key), cards);
-    listed = JSON.stringify(cards);
+    const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
+    models = described.map((model) => (isComplete ? model : (models.find(({ id }) => id === model.id) ?? model)));
+    queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
+    listed = queries === 0 ? JSON.stringify(cards) : '';
+    // Only a withdrawal makes the grid load a changed model anew.
+    const kept = models.flatMap((model) => known.get(JSON.stringify(model)) ?? []);
+    if (kept.length < known.size) offers.set(url, kept.filter(hasValidName));
     known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
-    const named = [...known.values()].filter(({ name }) => Label.safeParse(name).success);
+    const named = [...known.values()].filter(hasValidName);
     offers.set(url, named);
     const omitted = known.size - offers.all.filter((offer) => named.includes(offer)).length;
     if (omitted > 0) log.warn({ url, omitted }, 'some models of the upstream are not offered: they are too many, or have invalid names');
@@ -78,4 +87,23 @@ export async function followUpstream(
       timer?.cancel();
     },
   };
+}
+
+function hasValidName({ name }: OfferedUpstream): boolean {
+  return Label.safeParse(name).success;
+}
+
+/** The description is incomplete if a query has failed in a way that may pass. */
+async function describe(root: HttpClient, cards: Parameters<typeof describeCards>[1]) {
+  let isComplete = true;
+  function note(error: unknown): never {
+    isComplete &&= error instanceof ServedError && (error.status ?? 500) < 500;
+    throw error;
+  }
+  const noting: HttpClient = {
+    ...root,
+    get: (...args) => root.get(...args).catch(note),
+    post: (...args) => root.post(...args).catch(note),
+  };
+  return { described: await describeCards(noting, cards), isComplete };
 }

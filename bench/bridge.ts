@@ -5,8 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
-import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
+import { type Benchmark, type Findings, median, merged, rounded } from './benchmark.ts';
 import { withGreedyKey, Client, GREEDY_STREAMS, latencies, type Target, throughput } from './bridge/bridge-load.ts';
+import { modelServer } from './bridge/model-server.ts';
 
 const SUPPORT = path.resolve(import.meta.dirname, '../tests/support');
 const TOKENS = 64;
@@ -69,7 +70,8 @@ export const bridge: Benchmark = {
       note(`a key with ${GREEDY_STREAMS} streams beside another`);
       const beside = await besideAndAlone(ours, { ...ours, key: other }, quick ? 15 : 60);
       note(`holding ${STREAMS} streams open`);
-      return findingsOf(measured, await holdStreams(ours, grid, quick ? 6 : 30), beside);
+      const held = await holdStreams(ours, grid, quick ? 6 : 30);
+      return merged([findingsOf(measured, held, beside), await modelServer(grid, rounds, note)]);
     } finally {
       for (const child of children) child.disconnect();
       await grid.end();

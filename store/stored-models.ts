@@ -49,6 +49,7 @@ export interface ModelSettingsRow {
 
 export interface ModelServerRow {
   readonly order: ServerOrder;
+  readonly idleSeconds?: number | undefined;
   /** The job of each replica, with the tenant and the key of the admin who registered it. */
   readonly spec: JobSpec;
   readonly tenant: string;

@@ -36,11 +36,12 @@ export class AttemptReports {
     if (attempt === undefined) return;
     if (promptTokens !== undefined) args.sink.prompt?.(promptTokens);
     if (tokens.length + logprobs.length === 0 && text === '') return this.#onProgress();
-    const isOfUpstream = tokens.length === 0 && 'request' in work && work.request.givenFields !== undefined;
+    const isOfUpstream =
+      tokens.length === 0 && 'request' in work && work.request.givenFields !== undefined && work.request.sampling.logprobs !== undefined;
     // The link neither loses nor repeats messages, so a gap is a defect of the agent.
     if (from !== log.tokens.length || (logprobs.length > 0 && logprobs.length !== tokens.length && !isOfUpstream))
       return this.#reject(`token ${log.tokens.length} expected, got ${from}`);
-    if (log.wouldOverflow(work, tokens, text)) return this.#reject();
+    if (log.wouldOverflow(work, tokens, text, logprobs.length)) return this.#reject();
     this.#attempts.expectOutput(limits.silenceMs);
     const isFirst = args.revived === undefined && log.countFor(work) === 0;
     attempt.output.add(text);

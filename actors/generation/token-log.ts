@@ -17,6 +17,7 @@ export class TokenLog {
   readonly #isResumable: boolean;
   #piecesWithoutTokens = 0;
   #messages = 0;
+  #logprobs = 0;
   #charged = 0;
   /** The start of the text, as long as the marker of reasoning. */
   #start = '';
@@ -47,10 +48,10 @@ export class TokenLog {
   }
 
   /** Counts a message, and returns whether the output would exceed its limits with it. */
-  wouldOverflow(work: ModelWork, tokens: readonly number[], text: string): boolean {
+  wouldOverflow(work: ModelWork, tokens: readonly number[], text: string, logprobs: number): boolean {
     this.#messages += 1;
     return exceedsLimits(work, {
-      tokens: this.tokens.length + tokens.length,
+      tokens: Math.max(this.tokens.length + tokens.length, this.#logprobs + logprobs),
       characters: this.textLength + text.length,
       messages: this.#messages,
     });
@@ -58,6 +59,7 @@ export class TokenLog {
 
   add(tokens: readonly number[], text: string, logprobs: readonly TokenLogprob[]): void {
     this.tokens.push(...tokens);
+    this.#logprobs += logprobs.length;
     this.textLength += text.length;
     this.#start += text.slice(0, REASONING_OPEN.length - this.#start.length);
     if (this.tokens.length === 0) this.#piecesWithoutTokens += 1;

@@ -57,7 +57,7 @@ export const modelPoolActor = defineActor({
   protocol: ModelPoolProtocol,
   mailbox: { capacity: 16_384 },
   start(context, args: ModelPoolArgs) {
-    const { services, model, serving, onTried = () => {} } = args;
+    const { services, serving, onTried = () => {} } = args;
     const known = args.known();
     const serve = (): void => scheduler.serve();
     const parts = createParts(context, args, known, serve);
@@ -84,22 +84,11 @@ export const modelPoolActor = defineActor({
       if (servers !== undefined) endWhenClosed();
     });
     context.every(SCALE_MS, () => peers.offload());
-    context.every(QUARANTINE_POLL_MS, refreshQuarantines);
-    refreshQuarantines();
+    const refreshQuarantines = followQuarantines(parts, args, serve);
     // Waiting generations must ask again, here or elsewhere.
     context.onStop(() => {
       for (const { owner } of queues.items) owner.gone(context.self);
     });
-
-    /** Polls the store, because other coordinators quarantine devices too, and administrators end quarantines. */
-    function refreshQuarantines(): void {
-      context.pipe(services.store.reputations({ app: model.sha256 }), (result) => {
-        if (!result.ok) return;
-        replicas.quarantined = result.value.filter((row) => row.quarantine !== null).map((row) => row.device);
-        splits.review();
-        serve();
-      });
-    }
 
     function endWhenClosed(): void {
       if (slots.isClosed && queues.size === 0 && !slots.hasOwners && servers?.isSettled !== false) context.stop();
@@ -225,6 +214,21 @@ function createParts(context: PoolParts['context'], args: ModelPoolArgs, known: 
   const splits = new Splits({ context, services, hosts, replicas, allModels, hasQueue: () => queues.size > 0, changed });
   const parts = { context, hosts, replicas, splits, queues };
   return { ...parts, servers: server && jobs && new ServerReplicas({ ...parts, server, jobs, allModels, log: services.log, changed }) };
+}
+
+/** Polls the store, because other coordinators quarantine devices too, and administrators end quarantines. */
+function followQuarantines({ context, replicas, splits }: PoolParts, { services, model }: ModelPoolArgs, changed: () => void): () => void {
+  function refresh(): void {
+    context.pipe(services.store.reputations({ app: model.sha256 }), (result) => {
+      if (!result.ok) return;
+      replicas.quarantined = result.value.filter((row) => row.quarantine !== null).map((row) => row.device);
+      splits.review();
+      changed();
+    });
+  }
+  context.every(QUARANTINE_POLL_MS, refresh);
+  refresh();
+  return refresh;
 }
 
 function enter({ replicas, servers }: PoolParts, { replica, ...offer }: KnownModel['offers'][number]): void {

@@ -138,6 +138,12 @@ export const modelsRouterActor = defineActor({
     });
     context.every(PEERS_MS, refreshPeers);
 
+    function announce(name: string, tell: (models: ModelsRef) => void): void {
+      lookups.clear();
+      foundModels.forget(name);
+      for (const models of all()) tell(models);
+    }
+
     return {
       offered: (offer) => void local.offered(offer),
       serving: (device) => void local.serving(device),
@@ -149,26 +155,10 @@ export const modelsRouterActor = defineActor({
           askAllCoordinators((models) => models.stageHosts(query, FORWARDED_ASK)),
           (everywhere) => everywhere.flat(),
         ),
-      stored(row) {
-        lookups.clear();
-        foundModels.forget(row.name);
-        for (const models of all()) models.stored(row);
-      },
-      served(row) {
-        lookups.clear();
-        foundModels.forget(row.order.model);
-        for (const models of all()) models.served(row);
-      },
-      removed(name) {
-        lookups.clear();
-        foundModels.forget(name);
-        for (const models of all()) models.removed(name);
-      },
-      configured(row) {
-        lookups.clear();
-        foundModels.forget(row.name);
-        for (const models of all()) models.configured(row);
-      },
+      stored: (row) => announce(row.name, (models) => models.stored(row)),
+      served: (row) => announce(row.order.model, (models) => models.served(row)),
+      removed: (name) => announce(name, (models) => models.removed(name)),
+      configured: (row) => announce(row.name, (models) => models.configured(row)),
       machines: () =>
         answerWhenDone(
           context,

@@ -48,7 +48,7 @@ export type ReplicaEntry = Replica & {
   /** The replica is drained only until its machine has cooled down. */
   coolsDown: boolean;
   /** Set if a job runs the replica's server. `sequences` is the number of requests that the server takes. */
-  server?: { readonly job: string; readonly sequences: number; readonly stop: () => void };
+  server?: { readonly job: string; readonly sequences: number; readonly idleMs: number; readonly stop: () => void };
   /** Set if the device is only the head of a split replica. Its pipeline then maintains the entry. */
   readonly split?: {
     /** The devices of all its stages. */

@@ -381,7 +381,7 @@ export class Replicas {
   releaseIdle(): void {
     const now = this.#args.context.clock.now();
     for (const entry of this.all) {
-      const idleMs = entry.avoided ? AVOIDED_IDLE_MS : IDLE_MS;
+      const idleMs = entry.avoided ? AVOIDED_IDLE_MS : (entry.server?.idleMs ?? IDLE_MS);
       if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs || this.isRequired(entry)) continue;
       // An idle replica is not reloaded when its machine accepts load again.
       this.#suspended.delete(entry.device);

@@ -107,10 +107,10 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
   }
 
   function runProcess(process: PreparedProcess): Promise<DriverResult> {
-    const model = order?.server?.model;
-    if (model === undefined) return runWhenStarted(process);
+    if (order?.server === undefined) return runWhenStarted(process);
+    const { model, sha256 } = order.server;
     const onLost = (error: unknown): void => args.log.warn({ model, error }, 'the home folder of a model server was not kept');
-    const place = { model, folder: `${folder}-server`, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onLost };
+    const place = { sha256, folder: `${folder}-server`, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onLost };
     // A server has no successful end.
     return withServerHome(place, (home) => runWhenStarted({ ...process, okExitCodes: [], server: { home, growth: args.user?.growth } }));
   }

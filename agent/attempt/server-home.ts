@@ -9,7 +9,8 @@ import { removeLargeTree } from '#runtime/os/remove-tree.ts';
 const returned = new Map<string, Promise<unknown>>();
 
 interface HomeArgs {
-  readonly model: string;
+  /** Identifies the server's definition, so that a new one does not inherit damaged files. */
+  readonly sha256: string;
   /** A path that does not exist, on the disk of the caches. */
   readonly folder: string;
   readonly cache: BuildCache | undefined;
@@ -22,8 +23,8 @@ interface HomeArgs {
  * Runs a model server with the home folder that its last replica on this machine has left, which holds its compiled kernels and downloads.
  * Between replicas the folder is an entry of the layer cache, and is evicted and erased like the others.
  */
-export function withServerHome<T>({ model, folder, cache, maxBytes, onLost }: HomeArgs, run: (home: string) => Promise<T>): Promise<T> {
-  const key = cache?.entryOf(`home of ${model}`) ?? model;
+export function withServerHome<T>({ sha256, folder, cache, maxBytes, onLost }: HomeArgs, run: (home: string) => Promise<T>): Promise<T> {
+  const key = cache?.entryOf(`home of ${sha256}`) ?? sha256;
   const home = path.join(folder, 'home');
 
   async function borrow(): Promise<void> {
@@ -42,10 +43,15 @@ export function withServerHome<T>({ model, folder, cache, maxBytes, onLost }: Ho
     if (layer !== undefined) cache?.recordHolding(layer.name, 'builds');
   }
 
-  const result = Promise.resolve(returned.get(key))
-    .then(borrow)
-    .then(() => run(home).finally(() => keep().catch(onLost)))
-    .finally(() => removeLargeTree(folder).catch(onLost));
+  const result = Promise.resolve(returned.get(key)).then(async () => {
+    await borrow();
+    try {
+      return await run(home);
+    } finally {
+      await keep().catch(onLost);
+      await removeLargeTree(folder).catch(onLost);
+    }
+  });
   returned.set(key, Promise.allSettled([result]));
   return result;
 }

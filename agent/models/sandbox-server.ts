@@ -8,13 +8,15 @@ import { describeCards, type ListedModel, modelCards } from '#agent/inference/up
 import { UNKNOWN_TRAITS } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream.ts';
 import type { ServerOrder } from '#contract/inference/model-server.ts';
-import type { Host } from '#runtime/actor/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 import { termsOf, type UpstreamOffers } from './upstream-offers.ts';
 
 const POLL_MS = 200;
+/** The time in which a crashed server reports its own exit. The coordinator cancels the job of a withdrawn one after twice that. */
+const EXIT_MS = 1_500;
 const PROBE_TIMEOUT_MS = 30_000;
 /** Only the Host header comes from this URL. Every connection is made inside the sandbox. */
 const ORIGIN = 'http://localhost';
@@ -32,12 +34,13 @@ export interface SandboxServerArgs {
 /**
  * Offers the model of the server that one attempt runs.
  *
- *   starting ──it answers──▶ offered ──its port closes, or its attempt is ending──▶ withdrawn
+ *   starting ──it answers──▶ offered ──it stops answering, or its attempt is ending──▶ withdrawn
  *   offered ──the agent unloads the model──▶ unloading ──its processes have ended──▶ withdrawn
  */
 export class SandboxServer {
   readonly #args: SandboxServerArgs;
   #state: 'starting' | 'offered' | 'unloading' | 'withdrawn' = 'starting';
+  #failing: Cancellable | undefined;
   #dispatcher: Dispatcher | undefined;
   #onExit: ((reason: string) => void) | undefined;
 
@@ -51,12 +54,19 @@ export class SandboxServer {
 
   /** An unload ends only with the processes, because an erasure of prompts waits for it. */
   withdraw(haveProcessesEnded = false): void {
+    this.#failing?.cancel();
     if (this.#state === 'withdrawn') return;
     if (this.#state !== 'starting') this.#args.offers?.set(this, []);
     if (this.#state === 'unloading' && !haveProcessesEnded) return;
     this.#state = 'withdrawn';
     this.#onExit?.('its server has stopped');
     void this.#dispatcher?.destroy();
+  }
+
+  #lose(reason: string): void {
+    if (this.#state !== 'offered') return;
+    this.withdraw();
+    this.#failing = this.#args.host.scheduler.after(EXIT_MS, () => this.#args.fail(reason));
   }
 
   async #offerWhenReady(process: RunningProcess): Promise<void> {
@@ -97,7 +107,7 @@ export class SandboxServer {
           .then((socket) => {
             if (socket) return done(null, socket.setNoDelay());
             done(new Error('nothing listens on its port'), null);
-            if (this.#state === 'offered') this.withdraw();
+            this.#lose('the server has closed its port');
           }),
     });
   }
@@ -111,7 +121,8 @@ export class SandboxServer {
         return {
           ...upstreamRequests({ host, ping, http, root, model: model?.id }, model ?? UNKNOWN_TRAITS),
           open: ({ contextSize }) => Promise.resolve({ memoryBytes: 0, contextSize }),
-          close: () => {
+          close: (how) => {
+            if (how === 'at once') this.#lose('the server has stopped answering');
             if (this.#state !== 'offered') return;
             this.#state = 'unloading';
             release();

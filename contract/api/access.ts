@@ -107,6 +107,8 @@ export interface KeyWork {
   /** The person has further unfinished jobs. Versions up to 0.3.0 do not say so. */
   readonly hasMoreJobs?: true;
   readonly deployments: readonly { readonly tenant: string; readonly name: string }[];
+  /** The model servers that the key has registered. They continue. */
+  readonly servers?: readonly string[];
   /** The schedules that submit with the key. They start no further runs. */
   readonly schedules: readonly { readonly tenant: string; readonly name: string }[];
   /** The valid enrolment tokens that the key has created. They are revoked with it. */

@@ -14,6 +14,8 @@ export const ServeModel = z
     ...ServerOrder.pick({ port: true, startSeconds: true }).shape,
     /** The job of one replica. Its default time limit does not apply. */
     spec: JobSpec,
+    /** How long a replica stays without requests. Default: 1,800. */
+    idleSeconds: z.int().min(1).max(86_400).optional(),
     /** Replaces the time limit in `spec`. */
     timeoutSeconds: Limits.shape.timeoutSeconds.unwrap().optional(),
   })

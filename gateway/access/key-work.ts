@@ -19,10 +19,12 @@ export async function keyWork({ tenants, jobs, services: { store } }: GatewayArg
   const scope = key.role === 'admin' ? null : key.tenant;
   const deployments = (await store.listDeployments(scope)).filter((row) => currentVersion(row)?.createdBy === key.name);
   const schedules = (await store.listSchedules({ tenant: null })).filter((row) => ids.has(row.key.id));
+  const servers = (await store.listModelServers()).flatMap(({ keyId, order }) => (ids.has(keyId) ? order.model : []));
   const open = await jobs.list(scope, MAX_JOBS + 1, { by: key.name, areOpen: true });
   return {
     jobs: open.slice(0, MAX_JOBS),
     ...(open.length > MAX_JOBS && { hasMoreJobs: true }),
+    ...(servers.length > 0 && { servers }),
     deployments: deployments.map(({ tenant, name }) => ({ tenant, name })),
     schedules: schedules.map(({ tenant, name }) => ({ tenant, name })),
     tokens: (await tenants.listTokens(undefined, ASK)).filter(({ issuedBy }) => ids.has(issuedBy)),

@@ -23,7 +23,13 @@ function has(body: unknown, field: string): boolean {
 
 /** The fields that the request body or the model's defaults set. */
 export function givenFieldsOf(body: unknown, defaults: SamplingDefaults): GivenField[] {
-  return GivenField.options.filter((key) => has(defaults, key) || FIELDS[key].some((field) => has(body, field)));
+  const { seed, tool_choice: choice } = Object(body) as Record<string, unknown>;
+  return GivenField.options.filter((key) => {
+    // To servers, the seed -1 means a random one.
+    if (key === 'seed' && seed === -1) return false;
+    if (key === 'parallelCalls' && has(choice, 'disable_parallel_tool_use')) return true;
+    return has(defaults, key) || FIELDS[key].some((field) => has(body, field));
+  });
 }
 
 /** The model's defaults whose fields the request body leaves out or sets to null. */

@@ -1,4 +1,5 @@
 import type { ResourceSummary } from '#contract/api/job-limits.ts';
+import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 import { countedAttempts, type LimitedJob } from '#store/rules/quota.ts';
 
@@ -23,7 +24,7 @@ export function limitRoutes(serve: Serve, { services, placement, jobs, host }: G
 
   async function summaryOf(name: string, count: number, users: readonly LimitedJob[], scope: string | null): Promise<ResourceSummary> {
     const usedBy = (job: LimitedJob): number => amountOf(job, name) * countedAttempts(job, 'resource');
-    const shown = users.filter((job) => usedBy(job) > 0 && job.tenant === (scope ?? job.tenant));
+    const shown = users.filter((job) => usedBy(job) > 0 && isVisibleTo(scope, job.id, job.tenant));
     const ids = shown.map(({ id }) => id);
     const names = await services.store.jobNames(ids, scope);
     const holders = shown.map((job) => {

@@ -20,7 +20,7 @@ export async function saveServer(
   by: Principal,
 ): Promise<void> {
   const { store } = services;
-  const { port, startSeconds, spec: given } = wanted;
+  const { port, startSeconds, idleSeconds, spec: given } = wanted;
   const { tenant = by.tenant, limits } = given;
   const { timeoutSeconds = limits.timeoutSeconds === RUN_LIMITS.timeoutSeconds ? NO_TIME_LIMIT : limits.timeoutSeconds } = wanted;
   const spec = { ...given, name, maxFailures: 1, limits: { ...limits, timeoutSeconds } };
@@ -33,11 +33,11 @@ export async function saveServer(
   const aliased = (await store.listModelSettings()).find(({ settings }) => settings.aliases.includes(name));
   if (aliased !== undefined)
     throw new GridError('CONFLICT', `${name} is an alias of ${aliased.name}`, { path: 'name', fix: 'choose another name' });
-  const definition: unknown = JSON.parse(JSON.stringify([spec, tenant, by.keyId, port, startSeconds]));
+  const definition: unknown = JSON.parse(JSON.stringify([spec, tenant, by.keyId, port, startSeconds, idleSeconds]));
   const same = (await store.listModelServers()).find((row) =>
-    isDeepStrictEqual([row.spec, row.tenant, row.keyId, row.order.port, row.order.startSeconds], definition),
+    isDeepStrictEqual([row.spec, row.tenant, row.keyId, row.order.port, row.order.startSeconds, row.idleSeconds ?? null], definition),
   );
-  const server = same ?? { order, spec, tenant, keyId: by.keyId, createdAt };
+  const server = same ?? { order, idleSeconds, spec, tenant, keyId: by.keyId, createdAt };
   if (!(await store.saveModelServer(server))) {
     const fix = `choose another name, or first run \`corpgrid models rm ${name}\``;
     throw new GridError('CONFLICT', `the grid stores a model with the name ${name}`, { path: 'name', fix });

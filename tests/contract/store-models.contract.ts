@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { serverJobId } from '#contract/jobs/private-job.ts';
 
 import { object, type OpenStore, Scene } from './store-scene.ts';
 
@@ -32,6 +34,45 @@ function model(name: string, file = 'a') {
 }
 
 export function storeModelsContract(open: OpenStore): void {
+  describe('model servers', () => {
+    const server = (name: string, version: string) => ({
+      order: { model: name, sha256: object(version).sha256, port: 8_000, startSeconds: 900 },
+      spec: JobSpec.parse({ version: 1, name, run: ['serve'], shards: { inputs: [object(`${version} weights`)] } }),
+      tenant: 'acme',
+      keyId: 'key',
+      createdAt: 1,
+    });
+
+    it('share their names with stored models', async () => {
+      const { store } = await Scene.open(open);
+      await store.storeModel(model('a'));
+      expect(await store.saveModelServer(server('a', 'one'))).toBe(false);
+      expect(await store.saveModelServer(server('b', 'one'))).toBe(true);
+      expect(await store.storeModel(model('b'))).toBe(false);
+      expect([await store.removeModelServer('a'), await store.removeModelServer('b')]).toEqual([false, true]);
+    });
+
+    it('keep the files and the traits of their current definition only', async () => {
+      const { store } = await Scene.open(open);
+      await store.recordObjects([object('one weights'), object('two weights')], 1);
+      for (const version of ['one', 'two']) await store.saveModelServer(server('a', version));
+      const traits = { contextSize: 64, images: false };
+      await store.saveServerTraits(object('two').sha256, traits);
+      await store.saveServerTraits(object('one').sha256, { ...traits, images: true });
+      expect(await store.listModelServers()).toEqual([{ ...server('a', 'two'), traits }]);
+      expect(await store.findUnwanted(1_000_000, 100)).toEqual([object('one weights').sha256]);
+    });
+
+    it('have jobs that not even their own tenant finds', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      const { id, tenant } = await scene.queuedJob({}, { id: serverJobId('a'.repeat(23)) });
+      expect(await store.listJobs({ tenant, limit: 9 }, 1)).toEqual([]);
+      expect((await store.jobNames([id, id.toUpperCase()], tenant)).size).toBe(0);
+      expect(await store.listJobs({ tenant: null, limit: 9, areServers: true }, 1)).toMatchObject([{ id }]);
+    });
+  });
+
   describe('stored models', () => {
     it('keeps them by name and lists them in order', async () => {
       const { store } = await Scene.open(open);

@@ -13,6 +13,7 @@ import type { ModelWork } from '../generation-work.ts';
 export function asOlderAgentsDo(work: ModelWork): ModelWork | null {
   if (!('request' in work)) return olderTask(work.task);
   const { replyRevision, givenFields, ...atLevelTwo } = work.request;
+  if (givenFields !== undefined && atLevelTwo.sampling.logprobs !== undefined) return null;
   if ((replyRevision ?? givenFields) !== undefined) return { request: atLevelTwo };
   if (work.request.template !== undefined) return null;
   const lowered = atLevelOne(work.request) ?? atLevelZero(work.request);

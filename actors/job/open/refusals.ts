@@ -1,4 +1,5 @@
 import { takesShards } from '#contract/jobs/open-job.ts';
+import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -8,7 +9,7 @@ import { isFinal } from '../job.state.ts';
  * Checks that the job takes appended shards (is open), and belongs to `tenant` unless that is null. @throws GridError NOT_FOUND, CONFLICT
  */
 export function requireOpenJob(id: string, job: JobRow | null, tenant: string | null): JobRow {
-  if (job === null || (tenant !== null && job.tenant !== tenant)) {
+  if (job === null || !isVisibleTo(tenant, job.id, job.tenant)) {
     throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
   }
   if (job.spec.open !== undefined) return job;

@@ -15,6 +15,7 @@ export interface OpenJob {
   readonly sha256: string;
   readonly purpose: ReplicaPurpose;
   readonly submittedAt: number;
+  readonly device?: string | undefined;
   /** `queued`: it waits for its environment or its inputs. */
   readonly phase: 'queued' | 'waiting' | 'running';
 }
@@ -52,7 +53,8 @@ export class ServerJobs {
     const jobs = listed.map(async ({ id, state, counts, submittedAt }): Promise<OpenJob | []> => {
       const server = (await this.#store.findJob(id))?.spec.server;
       const phase = state === 'queued' ? 'queued' : counts.pending > 0 ? 'waiting' : 'running';
-      return server === undefined ? [] : { id, sha256: server.order.sha256, purpose: server.purpose, submittedAt, phase };
+      const device = phase === 'running' ? (await this.#store.attemptsOf(id, { from: 0, to: 1 })).at(-1)?.device : undefined;
+      return server === undefined ? [] : { id, sha256: server.order.sha256, purpose: server.purpose, submittedAt, phase, device };
     });
     return (await Promise.all(jobs)).flat();
   }

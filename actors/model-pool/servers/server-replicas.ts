@@ -19,7 +19,7 @@ import { commandLineOf } from '#store/job-list.ts';
 import type { ModelServerRow } from '#store/stored-models.ts';
 
 import type { ModelsRef, RequestScope } from '../model-pool.protocol.ts';
-import type { Replicas, ReplicasArgs } from '../replicas.ts';
+import { IDLE_MS, type Replicas, type ReplicasArgs } from '../replicas.ts';
 import type { ReplicaEntry } from '../replica-entry.ts';
 import { claimantOf, type QueuedRequest, type RequestQueues } from '../request-queues.ts';
 import type { JobWait, OpenJob, ServerJobs } from './server-jobs.ts';
@@ -72,6 +72,7 @@ export class ServerReplicas {
   #lastEnded = '';
   #failure: ServerFailure | undefined;
   #failures = 0;
+  #ticks = 0;
   #isStale = true;
   #isBusy = false;
   #isClosed = false;
@@ -105,9 +106,9 @@ export class ServerReplicas {
     if (this.#endsAt.has(job)) return;
     if (known?.ref === session.ref && known.server !== undefined) return known.server.job === job ? undefined : this.#end(job);
     const entry = known?.ref === session.ref ? known : replicas.enter(session);
-    entry.server = { job, sequences: session.capacity, stop: () => this.withdrawn(entry.device, 0) };
-    if (!this.#readyAt.has(job)) this.#readyAt.set(job, this.#now);
-    this.#failure = undefined;
+    const { idleSeconds = IDLE_MS / 1_000 } = this.#args.server;
+    entry.server = { job, sequences: session.capacity, idleMs: idleSeconds * 1_000, stop: () => this.withdrawn(entry.device, 0) };
+    this.#becameReady(job);
     this.#isStale = true;
     replicas.load(entry);
     entry.loadingAt -= startMs;
@@ -140,7 +141,8 @@ export class ServerReplicas {
 
   /** Submits one more job, unless one is on its way or the last has failed recently. */
   start(wish: Wish): void {
-    if (this.#wish !== undefined || this.#isPaused || this.#isClosed || this.#jobFor(wish) !== undefined) return;
+    if (this.#wish !== undefined && wish.claimant !== 'job') return;
+    if (this.#isPaused || this.#isClosed || this.#jobFor(wish) !== undefined) return;
     this.#wish = wish;
     this.#review();
   }
@@ -171,7 +173,10 @@ export class ServerReplicas {
 
   /** Call it every second. It reads the store only while a job is not a ready replica of this pool. */
   tick(): void {
+    this.#args.replicas.releaseIdle();
     const ready = this.#readyHere;
+    // Another coordinator may start a failed server successfully.
+    this.#isStale ||= this.#failure !== undefined && ++this.#ticks % 10 === 0;
     if (this.#isBelowMinimum) this.start({ claimant: 'batch' });
     if (this.#isStale || this.#wish !== undefined || this.#endsAt.size > 0 || this.#open.some(({ id }) => !ready.includes(id)))
       this.#review();
@@ -225,12 +230,20 @@ export class ServerReplicas {
   #jobFor({ claimant, scope, device }: Wish): (OpenJob & Partial<JobWait>) | undefined {
     const isAlike = (other: Wish): boolean =>
       (claimant === 'batch' || other.claimant === claimant) && (scope === undefined || isDeepStrictEqual(other.scope, asStored(scope)));
-    const coming = this.#coming.filter(({ purpose }) => device === undefined || purpose.device === device);
+    const { hosts } = this.#args;
+    const mayServe = (on = ''): boolean => scope === undefined || !hosts.serving.has(on) || hosts.mayHave(on, scope);
+    const coming = this.#coming.filter((job) => (device === undefined || job.purpose.device === device) && mayServe(job.device));
     return (
       coming.find(
         ({ phase, submittedAt, hasNoMachine }) => phase !== 'waiting' || (!hasNoMachine && this.#now - submittedAt < SETTLE_MS),
       ) ?? coming.find(({ purpose }) => isAlike(purpose))
     );
+  }
+
+  #becameReady(job: string): void {
+    if (this.#readyAt.has(job)) return;
+    this.#readyAt.set(job, this.#now);
+    this.#failure = undefined;
   }
 
   #end(job: string, afterMs = 0): void {
@@ -260,7 +273,7 @@ export class ServerReplicas {
       this.#readyElsewhere.some((id) => this.#now - (this.#readyAt.get(id) ?? 0) < SETTLE_MS);
     if (wish === undefined || isUnsettled) return;
     if (!this.#isPaused && this.#jobFor(wish) === undefined && this.#isWanted(wish)) await this.#submit(jobs, wish);
-    this.#wish = undefined;
+    if (this.#wish === wish) this.#wish = undefined;
   }
 
   #isWanted({ claimant, scope }: Wish): boolean {
@@ -280,7 +293,7 @@ export class ServerReplicas {
     this.#isStale = this.#readyHere.some((id) => !open.some((job) => job.id === id));
     const ready = (everywhere?.server?.jobs ?? []).flatMap(({ id, state }) => (state === 'ready' ? id : []));
     this.#readyElsewhere = ready.filter((id) => !this.#readyHere.includes(id) && !this.#endsAt.has(id));
-    for (const id of this.#readyElsewhere) if (!this.#readyAt.has(id)) this.#readyAt.set(id, this.#now);
+    for (const id of this.#readyElsewhere) this.#becameReady(id);
     const isNeeded = queues.size + (everywhere?.queued ?? 0) > 0 || this.#isBelowMinimum;
     for (const job of this.#coming) if (this.#isObsolete(job, isNeeded)) this.#endsAt.set(job.id, 0);
   }
@@ -288,11 +301,15 @@ export class ServerReplicas {
   /** A start continues without its requests, because a client may give up sooner than a server starts. */
   #isObsolete({ id, phase, purpose, submittedAt, hasNoMachine }: OpenJob & Partial<JobWait>, isNeeded: boolean): boolean {
     // The replica of another coordinator may be finishing its replies.
-    if (this.#isClosed) return phase !== 'running' || !this.#readyAt.has(id);
+    if (this.#isClosed) return phase !== 'running';
     if (!isDeepStrictEqual(purpose.limits, this.#limits) && (phase !== 'running' || !this.#readyAt.has(id))) return true;
     if (phase !== 'waiting') return false;
     if (this.#readyAt.has(id)) return true;
-    return !isNeeded && purpose.claimant !== 'job' && this.#now - submittedAt >= (hasNoMachine ? NO_MACHINE_MS.kept : SETTLE_MS);
+    return (
+      !isNeeded &&
+      (purpose.claimant !== 'job' || hasNoMachine === true) &&
+      this.#now - submittedAt >= (hasNoMachine ? NO_MACHINE_MS.kept : SETTLE_MS)
+    );
   }
 
   async #submit(jobs: ServerJobs, wish: Wish): Promise<void> {

@@ -4,6 +4,7 @@ import { isIP } from 'node:net';
 import type { Services } from '#actors/services.ts';
 import { MAX_TARGETS, type NoticeTarget } from '#contract/api/notices.ts';
 import { canonicalPattern, scopeFor } from '#contract/jobs/host-pattern.ts';
+import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 import { decrypt, deriveKey, encrypt } from '#runtime/identity/encryption.ts';
 import { isLoopback } from '#runtime/listen-url.ts';
@@ -61,7 +62,8 @@ export async function storeTargets(
       stored.push({ to: url.href, on, digest: url.href });
     } else if (url.protocol === 'job:') {
       const job = await store.findJob(url.pathname.toLowerCase());
-      if (job?.tenant !== tenant) throw new GridError('NOT_FOUND', `no job ${url.pathname}`, { path: 'notify' });
+      if (job === null || !isVisibleTo(tenant, job.id, job.tenant))
+        throw new GridError('NOT_FOUND', `no job ${url.pathname}`, { path: 'notify' });
       // 'end' is the default of `on`, so each copied target then keeps its own setting. 'failure' restricts all of them to failures.
       stored.push(...(job.notify ?? []).map((target) => (on === 'end' ? target : { ...target, on })));
     } else {

@@ -177,16 +177,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   const output = createProgramOutput(request, limits, endFor);
   const scratch = createScratchMeter(host.clock, borrowed, needs, output.stdoutPath);
   const network = request.process?.network;
-  const growing = session ?? request.process?.server;
-  const memory =
-    growing &&
-    new MemoryGuard(host.clock, {
-      tree,
-      memoryMiB: limits.memoryMiB,
-      growth: growing.growth,
-      isServer: !session,
-      warn: noteWriterFor(request),
-    });
+  const memory = memoryGuardOf(host, borrowed, needs);
   const shown = session && watchInstalls(noteWriterFor(request));
   const observed: Observed[] = [];
   let watch: LimitWatch | undefined;
@@ -308,6 +299,13 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     signal.removeEventListener('abort', stop);
     await output.close();
   }
+}
+
+function memoryGuardOf({ clock }: DriverHost, { tree }: BorrowedSandbox, { request, limits }: SandboxNeeds): MemoryGuard | undefined {
+  const { session, server } = request.process ?? {};
+  const growing = session ?? server;
+  const terms = { tree, memoryMiB: limits.memoryMiB, isServer: !session, warn: noteWriterFor(request) };
+  return growing && new MemoryGuard(clock, { ...terms, growth: growing.growth });
 }
 
 function warn({ process }: PreparedAttempt, code: ShardWarning['code'], text: string): void {

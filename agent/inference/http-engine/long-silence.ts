@@ -11,6 +11,8 @@ export interface PingedServer {
   readonly ping: (signal: AbortSignal) => Promise<unknown>;
   /** Default: always. */
   readonly mayBeSilent?: () => boolean;
+  /** While the request may be in the server's queue: the time of the last output for any request. */
+  readonly queueMovedAt?: () => number;
 }
 
 /**
@@ -18,7 +20,7 @@ export interface PingedServer {
  * last event of the request, a successful ping counts as a sign of life. A frozen server still trips the watchdog in the usual time.
  */
 export async function tolerateSilence<Work extends { readonly onProgress: () => void }, Result>(
-  { host: { clock, scheduler }, ping, mayBeSilent }: PingedServer,
+  { host: { clock, scheduler }, ping, mayBeSilent, queueMovedAt }: PingedServer,
   work: Work,
   run: (work: Work) => Promise<Result>,
 ): Promise<Result> {
@@ -29,7 +31,8 @@ export async function tolerateSilence<Work extends { readonly onProgress: () => 
   function check(): void {
     timer = scheduler.after(PING_MS, check);
     const silence = clock.now() - lastProgressAt;
-    if (silence < PING_MS / 2 || silence >= MAX_SILENCE_MS || mayBeSilent?.() === false) return;
+    const isOverdue = clock.now() - Math.max(lastProgressAt, queueMovedAt?.() ?? 0) >= MAX_SILENCE_MS;
+    if (silence < PING_MS / 2 || isOverdue || mayBeSilent?.() === false) return;
     finished ??= new AbortController();
     ping(finished.signal).then(work.onProgress, () => {});
   }

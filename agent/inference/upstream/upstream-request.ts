@@ -94,12 +94,13 @@ export function callableTools({ tools, choice }: ToolUse): object[] {
 
 function toolsOf(request: GenerationRequest, kind: ServerKind): object {
   const { toolUse } = request;
-  if (toolUse === undefined || toolUse.choice === 'none') return {};
+  const obeysChoice = kind === 'vllm' || kind === 'sglang';
+  if (toolUse === undefined || (toolUse.choice === 'none' && !obeysChoice)) return {};
   const { choice, parallel } = toolUse;
   // llama-server treats the choice of a named tool as `auto`. It gets only that tool, and `required`.
   const named = (name: string): unknown => (kind === 'llama-server' ? 'required' : { type: 'function', function: { name } });
   return {
-    tools: callableTools(toolUse),
+    tools: callableTools(obeysChoice ? { ...toolUse, choice: 'auto' } : toolUse),
     tool_choice: typeof choice === 'string' ? choice : named(choice.name),
     parallel_tool_calls: !parallel || isGiven(request, 'parallelCalls') ? parallel : undefined,
   };

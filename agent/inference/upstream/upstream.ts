@@ -60,16 +60,20 @@ export function upstreamRequests(
     kind === 'ollama'
       ? completeByOllama({ host, http: root, model, canReason }, completion)
       : completeByUpstream({ host, http, model, kind, efforts }, completion);
+  let lastOutputAt = 0;
   return {
     pid: undefined,
     async complete(completion) {
-      // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
-      let mayBeSilent = true;
+      let hasBegun = false;
       const take = (): Promise<void> => {
-        mayBeSilent = kind === 'ollama' || completion.request.toolUse !== undefined;
+        hasBegun = true;
+        lastOutputAt = host.clock.now();
         return completion.take();
       };
-      const end = await tolerateSilence({ ...server, mayBeSilent: () => mayBeSilent }, { ...completion, take }, complete);
+      // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
+      const mayBeSilent = (): boolean => !hasBegun || kind === 'ollama' || completion.request.toolUse !== undefined;
+      const queueMovedAt = (): number => (hasBegun ? 0 : lastOutputAt);
+      const end = await tolerateSilence({ ...server, mayBeSilent, queueMovedAt }, { ...completion, take }, complete);
       return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
     },
     compute: (task) => tolerateSilence(server, task, compute),

@@ -26,11 +26,12 @@ export async function revokeKey(given: string, options: GridOptions & { readonly
   for (const line of new Set(answers.flatMap(({ id, work }) => (work === undefined ? [] : workLines(work, id))))) print(onOneLine(line));
 }
 
-function workLines({ tokens, schedules, deployments, jobs, hasMoreJobs }: KeyWork, key: string): string[] {
+function workLines({ tokens, schedules, deployments, servers = [], jobs, hasMoreJobs }: KeyWork, key: string): string[] {
   return [
     ...tokens.map(({ id, name }) => `revoked its enrolment token ${id} (${name})`),
     ...schedules.map(({ name, tenant }) => `the schedule ${name} of ${tenant} starts no more runs until someone replaces it`),
     ...deployments.map(({ name, tenant }) => `the deployment ${name} of ${tenant} continues`),
+    ...servers.map((name) => `the server of the model ${name} continues`),
     ...jobs.map((job) => `the job ${job.name} (${shortId(job.id)}, ${jobStatus(job)}) continues`),
     ...(jobs.length === 0 ? [] : [`to cancel: ${CLI} cancel ${jobs.map(({ id }) => shortId(id)).join(' ')}`]),
     ...(hasMoreJobs

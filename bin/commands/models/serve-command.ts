@@ -11,7 +11,7 @@ import { runCommand } from '../jobs/run-command.ts';
 import type { RunOptions } from '../jobs/run/run-options.ts';
 import { clientOf, parseWhole } from '../settings.ts';
 
-const EXAMPLE = 'corpgrid models serve qwen --port 8000 --gpus 1 --pip vllm --input weights -- vllm serve weights';
+const EXAMPLE = 'corpgrid models serve NAME --port 8000 --gpus 1 --pip vllm --input weights -- vllm serve weights';
 
 /** The options of `run` that apply to a server, by their heading. */
 const RUN_OPTIONS = {
@@ -29,6 +29,8 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
 interface ServeOptions extends RunOptions {
   readonly port: string;
   readonly startTimeout?: string;
+  readonly idleTimeout?: string;
+  readonly tenant?: string;
 }
 
 export function serveCommand(program: Command, models: Command): void {
@@ -40,7 +42,9 @@ export function serveCommand(program: Command, models: Command): void {
     .description('register a model whose server, such as vLLM, the grid starts on demand')
     .addHelpText('before', `Example:\n  ${EXAMPLE}\n`)
     .requiredOption('--port <port>', 'the port on which the command serves OpenAI’s API')
-    .option('--start-timeout <duration>', 'how long the command may take until it answers (default: 15m)');
+    .option('--start-timeout <duration>', 'how long the command may take until it answers (default: 15m)')
+    .option('--idle-timeout <duration>', 'stop a server after this time without requests (default: 30m)')
+    .option('--tenant <name>', 'run replicas with the pools, secrets and quotas of this tenant (default: yours)');
   const other = new Command();
   runCommand(other);
   for (const [heading, names] of Object.entries(RUN_OPTIONS)) {
@@ -66,6 +70,7 @@ async function serve(name: string, operands: readonly string[], typed: readonly 
   if (problem !== undefined) throw new GridError('BAD_REQUEST', `the model’s name is invalid: ${problem}`, { fix: usage });
   const port = parseWhole(options.port, '--port', 1, 65_535);
   const startSeconds = options.startTimeout === undefined ? undefined : parseSeconds(options.startTimeout, '--start-timeout', 1);
+  const idleSeconds = options.idleTimeout === undefined ? undefined : parseSeconds(options.idleTimeout, '--idle-timeout', 1);
   const client = clientOf(options);
   // Weights take long to upload.
   if ((await client.whoami()).role !== 'admin')
@@ -74,7 +79,8 @@ async function serve(name: string, operands: readonly string[], typed: readonly 
     const [packed] = await packCommand(jobOfFlags(command, options).job, options);
     const [{ spec } = packed] = await showUpload(client, [packed]).finally(() => packed.close());
     const timeoutSeconds = options.time === undefined ? undefined : spec.limits.timeoutSeconds;
-    const model = await client.serveModel(name, { spec, port, startSeconds, timeoutSeconds });
+    const ofTenant = { ...spec, tenant: options.tenant };
+    const model = await client.serveModel(name, { spec: ofTenant, port, startSeconds, idleSeconds, timeoutSeconds });
     printResult(options, model, () =>
       print(`${name} is registered; a request starts its server, and so does \`${CLI} models load ${name}\``),
     );
@@ -94,7 +100,7 @@ export function failureText({ reason, log }: ServerFailure): string {
 }
 
 export function failureFix(name: string, { job }: ServerFailure): string {
-  const log = job === null ? '' : `\`${CLI} logs ${job}\` has its whole log; `;
+  const log = job === null ? '' : `\`${CLI} logs -f ${job}\` shows its log; `;
   return `${log}correct it with \`${CLI} models serve\`, or try again with \`${CLI} models load ${name}\``;
 }
 

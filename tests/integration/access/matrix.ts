@@ -213,6 +213,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/models/:name/fit': { access: 'anyKey', of: the.storedModel, query: { contextSize: '64', sequences: '1', kvCache: 'f16' } },
   'GET /api/models/pulls': { access: 'admin' },
   'GET /api/models/pulls/:id': { access: 'admin', of: the.pull },
+  'PUT /api/models/:name/server': { access: 'admin', of: () => 'own-server', body: { port: 8_000, startSeconds: 1, idleSeconds: 1, spec: { version: 1, name: 'a', run: ['true'], shards: { count: 1 } } } },
   'DELETE /api/models/:name': { access: 'admin', of: the.storedModel },
   'GET /api/models/:name/settings': { access: 'anyKey', of: the.servedModel },
   'PUT /api/models/:name/settings': { access: 'admin', of: the.storedModel, body: { contextSize: 64, sequences: 1, sampling: { temperature: 0.5 }, aliases: [], keepLoaded: false } },

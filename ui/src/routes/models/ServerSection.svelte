@@ -18,7 +18,7 @@
     {#if server.failure}
       {@const { job, reason, log } = server.failure}
       <Notice tone="bad" role="status">
-        <p><Sentence text={reason} /> {#if job}<a href={jobHref(job)}>Job {job.slice(0, 8)}</a> has the whole log.{/if}</p>
+        <p><Sentence text={reason} /> {#if job}<a href={jobHref(job)}>Job {job.slice(0, 8)}</a> has its log.{/if}</p>
       </Notice>
       {#if log}<pre>{log}</pre>{/if}
     {/if}

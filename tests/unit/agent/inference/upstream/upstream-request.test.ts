@@ -5,6 +5,7 @@ import type { Completion } from '#agent/inference/http-engine/served-engine.ts';
 import { withBrokenNames } from '#agent/inference/llama-server/llama-images.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByOllama } from '#agent/inference/upstream/ollama-chat.ts';
+import { UpstreamCalls } from '#agent/inference/upstream/upstream-calls.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
 import { refuseUnsupported, type ServerKind, upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
@@ -53,11 +54,35 @@ async function relayed(deltas: readonly object[], changes: Partial<GenerationReq
   );
 }
 
+it('writes a tool call while it arrives, and holds back an interleaved one', () => {
+  const calls = new UpstreamCalls();
+  const add = (index: number, name: string, json: string): string => calls.add('', [{ index, function: { name, arguments: json } }]);
+  const pieces = [add(0, 'a', '{"x":'), add(1, 'b', '{}'), add(0, '', '1}'), calls.end('stop')];
+  expect(pieces.slice(0, 2)).toEqual([expect.stringContaining('{"x":'), '']);
+  expect(pieces.join('')).toBe(
+    callsAsText([
+      { name: 'a', arguments: '{"x":1}' },
+      { name: 'b', arguments: '{}' },
+    ]),
+  );
+});
+
 describe('the request to an upstream', () => {
+  it('has only the sampling fields that were given, including neutral ones', () => {
+    expect(Object.keys(sent({ givenFields: [] }, 'vllm'))).toEqual(['model', 'stream', 'stream_options', 'max_tokens', 'messages']);
+    const neutral = sent({ givenFields: ['topK', 'repetitionPenalty', 'temperature'] }, 'sglang');
+    expect(neutral).toMatchObject({ top_k: -1, repetition_penalty: 1, temperature: 0 });
+  });
+
+  it('has all sampling fields of a coordinator that does not name the given ones', () => {
+    expect(sent({}, 'vllm')).toMatchObject({ temperature: 0, top_p: 1, seed: 1 });
+  });
+
   it('has no tools for the choice none, and only the named one for a named choice', () => {
     expect(Object.keys(sent({ toolUse: tools('none') })).filter((field) => field.includes('tool'))).toEqual([]);
     const named = { toolUse: tools({ name: 'b' }) };
-    expect(sent(named, 'vllm')).toMatchObject({ tools: [{ function: { name: 'b' } }], tool_choice: { function: { name: 'b' } } });
+    expect(sent(named, 'vllm')['tools']).toHaveLength(2);
+    expect(sent(named, 'other')).toMatchObject({ tools: [{ function: { name: 'b' } }], tool_choice: { function: { name: 'b' } } });
     expect(sent(named, 'llama-server')).toMatchObject({ tools: [{ function: { name: 'b' } }], tool_choice: 'required' });
   });
 

@@ -1,0 +1,68 @@
+import { expect, it } from 'vitest';
+
+import { ASK } from '#actors/ask-deadlines.ts';
+import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
+import type { OpenJob } from '#actors/model-pool/servers/server-jobs.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { type Stage, withSystem } from '#tests/support/actors.ts';
+import { logRecord } from '#tests/support/log-record.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
+
+const sha256 = 'a'.repeat(64);
+const server = {
+  order: { model: 'm', sha256, port: 1 },
+  spec: JobSpec.parse({ version: 1, name: 'm', run: ['serve'], shards: { count: 1 } }),
+};
+
+/** A pool whose jobs all meet one fate. */
+function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', keepLoaded = false) {
+  const open = new Map<string, OpenJob>();
+  const starts: number[] = [];
+  const jobs = {
+    async submit(id: string, _server: unknown, purpose: OpenJob['purpose']) {
+      starts.push(Math.round(host.clock.now() / 60_000));
+      if (fate !== 'fails') open.set(id, { id, sha256, purpose, submittedAt: host.clock.wall(), phase: 'waiting' });
+    },
+    cancel: async (id: string) => open.delete(id),
+    open: async () => [...open.values()],
+    waitOf: async () => ({ reason: 'no GPU', hasNoMachine: true }),
+    failureOf: async (job: string) => (fate === 'fails' ? { job, reason: 'exit code 1', log: '' } : undefined),
+  };
+  const args = {
+    services: { store: createMemoryStore(), log: logRecord() },
+    model: { name: 'm', sha256, size: 1, contextSize: 64 },
+    known: () => ({ stored: null, offers: [], server, settings: { ...DEFAULT_SETTINGS, keepLoaded } }),
+    serving: new Map(),
+    serverJobs: () => jobs,
+    allModels: () => ({ find: async () => null }),
+  };
+  return { open, starts, pool: system.spawn({ id: 'pool', actor: modelPoolActor, restart: 'transient', args: args as never }) };
+}
+
+it('doubles the pause between the starts of a failing server that is kept loaded', () =>
+  withSystem(async (stage) => {
+    const { starts } = poolOf(stage, 'fails', true);
+    await stage.host.advance(480_000);
+    expect(starts).toEqual([0, 1, 3, 7]);
+  }));
+
+it('cancels an admin’s load that finds no machine for five minutes', () =>
+  withSystem(async (stage) => {
+    const { pool, open } = poolOf(stage, 'finds no machine');
+    void pool.load({}, ASK);
+    await stage.host.advance(290_000);
+    expect(open.size).toBe(1);
+    await stage.host.advance(20_000);
+    expect(open.size).toBe(0);
+  }));
+
+it('leaves the running job of another coordinator alone when its model is removed', () =>
+  withSystem(async (stage) => {
+    const { pool, open } = poolOf(stage, 'fails');
+    await stage.host.advance(2_000);
+    open.set('other', { id: 'other', sha256, purpose: { claimant: 'request', limits: {} }, submittedAt: 0, phase: 'running' });
+    pool.close({ successor: null });
+    await stage.host.advance(5_000);
+    expect(open.size).toBe(1);
+  }));

@@ -1,0 +1,30 @@
+import { expect, it, vi } from 'vitest';
+
+import { followUpstream } from '#agent/follow-upstream.ts';
+import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { logRecord } from '#tests/support/log-record.ts';
+import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
+
+it('waits for an upstream, follows its list, and keeps what a failed query cannot confirm', async () => {
+  const listing = (...ids: string[]) => json({ data: ids.map((id) => ({ id, owned_by: 'llamacpp' })) });
+  const [busy, props] = [json({}, 503), json({ total_slots: 3 })];
+  const replies = { '/v1/models': busy, '/props': props };
+  const { url } = await scriptedHttp(replies);
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
+  async function after(change: Partial<typeof replies>): Promise<string[]> {
+    Object.assign(replies, change);
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    return offers.all.map(({ name, sequences }) => `${name} ${sequences}`);
+  }
+
+  expect(await after({})).toEqual([]);
+  expect(await after({ '/v1/models': listing('a') })).toEqual(['a 3']);
+  expect(await after({ '/v1/models': listing('a', 'b'), '/props': busy })).toEqual(['a 3', 'b 256']);
+  expect(await after({ '/props': props })).toEqual(['a 3', 'b 3']);
+  expect(await after({ '/v1/models': listing('b') })).toEqual(['b 3']);
+});
