@@ -71,7 +71,7 @@ export const bridge: Benchmark = {
       const beside = await besideAndAlone(ours, { ...ours, key: other }, quick ? 15 : 60);
       note(`holding ${STREAMS} streams open`);
       const held = await holdStreams(ours, grid, quick ? 6 : 30);
-      return merged([findingsOf(measured, held, beside), await modelServer(grid, rounds, note)]);
+      return merged([findingsOf(measured, held, beside), await modelServer(grid, note)]);
     } finally {
       for (const child of children) child.disconnect();
       await grid.end();

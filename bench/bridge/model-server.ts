@@ -14,22 +14,27 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { median, type Part } from '../benchmark.ts';
 
+const ROUNDS = 5;
 const STREAMS = 32;
 const TOKENS = 24;
 const MODEL = 'smol';
 const ARGS = `-m smol.gguf -t 1 -np ${STREAMS} -c 8192 --cache-ram 0 --ignore-eos --port`.split(' ');
 
 /** Compares a llama-server that the grid starts with one that is started and used directly. */
-export async function modelServer(grid: Grid, rounds: number, note: (text: string) => void): Promise<Part> {
+export async function modelServer(grid: Grid, note: (text: string) => void): Promise<Part> {
   if (LLAMA_SERVER === undefined) return { absent: { 'llama-server': 'set CORPGRID_LLAMA_SERVER' } };
   await register(grid);
   const port = await freePort();
-  const [direct, ours] = [clientOf(`http://127.0.0.1:${port}`, 'none'), clientOf(grid.url, grid.adminKey)];
+  const direct = clientOf(`http://127.0.0.1:${port}`, 'none');
+  const ours = clientOf(grid.url, grid.adminKey);
   await stream(ours, 1);
   const measured: Record<'directStart' | 'gridStart' | 'directRate' | 'gridRate', number>[] = [];
-  for (let round = 0; round < rounds; round++) {
+  for (let round = 0; round < ROUNDS; round++) {
     await grid.client.modelAction(MODEL, 'unload');
-    await waitUntil('the server has stopped', async () => (await grid.client.jobs(1))[0]?.state === 'cancelled');
+    await waitUntil(
+      'the server has stopped',
+      async () => (await grid.client.jobs(1, undefined, { name: MODEL }))[0]?.state === 'cancelled',
+    );
     const gridStart = await secondsOf(() => stream(ours, 1));
     const server = spawn(LLAMA_SERVER, [...ARGS, String(port)], { cwd: grid.folder, stdio: 'ignore' });
     const exited = once(server, 'exit');

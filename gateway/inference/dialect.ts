@@ -30,6 +30,7 @@ export interface RequestDefaults {
   readonly kind?: ModelKind | undefined;
   /** The model answers in place of the one that the client named. */
   readonly isFallback?: boolean;
+  readonly isUpstream?: boolean;
   /** Whether that model can read images. */
   readonly images?: ImageInput | undefined;
   /** The model's values for sampling fields that the request leaves out. The core applies them; a dialect only reports them. */
