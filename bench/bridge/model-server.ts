@@ -16,7 +16,9 @@ import { median, type Part } from '../benchmark.ts';
 
 const ROUNDS = 5;
 const STREAMS = 32;
-const TOKENS = 24;
+const TOKENS = 12;
+/** As in a sandbox with one core. */
+const ONE_THREAD = { ...process.env, OMP_NUM_THREADS: '1', MKL_NUM_THREADS: '1', OPENBLAS_NUM_THREADS: '1' };
 const MODEL = 'smol';
 const ARGS = `-m smol.gguf -t 1 -np ${STREAMS} -c 8192 --cache-ram 0 --ignore-eos --port`.split(' ');
 
@@ -36,7 +38,7 @@ export async function modelServer(grid: Grid, note: (text: string) => void): Pro
       async () => (await grid.client.jobs(1, undefined, { name: MODEL }))[0]?.state === 'cancelled',
     );
     const gridStart = await secondsOf(() => stream(ours, 1));
-    const server = spawn(LLAMA_SERVER, [...ARGS, String(port)], { cwd: grid.folder, stdio: 'ignore' });
+    const server = spawn(LLAMA_SERVER, [...ARGS, String(port)], { cwd: grid.folder, env: ONE_THREAD, stdio: 'ignore' });
     const exited = once(server, 'exit');
     try {
       const directStart = await secondsOf(() => waitUntil('the server answers', () => stream(direct, 1).then(Boolean, () => false)));

@@ -189,7 +189,7 @@ export class ServerReplicas {
     const hasFailed = job === undefined && this.#isPaused;
     const machine = ['no connected machine', hosts.insideText(scope) ?? [], 'can run its server'].flat().join(' ');
     const phases = {
-      queued: 'its environment is not built yet',
+      queued: 'its server is being prepared',
       waiting: 'its server waits for a machine',
       running: 'its server is still starting',
     };
