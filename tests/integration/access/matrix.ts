@@ -1,7 +1,7 @@
 import { createHash, randomUUID } from 'node:crypto';
 
 import * as the from './resources.ts';
-import { CHAT, COMPLETION, MESSAGE, OLLAMA_CHAT, RESPONSE, submission } from './samples.ts';
+import { BATCH, CHAT, COMPLETION, MESSAGE, OLLAMA_CHAT, RESPONSE, submission } from './samples.ts';
 import { MODEL, type Role, type Scene, TENANT } from './scene.ts';
 
 /**
@@ -100,7 +100,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'PUT /api/objects/:sha256': { access: 'anyKey', of: () => createHash('sha256').update('{}').digest('hex'), query: { size: '2' }, body: {} },
   'PUT /uploads/:sha256/batch': chunked,
   'POST /api/objects/missing': { access: 'anyKey', body: ({ job: { spec } }) => ({ objects: [spec.module] }) },
-  'POST /api/objects/batch': { access: 'anyKey' },
+  'POST /api/objects/batch': { access: 'anyKey', body: BATCH },
   'POST /api/objects/sweep': { access: 'admin', body: { dryRun: true } },
   'POST /api/objects/verify': { access: 'admin', body: { quarantine: false } },
 

@@ -45,14 +45,15 @@ export async function send(
   { method, pattern, params, query, headers, body }: Request,
 ): Promise<Outcome> {
   const values = [...params];
-  const isRaw = typeof body === 'string' || body instanceof FormData || body instanceof Uint8Array;
+  const hasOwnType = body instanceof FormData || body instanceof Blob;
+  const isRaw = typeof body === 'string' || hasOwnType || body instanceof Uint8Array;
   const response = await fetch(
     `${url}${pattern.replaceAll(PARAMETER, () => values.shift() ?? '')}?${new URLSearchParams(query).toString()}`,
     {
       method,
       headers: {
         ...(key !== undefined && { authorization: `Bearer ${key}` }),
-        ...(body !== undefined && !(body instanceof FormData) && { 'content-type': 'application/json' }),
+        ...(body !== undefined && !hasOwnType && { 'content-type': 'application/json' }),
         ...headers,
       },
       ...(body !== undefined && { body: isRaw ? body : JSON.stringify(body) }),

@@ -1,8 +1,12 @@
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
+
+import { batchHead } from '#runtime/chunks/object-batch.ts';
 
 import { MODEL, type Scene } from './scene.ts';
 
 /** Valid request bodies that use many fields. The property tests change them one field at a time. */
+
+export const BATCH = new Blob([batchHead({ sha256: hash('sha256', 'batch'), size: 5 }), 'batch'], { type: 'application/octet-stream' });
 
 export function submission({ job }: Scene): object {
   const { module } = job.spec;
