@@ -1,9 +1,10 @@
-import { mkdir, rename } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
 import { removeLargeTree } from '#runtime/os/remove-tree.ts';
+import { rename } from '#runtime/os/rename.ts';
 
 /** By cache key: settles when the last attempt has returned the folder. */
 const returned = new Map<string, Promise<unknown>>();
