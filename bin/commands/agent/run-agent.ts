@@ -11,6 +11,7 @@ import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
+import { trimNativeHeap } from '#runtime/os/native-heap.ts';
 import { releaseMemory } from '#runtime/os/release-memory.ts';
 import { IS_SYSTEM_PACKAGE, MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
@@ -95,6 +96,8 @@ function parseGpuSelection(text: string): GpuSelection {
     fix: 'give auto, off, or comma-separated indices from `corpgrid doctor`: --gpu 0,2',
   });
 }
+
+const TRIM_INTERVAL_MS = 10_000;
 
 /** Readable messages for the link's reason codes. */
 const REFUSAL_MESSAGES: Readonly<Record<string, string>> = {
@@ -211,6 +214,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     throw await startFailure(error, stateFolder);
   });
   updater?.started();
+  setInterval(trimNativeHeap, TRIM_INTERVAL_MS).unref();
   if (!checkOnly) print(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
   const signal = await stopping.stopped;
   await agent.stop(!refused);
