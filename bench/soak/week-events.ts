@@ -60,6 +60,8 @@ export async function bringProgram({ design }: Week): Promise<void> {
 export async function makeRoomBesideNotebook({ office, design, research, compare }: Week): Promise<void> {
   const [holder, colleague, analyst] = design.people;
   const notebook = await openNotebook(analyst, compare);
+  // The build of its environment.
+  analyst.shardsReceived += 1;
   await notebook.run('squares = [n * n % 9973 for n in range(5000)]; print(sum(squares))');
 
   const sweep = await holder.submit('sweep', 2 * office.slots, 'sh hold.sh factor 7000{shard}', '--copies off');

@@ -11,6 +11,8 @@ import type { Compare, Person } from './week-person.ts';
 import { withRetries } from './with-retries.ts';
 
 const PACKAGES = 'jupyter-server==2.21.3,ipykernel==7.4.0';
+/** Where the cells run without a grid. */
+const LOCAL = '../local-notebook';
 
 interface KernelMessage {
   readonly parent_header: { readonly msg_id?: string };
@@ -23,9 +25,9 @@ export interface Notebook {
   close(file: string): Promise<void>;
 }
 
-/** Starts Jupyter as a session, and connects to a kernel through the published port, as a browser does. */
+/** Starts Jupyter as a session, and connects to a kernel through the published port, as a browser does. It continues the person's last one. */
 export async function openNotebook(person: Person, compare: Compare): Promise<Notebook> {
-  const flags = `--publish 0:8888 --memory 1G --pip ${PACKAGES} --out ../notebook`;
+  const flags = `--name notebook --publish 0:8888 --continue --memory 1G --pip ${PACKAGES} --out ../notebook`;
   const session = person.start(`exec '${process.execPath}' '${person.program}' run --pool office ${flags} -- jupyter server`);
   async function printed(pattern: RegExp): Promise<string> {
     await Promise.race([session.stdout, until(`the session prints ${pattern}`, () => pattern.test(session.output()))]);
@@ -60,10 +62,30 @@ export async function openNotebook(person: Person, compare: Compare): Promise<No
       socket.close();
       session.interrupt();
       await session.stdout;
-      compare('the notebook’s cells', output.trim(), await person.sh(`cd ..; .venv/bin/python -c ${shellWord(cells.join('\n'))}`));
-      compare('the notebook’s file', await person.sh(`cat ../notebook/${file}`), await person.sh(`cat ../${file}`));
-      // The session, and the build of its environment.
-      person.shardsReceived += 2;
+      const python = `HOME=$PWD/home ../.venv/bin/python -c ${shellWord(cells.join('\n'))}`;
+      compare('the notebook’s cells', output.trim(), await person.sh(`mkdir -p ${LOCAL}/home; cd ${LOCAL}; ${python}`));
+      compare('the notebook’s file', await person.sh(`cat ../notebook/${file}`), await person.sh(`cat ${LOCAL}/${file}`));
+      person.shardsReceived += 1;
     },
   };
+}
+
+/** A later session has the earlier ones' files and home folder, lacks what they have deleted, and gets a local edit. */
+export async function continueNotebook(person: Person, compare: Compare, day: number): Promise<void> {
+  await person.sh(`echo 'plan of day ${day}' | tee plan.txt ${LOCAL}/plan.txt`);
+  const notebook = await openNotebook(person, compare);
+  await notebook.run(`import pathlib, zlib
+here = pathlib.Path()
+print([(file.name, zlib.crc32(file.read_bytes())) for file in sorted(here.glob("*.txt"))])
+for draft in list(here.glob("draft-*.txt")): draft.unlink()
+for file in here / "squares.txt", here / "draft-${day}.txt", here.home() / "history":
+    with file.open("a") as opened: print(${day}, file=opened)
+    print(file.read_text()[-20:])`);
+  await notebook.close('squares.txt');
+}
+
+/** Writes the work of all sessions into the project. */
+export async function applyNotebook(person: Person, compare: Compare): Promise<void> {
+  await person.sh('corpgrid results notebook --apply');
+  compare('the applied files', await person.sh('sha256sum *.txt'), await person.sh(`cd ${LOCAL}; sha256sum *.txt`));
 }

@@ -17,7 +17,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 import { killTree, startServers, stopMachine } from './cluster.ts';
 import type { Logs } from './week-logs.ts';
 
-const LAST_RELEASE = '1eaf9045';
+const LAST_RELEASE = '87641a5f';
 export const PEOPLE = { design: ['ana', 'ben', 'cleo'], research: ['dev', 'eva', 'finn'] } as const;
 /** Each model repeats its text, in four tokens. */
 export const MODELS = { up: ' one two three four', down: ' four three two one' };
@@ -38,7 +38,8 @@ export interface Office {
   readonly disks: Readonly<Record<'data' | 'desk', string>>;
   readonly slots: number;
   agent(name: string): AgentProcess;
-  agentPids(): number[];
+  /** By the machine's name. */
+  agentPids(): Record<string, number>;
   /** The names of the machines that are not full. */
   withFreeSlots(): Promise<string[]>;
   /** Runs a script with the coordinators' version and variables, and an admin key. */
@@ -149,6 +150,8 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
   await admin('corpgrid builders add server');
   await grid.client.createPool({ name: 'office', tenants: ['*'] });
   for (const name of [...agents.keys(), 'joined']) await admin(`corpgrid devices set ${name} --pools office`);
+  await grid.client.createPool({ name: 'servers', tenants: ['*'] });
+  await admin('corpgrid devices set server --pools office,servers');
   await grid.client.createPool({ name: 'spare', tenants: Object.keys(PEOPLE) });
   const { key: autoscalerKey } = await grid.client.createKey({ name: 'spare', role: 'autoscaler', pool: 'spare' });
   function startAutoscaler(): void {
@@ -174,7 +177,7 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
     },
     slots: (await grid.client.devices()).reduce((all, { slots }) => all + (slots ?? 0), 0),
     agent: (name) => agents.get(name) ?? assert.fail(`${name} does not run`),
-    agentPids: () => [...agents.values(), joined].map(({ pid }) => pid),
+    agentPids: () => ({ ...Object.fromEntries([...agents].map(([name, { pid }]) => [name, pid])), joined: joined.pid }),
     withFreeSlots: async () => (await grid.client.devices()).filter(({ running, slots }) => running < (slots ?? 1)).map(({ name }) => name),
     admin,
     coordinators: () => [grid.coordinator, second],

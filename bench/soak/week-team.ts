@@ -154,13 +154,18 @@ export class Team {
     for (let n = 0; n < CALLS / 2; n++) {
       for (const [model, text] of Object.entries(MODELS)) {
         const request = { model, messages: [{ role: 'user', content: 'count' }], max_tokens: 4 * REPEATS, temperature: 0 };
-        const { error, content, promptTokens, completionTokens } = await stream({ url: this.#url(n), key: this.#programsKey }, request);
-        this.#compare(`model ${model}`, error ?? content.trim(), text.repeat(REPEATS).trim());
-        this.#tokens.promptTokens += promptTokens ?? 0;
-        this.#tokens.completionTokens += completionTokens ?? 0;
+        await this.ask(n, request, text.repeat(REPEATS));
         await sleep(1_000);
       }
     }
+  }
+
+  /** @param serial selects the coordinator */
+  async ask(serial: number, request: { readonly model: string }, expected: string): Promise<void> {
+    const { error, content, promptTokens, completionTokens } = await stream({ url: this.#url(serial), key: this.#programsKey }, request);
+    this.#compare(`model ${request.model}`, error ?? content.trim(), expected.trim());
+    this.#tokens.promptTokens += promptTokens ?? 0;
+    this.#tokens.completionTokens += completionTokens ?? 0;
   }
 
   async runNightly(day: number): Promise<void> {

@@ -3,7 +3,6 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { ownBytes } from '#runtime/os/process-memory.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { sh } from '#tests/integration/deploy/steps.ts';
@@ -11,15 +10,20 @@ import { sh } from '#tests/integration/deploy/steps.ts';
 import { setVariable, toolsNamed, works } from '../../scripts/testing/find-tools.ts';
 import { type Benchmark, type Findings, missedOf, rounded } from '../benchmark.ts';
 import { breakMachine, bringProgram, damageCache, fillDisks, makeRoomBesideNotebook, restoreBackup, type Week } from './week-events.ts';
+import { capturedProject, editedProject, sortDocuments } from './week-files.ts';
 import { Logs } from './week-logs.ts';
+import { meanMemoryDuring } from './week-memory.ts';
+import { applyNotebook, continueNotebook } from './week-notebook.ts';
 import { type Office, openOffice, until } from './week-office.ts';
 import type { Compare } from './week-person.ts';
+import { registerServer, useServer } from './week-server.ts';
 import { Team } from './week-team.ts';
 
 /** The days of the events. The upgrades and the restore happen while long commands run, and the day of the restore is the last. */
 const FULL = { coordinators: 3, agents: 4, faults: 5, restore: 8 };
 const QUICK = { coordinators: 1, agents: 2, faults: 2, restore: 3 };
 type Calendar = typeof FULL;
+type Projects = Readonly<Record<'edited' | 'captured', (day: number) => Promise<void>>>;
 const AGENTS_DISKS = 'agents’ disks';
 const VISITS = 3;
 const MAX_VISIT_MS = 10_000;
@@ -39,7 +43,7 @@ export const soakWeek: Benchmark = {
 
 function checkMachine(): void {
   if (process.getuid?.() !== 0) throw new GridError('BAD_SPEC', 'soak-week mounts file systems', { fix: 'run it as root on Linux' });
-  for (const tool of toolsNamed(['garage', 'redis-server', 'everyday-programs'])) {
+  for (const tool of toolsNamed(['garage', 'redis-server', 'everyday-programs', 'llama-server'])) {
     setVariable(tool);
     if (!works(tool)) throw new GridError('BAD_SPEC', `soak-week needs ${tool.name}`, { fix: `npm run tools -- ${tool.name}` });
   }
@@ -57,12 +61,16 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
   const interrupted = rejectOnSignal(stack);
   const office = await openOffice(stack, logs);
   const [design, research] = await Promise.all([Team.create(office, 'design', compare), Team.create(office, 'research', compare)]);
+  const week = { office, design, research, compare };
+  const projects = { edited: editedProject(design.people[0], compare), captured: capturedProject(design.people[1], compare) };
   const sizes = new Map<number, Record<string, number>>();
   while (figures.days < calendar.restore && figures.resultsWrong === 0) {
     const day = ++figures.days;
-    const overdue = sleep(MAX_DAY_MS, null, { ref: false }).then(() => Promise.reject(new Error(`day ${day} did not end`)));
-    await Promise.race([runDay({ office, design, research, compare }, day, calendar), overdue, interrupted]);
-    sizes.set(day, await measureMiB(office));
+    const memory = await Promise.race([runDay(week, projects, day, calendar), overdue(`day ${day}`), interrupted]);
+    if (day >= calendar.agents)
+      await Promise.race([useNewFeatures(week, projects, day, calendar), overdue(`the new features of day ${day}`), interrupted]);
+    for (const team of [design, research]) await team.checkUsage();
+    sizes.set(day, { ...memory, ...(await measureDisksMiB(office)) });
     logs.note(`day ${day}, in MiB: ${JSON.stringify(sizes.get(day))}`);
     logs.save();
   }
@@ -80,6 +88,11 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
   return { figures, ratios: Object.fromEntries(growth), targets, absent: {} };
 }
 
+async function overdue(what: string): Promise<never> {
+  await sleep(MAX_DAY_MS, null, { ref: false });
+  throw new Error(`${what} did not end`);
+}
+
 /** Turns SIGINT and SIGTERM into a failure, so that the week keeps its logs and unmounts its disks. */
 function rejectOnSignal(stack: AsyncDisposableStack): Promise<never> {
   const { promise, reject } = Promise.withResolvers<never>();
@@ -95,7 +108,8 @@ function rejectOnSignal(stack: AsyncDisposableStack): Promise<never> {
 
 const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
 
-async function runDay(week: Week, day: number, calendar: Calendar): Promise<void> {
+/** Returns the memory in MiB during the work that all days have in common. */
+async function runDay(week: Week, projects: Projects, day: number, calendar: Calendar): Promise<Record<string, number>> {
   const { office, design, research } = week;
   const teams = [design, research];
   const jobs = await Promise.all(teams.flatMap((team) => team.submitLongCommands(day)));
@@ -107,16 +121,19 @@ async function runDay(week: Week, day: number, calendar: Calendar): Promise<void
   }
   if (day === calendar.agents) await office.upgradeAgents();
   if (day === calendar.restore) await restoreBackup(week, jobs);
-  await Promise.all([
-    ...office.desks.map((desk, index) => comeAndGo(desk, seededRandom(10 * day + index))),
-    ...jobs.map((job) => job.collect()),
-    ...teams.flatMap((team) => [team.map(day), team.callEntities(), team.chat()]),
-  ]);
-  await Promise.all([
-    ...teams.flatMap((team) => [team.runNightly(day), team.checkVisibility(jobs)]),
-    ...(day >= calendar.coordinators ? teams.map((team) => team.useSparePool()) : []),
-  ]);
-  await office.untilRetired();
+  const memory = await meanMemoryDuring(office, async () => {
+    await Promise.all([
+      ...office.desks.map((desk, index) => comeAndGo(desk, seededRandom(10 * day + index))),
+      ...jobs.map((job) => job.collect()),
+      ...teams.flatMap((team) => [team.map(day), team.callEntities(), team.chat()]),
+    ]);
+    await Promise.all([
+      projects.edited(day),
+      ...teams.flatMap((team) => [team.runNightly(day), team.checkVisibility(jobs)]),
+      ...(day >= calendar.coordinators ? teams.map((team) => team.useSparePool()) : []),
+    ]);
+    await office.untilRetired();
+  });
   const events = [
     ...(day === calendar.agents ? [bringProgram, makeRoomBesideNotebook] : []),
     ...(day === calendar.faults ? [breakMachine, damageCache, fillDisks] : []),
@@ -125,7 +142,20 @@ async function runDay(week: Week, day: number, calendar: Calendar): Promise<void
     office.logs.note(`day ${day}: ${event.name}`);
     await event(week);
   }
-  for (const team of teams) await team.checkUsage();
+  return memory;
+}
+
+/** The work that needs upgraded agents. */
+async function useNewFeatures(
+  { office, design, research, compare }: Week,
+  projects: Projects,
+  day: number,
+  calendar: Calendar,
+): Promise<void> {
+  const [clerk, , analyst] = design.people;
+  if (day === calendar.agents) await Promise.all([sortDocuments(clerk, compare), registerServer(office)]);
+  await Promise.all([projects.captured(day), useServer(office, [design, research], day), continueNotebook(analyst, compare, day)]);
+  if (day === calendar.restore) await applyNotebook(analyst, compare);
 }
 
 async function comeAndGo(desk: Office['desks'][number], random: () => number): Promise<void> {
@@ -137,14 +167,12 @@ async function comeAndGo(desk: Office['desks'][number], random: () => number): P
   }
 }
 
-async function measureMiB(office: Office): Promise<Record<string, number>> {
+async function measureDisksMiB(office: Office): Promise<Record<string, number>> {
   // Files may disappear while they are counted.
   const onDisk = async (...folders: string[]): Promise<number> =>
     Number.parseInt(await sh(`du -scB1 ${folders.map(shellWord).join(' ')} | tail -1`, office.grid.folder), 10);
   const rows = await office.query<{ size: number }>('select pg_database_size(current_database())::float8 as size');
   const bytes = {
-    'coordinators’ memory': sum(office.coordinators().map(({ pid }) => ownBytes(pid))),
-    'agents’ memory': sum(office.agentPids().map((pid) => ownBytes(pid))),
     'objects and database': (await onDisk(office.disks.data)) + sum(rows.map(({ size }) => size)),
     [AGENTS_DISKS]: await onDisk(...Object.values(office.states), 'spare'),
   };
