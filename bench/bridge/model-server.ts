@@ -14,9 +14,10 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { median, type Part } from '../benchmark.ts';
 
-const ROUNDS = 5;
+const ROUNDS = 4;
 const STREAMS = 32;
-const TOKENS = 12;
+/** This build takes twice as long for a step of 31 streams as for one of 32, so short replies would measure how the requests arrive. */
+const TOKENS = 64;
 /** As in a sandbox with one core. */
 const ONE_THREAD = { ...process.env, OMP_NUM_THREADS: '1', MKL_NUM_THREADS: '1', OPENBLAS_NUM_THREADS: '1' };
 const MODEL = 'smol';
