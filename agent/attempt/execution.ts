@@ -22,7 +22,7 @@ import type {
 } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
-import type { Holdings } from '#agent/erasure/holdings.ts';
+import { type Holdings, UNKNOWN_TERMS } from '#agent/erasure/holdings.ts';
 import { sessionRestorer } from '#agent/interactive/restore-session.ts';
 import type { WorkspaceUpload } from '#agent/interactive/workspace/workspace-upload.ts';
 import { workerOwnerOf, type WorkerSeats } from '#agent/session/worker-seats.ts';
@@ -46,7 +46,7 @@ export interface ExecutionArgs {
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
   readonly layers?: LayerCache | undefined;
-  readonly jobData?: { readonly holdings: Pick<Holdings, 'use' | 'addObject'> } | undefined;
+  readonly jobData?: { readonly holdings: Pick<Holdings, 'use' | 'addObject' | 'homeOf'> } | undefined;
   readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
   /** Present if the attempt is the lease of a worker. */
   readonly calls?: LeasedCalls | undefined;
@@ -110,7 +110,12 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
     if (order?.server === undefined) return runWhenStarted(process);
     const { model, sha256 } = order.server;
     const onLost = (error: unknown): void => args.log.warn({ model, error }, 'the home folder of a model server was not kept');
-    const place = { sha256, folder: `${folder}-server`, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onLost };
+    const holdings = args.jobData?.holdings;
+    const id = holdings?.homeOf(sha256) ?? sha256;
+    const onKept = (name: string): void => {
+      for (const owner of [job, id]) holdings?.addObject(owner, command.terms ?? UNKNOWN_TERMS, name, 'builds');
+    };
+    const place = { id, folder: `${folder}-server`, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onKept, onLost };
     // A server has no successful end.
     return withServerHome(place, (home) => runWhenStarted({ ...process, okExitCodes: [], server: { home, growth: args.user?.growth } }));
   }

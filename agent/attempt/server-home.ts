@@ -10,13 +10,15 @@ import { rename } from '#runtime/os/rename.ts';
 const returned = new Map<string, Promise<unknown>>();
 
 interface HomeArgs {
-  /** Identifies the server's definition, so that a new one does not inherit damaged files. */
-  readonly sha256: string;
+  /** Changes with the server's definition, so that a new one does not inherit damaged files, and after an erasure. */
+  readonly id: string;
   /** A path that does not exist, on the disk of the caches. */
   readonly folder: string;
   readonly cache: BuildCache | undefined;
   /** A larger folder is not kept, because the next server would exceed its limit at once. */
   readonly maxBytes: number;
+  /** Gets the name of the cache's entry. */
+  readonly onKept: (name: string) => void;
   readonly onLost: (error: unknown) => void;
 }
 
@@ -24,8 +26,9 @@ interface HomeArgs {
  * Runs a model server with the home folder that its last replica on this machine has left, which holds its compiled kernels and downloads.
  * Between replicas the folder is an entry of the layer cache, and is evicted and erased like the others.
  */
-export function withServerHome<T>({ sha256, folder, cache, maxBytes, onLost }: HomeArgs, run: (home: string) => Promise<T>): Promise<T> {
-  const key = cache?.entryOf(`home of ${sha256}`) ?? sha256;
+export function withServerHome<T>(args: HomeArgs, run: (home: string) => Promise<T>): Promise<T> {
+  const { id, folder, cache, maxBytes, onKept, onLost } = args;
+  const key = cache?.entryOf(id) ?? id;
   const home = path.join(folder, 'home');
 
   async function borrow(): Promise<void> {
@@ -41,7 +44,7 @@ export function withServerHome<T>({ sha256, folder, cache, maxBytes, onLost }: H
     await walkFolder(home, (_name, { blocks }) => (bytes += blocks * 512) <= maxBytes);
     if (bytes > maxBytes) throw new Error('it exceeds --scratch');
     const layer = await cache?.layers?.add(folder, { parent: key, packages: [], changesSha256: '', bytes }, []);
-    if (layer !== undefined) cache?.recordHolding(layer.name, 'builds');
+    if (layer !== undefined) onKept(layer.name);
   }
 
   const result = Promise.resolve(returned.get(key)).then(async () => {

@@ -5,6 +5,7 @@ import { z } from 'zod';
 
 import { type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
 import { DataTerms, DEFAULT_CACHE_SECONDS, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import type { ServerOrder } from '#contract/inference/model-server.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
@@ -27,11 +28,13 @@ const SavedHolding = z.object({
   usedAt: z.number(),
   /** Each is `CACHE/NAME`. */
   entries: z.array(z.string()),
+  /** Present for the home folder of a model server, which passes from job to job. `tenants` have sent prompts to that server. */
+  home: z.object({ model: z.string(), sha256: z.string(), tenants: z.array(z.string()) }).optional(),
 });
 type SavedHolding = z.infer<typeof SavedHolding>;
 
 export interface Holding extends SavedHolding {
-  /** For the kind `job`, the id of the job or of a group of jobs that share their workers. */
+  /** For the kind `job`, the id of the job, of a group of jobs that share their workers, or of a home folder. */
   readonly id: string;
   /** One for each attempt that may still read or write its files. */
   readonly uses: Set<Promise<void>>;
@@ -50,6 +53,8 @@ export class Holdings {
   readonly #folder: string;
   readonly #now: () => number;
   readonly #all = new Map<string, Holding>();
+  /** The holdings of the home folders that are not being erased. */
+  readonly #homes = new Set<Holding>();
   /** The entries of each use that has not ended. */
   readonly #entriesInUse = new Set<readonly string[]>();
   /** While `forgetEvicted` runs: the bundles that no attempt has used since it began. */
@@ -84,6 +89,7 @@ export class Holdings {
   /** Returns the existing holding of this id, if there is one. */
   add(id: string, saved: SavedHolding): Holding {
     const holding = this.#all.get(id) ?? { ...saved, id, uses: new Set(), failedCleanUps: new Set() };
+    if (saved.home !== undefined) this.#homes.add(holding);
     this.#all.set(id, holding);
     if (saved.kind !== 'unknown') this.#unsaved.add(holding);
     return holding;
@@ -108,7 +114,28 @@ export class Holdings {
         terms,
         entries.filter((entry) => !own.includes(entry)),
       );
-    return this.#beginUse(this.#recordEntries(job, terms, own), entries);
+    const home = process?.server === undefined ? [] : [this.#recordHome(process.server, command)];
+    return this.#beginUse([this.#recordEntries(job, terms, own), ...home], entries);
+  }
+
+  /** The id of the home folder of the server with this definition. It changes with each erasure of that folder. */
+  homeOf(sha256: string): string | undefined {
+    return this.#homes.values().find(({ home }) => home?.sha256 === sha256)?.id;
+  }
+
+  /** A model's server may write the prompt into its home folder. */
+  recordPrompt(model: string, tenant: string): void {
+    for (const holding of this.#homes) {
+      if (holding.home?.model !== model || holding.home.tenants.includes(tenant)) continue;
+      holding.home.tenants.push(tenant);
+      this.#touch(holding);
+      void this.save();
+    }
+  }
+
+  /** Gives later attempts an empty home folder. Returns false if this holding is no home folder, or is retired already. */
+  retireHome(holding: Holding): boolean {
+    return this.#homes.delete(holding);
   }
 
   /** Adds an entry of a cache while an attempt of the job runs. */
@@ -119,19 +146,25 @@ export class Holdings {
   /** Call it before an object of the job is fetched for peers. */
   seed(job: string, terms: DataTerms, object: ObjectRef): EndUse {
     const entries = [entryOf(object)];
-    return this.#beginUse(this.#recordEntries(job, terms, entries), entries);
+    return this.#beginUse([this.#recordEntries(job, terms, entries)], entries);
   }
 
-  #beginUse(holding: Holding, entries: readonly string[]): EndUse {
+  #recordHome({ model, sha256 }: ServerOrder, { job, fence, terms = UNKNOWN_TERMS }: AttemptSpec): Holding {
+    const id = this.homeOf(sha256) ?? `home-${cacheKeyOf(job, JSON.stringify(fence))}`;
+    this.add(id, { kind: 'job', terms, usedAt: 0, entries: [], home: { model, sha256, tenants: [] } });
+    return this.#recordEntries(id, terms, []);
+  }
+
+  #beginUse(holdings: readonly Holding[], entries: readonly string[]): EndUse {
     const { promise, resolve } = Promise.withResolvers<void>();
-    holding.uses.add(promise);
+    for (const { uses } of holdings) uses.add(promise);
     this.#entriesInUse.add(entries);
     for (const entry of entries) this.#unusedBundles.delete(entry);
     return (cleanUp) =>
       void cleanUp()
-        .catch(() => holding.failedCleanUps.add(cleanUp))
+        .catch(() => holdings.forEach(({ failedCleanUps }) => failedCleanUps.add(cleanUp)))
         .then(() => {
-          this.#touch(holding).uses.delete(promise);
+          for (const holding of holdings) this.#touch(holding).uses.delete(promise);
           this.#entriesInUse.delete(entries);
           resolve();
         });
@@ -153,11 +186,11 @@ export class Holdings {
     return this.#serially(async () => {
       const changed = [...this.#unsaved];
       for (const holding of changed) {
-        const { id, kind, terms, usedAt, entries } = holding;
+        const { id, kind, terms, usedAt, entries, home } = holding;
         this.#unsaved.delete(holding);
         try {
           await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-          await writeFile(path.join(this.#folder, id), JSON.stringify({ kind, terms, usedAt, entries }), { mode: 0o600 });
+          await writeFile(path.join(this.#folder, id), JSON.stringify({ kind, terms, usedAt, entries, home }), { mode: 0o600 });
         } catch {
           if (this.#all.get(id) === holding) this.#unsaved.add(holding);
         }
@@ -167,6 +200,7 @@ export class Holdings {
 
   remove(holding: Holding): Promise<void> {
     this.#all.delete(holding.id);
+    this.#homes.delete(holding);
     this.#unsaved.delete(holding);
     return holding.kind === 'unknown' ? Promise.resolve() : this.#serially(() => rm(path.join(this.#folder, holding.id), { force: true }));
   }

@@ -31,6 +31,11 @@ export function erasureMatcher(orders: readonly EraseOrder[]): (job: string, sco
   return (job, scope) => names.has(job) || names.has(scopeText(scope));
 }
 
+/** The tenants whose prompts these orders are about. */
+export function tenantsOf(orders: readonly EraseOrder[]): string[] {
+  return orders.flatMap((order) => ('scope' in order ? [order.scope.tenant] : []));
+}
+
 /**
  * The data of jobs on this machine's disk. An order of the grid and the end of the cache time both select holdings, and then remove their
  * cache entries and their votes.
@@ -60,7 +65,14 @@ export class JobData {
   }
 
   scopes(): DataScope[] {
-    return [...new Map(this.holdings.all().map(({ terms: { scope } }) => [scopeText(scope), scope])).values()];
+    const scopes = this.holdings.all().flatMap(({ terms, home }) => [terms.scope, ...(home?.tenants ?? []).map((tenant) => ({ tenant }))]);
+    return [...new Map(scopes.map((scope) => [scopeText(scope), scope])).values()];
+  }
+
+  /** Returns the definitions of the model servers whose home folders these orders are about. Their attempts must stop before `erase`. */
+  retireHomes(orders: readonly EraseOrder[]): Set<string> {
+    const retired = this.#holdingsSelectedBy(orders).filter((holding) => this.holdings.retireHome(holding));
+    return new Set(retired.flatMap(({ home }) => home?.sha256 ?? []));
   }
 
   /** The jobs that these orders are about. */
@@ -82,7 +94,10 @@ export class JobData {
       await ended;
       if (chosen.length > 0) await this.#options.closeIdle();
       const erased = new Set(chosen);
-      await this.#remove(chosen, jobs, (one, name) => one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
+      const homes = new Set(chosen.flatMap(({ home, entries }) => (home === undefined ? [] : entries)));
+      const keeps = (one: Holding, name: string): boolean =>
+        !homes.has(name) && (one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
+      await this.#remove(chosen, jobs, keeps);
     });
   }
 
@@ -114,7 +129,9 @@ export class JobData {
 
   #holdingsSelectedBy(orders: readonly EraseOrder[]): Holding[] {
     const concerns = erasureMatcher(orders);
-    return this.holdings.all().filter(({ id, kind, terms }) => kind === 'unknown' || concerns(id, terms.scope));
+    const tenants = new Set(tenantsOf(orders));
+    const hasPrompts = ({ home }: Holding): boolean => home?.tenants.some((tenant) => tenants.has(tenant)) === true;
+    return this.holdings.all().filter((one) => one.kind === 'unknown' || concerns(one.id, one.terms.scope) || hasPrompts(one));
   }
 
   /** @param keeps whether a holding keeps this cache entry, even if a chosen one has it too */

@@ -1,9 +1,10 @@
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
-import { erasureMatcher } from '#agent/erasure/job-data.ts';
+import { erasureMatcher, tenantsOf } from '#agent/erasure/job-data.ts';
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
 import { type EraseOrder, MAX_HELD_SCOPES, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 
 import type { SessionArgs } from './session-args.ts';
 import type { SessionAttempts } from './session-attempts.ts';
@@ -55,6 +56,7 @@ export class SessionErasures {
 
   recordPrompt(model: string, tenant = UNKNOWN_SCOPE.tenant): void {
     this.#promptedModels.set(tenant, (this.#promptedModels.get(tenant) ?? new Set<string>()).add(model));
+    this.#args.jobData?.holdings.recordPrompt(model, tenant);
   }
 
   erase(orders: readonly EraseOrder[]): void {
@@ -67,14 +69,17 @@ export class SessionErasures {
       uplink.failed(command, ERASED);
       attempts.stop(command.fence);
     }
+    const servers = jobData.retireHomes(orders);
+    for (const command of attempts.commands())
+      if (servers.has(command.process?.server?.sha256 ?? '')) attempts.release(command, SERVER_UNLOADED);
     attempts.seats.end((command) => concerns(workerOwnerOf(command), command.terms?.scope ?? UNKNOWN_SCOPE));
     this.#args.peerService?.stopSeeds(concerns);
     const jobs = jobData.jobsOf(orders);
     // A vote that is being written must be in the journal before that is replaced.
     this.#context.pipe(results.written(), () => {
       results.drop(jobs, ERASED);
-      const tenants = orders.flatMap((order) => ('scope' in order ? [order.scope.tenant] : []));
-      this.#context.pipe(Promise.all([jobData.erase(orders), ...tenants.map((tenant) => this.#erasePrompts(tenant))]), (result) => {
+      const erasures = [jobData.erase(orders), ...tenantsOf(orders).map((tenant) => this.#erasePrompts(tenant))];
+      this.#context.pipe(Promise.all(erasures), (result) => {
         if (!result.ok) return log.warn({ error: withoutJobData(result.error) }, 'job data was not erased; the grid will ask again');
         log.info({ orders: orders.length }, 'erased job data');
         uplink.send({ type: 'erased', ids: orders.map(({ id }) => id) });

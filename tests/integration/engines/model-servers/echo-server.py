@@ -17,6 +17,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         prompt = json.loads(self.rfile.read(int(self.headers["content-length"])))["messages"][-1]["content"]
         print(prompt, flush=True)
+        with (Path.home() / "prompts").open("a") as prompts:
+            print(prompt, file=prompts)
         if prompt == "die" and not (Path.home() / "died").exists():
             (Path.home() / "died").touch()
             os._exit(1)
