@@ -20,6 +20,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { MAX_BATCH_BYTES, totalSize } from '#runtime/chunks/object-batch.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
+import { removeLargeTree } from '#runtime/os/remove-tree.ts';
 
 /** `bytes`: the output itself, if it is small enough to travel in the vote. */
 type Output = Pick<VoteMessage, 'output' | 'bytes'>;
@@ -40,6 +41,9 @@ export class AttemptFiles {
   readonly inputPath: string;
   readonly outputPath: string;
   readonly failedPath: string | undefined;
+  /** Holds the home folder of a model server. */
+  readonly serverFolder: string;
+  readonly #isServer: boolean;
   #hasFilesOnDisk: boolean;
   /** With both, the folder has only a few small files, and is removed with synchronous calls. */
   readonly #hasSmallInputs: boolean;
@@ -53,6 +57,8 @@ export class AttemptFiles {
     this.failedPath = command.failedFiles === true ? path.join(this.folder, 'failed') : undefined;
     this.#hasFilesOnDisk = !this.isPiped;
     const { process, checkpoint, inputList } = command;
+    this.serverFolder = `${this.folder}-server`;
+    this.#isServer = process?.server !== undefined;
     const hasFurtherFiles = (checkpoint ?? inputList ?? process?.fileSet ?? process?.build ?? process?.session) !== undefined;
     this.#hasSmallInputs = !hasFurtherFiles && totalSize(ownInputs(command)) <= MAX_BATCH_BYTES;
   }
@@ -99,6 +105,12 @@ export class AttemptFiles {
     }
     const bytes = new Uint8Array(piped ?? readFileSync(file));
     return { output: { sha256: sha256Hex(bytes), size }, bytes };
+  }
+
+  /** As `remove`, once the attempt's processes have ended and a server's home folder could be cached. */
+  async removeAll(): Promise<void> {
+    if (this.#isServer) await removeLargeTree(this.serverFolder);
+    await this.remove();
   }
 
   async remove(): Promise<void> {

@@ -123,7 +123,7 @@ export const attemptActor = defineActor({
       if (report !== undefined && command.reports === true) owner.report(report.message);
       const removal = files.remove();
       // A download or a process that is still ending may write to the folder meanwhile.
-      endUse?.(() => Promise.allSettled([finishing, removal]).then(() => files.remove()));
+      endUse?.(() => Promise.allSettled([finishing, removal]).then(() => files.removeAll()));
       // The grid gives the attempt's licences to another program once this actor has stopped. A server returns its home folder.
       if ((command.confirmsStop ?? command.process?.server) !== undefined && !finished) await Promise.allSettled([finishing, removal]);
       await removal;

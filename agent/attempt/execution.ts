@@ -37,6 +37,7 @@ import { runChecked } from './checked-run.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
 import { withServerHome } from './server-home.ts';
+import { withoutJobData } from './without-job-data.ts';
 
 export interface ExecutionArgs {
   readonly command: AttemptSpec;
@@ -108,14 +109,15 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
 
   function runProcess(process: PreparedProcess): Promise<DriverResult> {
     if (order?.server === undefined) return runWhenStarted(process);
+    // A stopped attempt must not wait for the home folder of its successor.
+    transfer.signal.throwIfAborted();
     const { model, sha256 } = order.server;
-    const onLost = (error: unknown): void => args.log.warn({ model, error }, 'the home folder of a model server was not kept');
+    const onLost = (error: unknown): void =>
+      args.log.warn({ model, error: withoutJobData(error) }, 'the home folder of a model server was not kept');
     const holdings = args.jobData?.holdings;
     const id = holdings?.homeOf(sha256) ?? sha256;
-    const onKept = (name: string): void => {
-      for (const owner of [job, id]) holdings?.addObject(owner, command.terms ?? UNKNOWN_TERMS, name, 'builds');
-    };
-    const place = { id, folder: `${folder}-server`, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onKept, onLost };
+    const onKept = (name: string): void => holdings?.addObject(id, command.terms ?? UNKNOWN_TERMS, name, 'builds');
+    const place = { id, folder: files.serverFolder, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onKept, onLost };
     // A server has no successful end.
     return withServerHome(place, (home) => runWhenStarted({ ...process, okExitCodes: [], server: { home, growth: args.user?.growth } }));
   }

@@ -1,9 +1,9 @@
+import { chmodSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
-import { removeLargeTree } from '#runtime/os/remove-tree.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 /** By cache key: settles when the last attempt has returned the folder. */
@@ -12,7 +12,7 @@ const returned = new Map<string, Promise<unknown>>();
 interface HomeArgs {
   /** Changes with the server's definition, so that a new one does not inherit damaged files, and after an erasure. */
   readonly id: string;
-  /** A path that does not exist, on the disk of the caches. */
+  /** A path that does not exist, on the disk of the caches. The caller removes what is left there. */
   readonly folder: string;
   readonly cache: BuildCache | undefined;
   /** A larger folder is not kept, because the next server would exceed its limit at once. */
@@ -41,7 +41,12 @@ export function withServerHome<T>(args: HomeArgs, run: (home: string) => Promise
 
   async function keep(): Promise<void> {
     let bytes = 0;
-    await walkFolder(home, (_name, { blocks }) => (bytes += blocks * 512) <= maxBytes);
+    await walkFolder(home, (name, stats) => {
+      // After a rollback, version 0.3.0 could not remove a read-only folder from its cache.
+      if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700)
+        chmodSync(Buffer.concat([Buffer.from(`${home}/`), Buffer.from(name, 'latin1')]), 0o700);
+      return (bytes += stats.blocks * 512) <= maxBytes;
+    });
     if (bytes > maxBytes) throw new Error('it exceeds --scratch');
     const layer = await cache?.layers?.add(folder, { parent: key, packages: [], changesSha256: '', bytes }, []);
     if (layer !== undefined) onKept(layer.name);
@@ -53,7 +58,6 @@ export function withServerHome<T>(args: HomeArgs, run: (home: string) => Promise
       return await run(home);
     } finally {
       await keep().catch(onLost);
-      await removeLargeTree(folder).catch(onLost);
     }
   });
   returned.set(key, Promise.allSettled([result]));

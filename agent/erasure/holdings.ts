@@ -28,8 +28,8 @@ const SavedHolding = z.object({
   usedAt: z.number(),
   /** Each is `CACHE/NAME`. */
   entries: z.array(z.string()),
-  /** Present for the home folder of a model server, which passes from job to job. `tenants` have sent prompts to that server. */
-  home: z.object({ model: z.string(), sha256: z.string(), tenants: z.array(z.string()) }).optional(),
+  /** Present for the home folder of a model server, which belongs to the last `job` that used it. `tenants` have sent it prompts. */
+  home: z.object({ model: z.string(), sha256: z.string(), job: z.string(), tenants: z.array(z.string()) }).optional(),
 });
 type SavedHolding = z.infer<typeof SavedHolding>;
 
@@ -120,7 +120,7 @@ export class Holdings {
 
   /** The id of the home folder of the server with this definition. It changes with each erasure of that folder. */
   homeOf(sha256: string): string | undefined {
-    return this.#homes.values().find(({ home }) => home?.sha256 === sha256)?.id;
+    return [...this.#homes].find(({ home }) => home?.sha256 === sha256)?.id;
   }
 
   /** A model's server may write the prompt into its home folder. */
@@ -151,8 +151,10 @@ export class Holdings {
 
   #recordHome({ model, sha256 }: ServerOrder, { job, fence, terms = UNKNOWN_TERMS }: AttemptSpec): Holding {
     const id = this.homeOf(sha256) ?? `home-${cacheKeyOf(job, JSON.stringify(fence))}`;
-    this.add(id, { kind: 'job', terms, usedAt: 0, entries: [], home: { model, sha256, tenants: [] } });
-    return this.#recordEntries(id, terms, []);
+    const holding = this.#recordEntries(id, terms, []);
+    holding.home = { model, sha256, job, tenants: holding.home?.tenants ?? [] };
+    this.#homes.add(holding);
+    return holding;
   }
 
   #beginUse(holdings: readonly Holding[], entries: readonly string[]): EndUse {

@@ -94,10 +94,7 @@ export class JobData {
       await ended;
       if (chosen.length > 0) await this.#options.closeIdle();
       const erased = new Set(chosen);
-      const homes = new Set(chosen.flatMap(({ home, entries }) => (home === undefined ? [] : entries)));
-      const keeps = (one: Holding, name: string): boolean =>
-        !homes.has(name) && (one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
-      await this.#remove(chosen, jobs, keeps);
+      await this.#remove(chosen, jobs, (one, name) => one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
     });
   }
 
@@ -131,7 +128,9 @@ export class JobData {
     const concerns = erasureMatcher(orders);
     const tenants = new Set(tenantsOf(orders));
     const hasPrompts = ({ home }: Holding): boolean => home?.tenants.some((tenant) => tenants.has(tenant)) === true;
-    return this.holdings.all().filter((one) => one.kind === 'unknown' || concerns(one.id, one.terms.scope) || hasPrompts(one));
+    return this.holdings
+      .all()
+      .filter((one) => one.kind === 'unknown' || concerns(one.home?.job ?? one.id, one.terms.scope) || hasPrompts(one));
   }
 
   /** @param keeps whether a holding keeps this cache entry, even if a chosen one has it too */

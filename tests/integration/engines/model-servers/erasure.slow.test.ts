@@ -25,7 +25,8 @@ it.for(['running', 'stopped', 'running again'])(
     if (state !== 'running') {
       await grid.client.modelAction('echo', 'unload');
       await echo.untilNoJob();
-      await agent.stop();
+      await expect.poll(filesWithSecret, POLL).toContain('/builds/');
+      await (state === 'stopped' ? agent.stop() : agent.kill());
       agent = await grid.startAgent('first');
     }
     if (state === 'running again') expect(await echo.ask('hi')).toBe('echo hi');

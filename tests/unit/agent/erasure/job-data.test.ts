@@ -202,3 +202,34 @@ describe('job data', () => {
     expect(JSON.stringify([bare, bare.stack])).not.toContain('canary');
   });
 });
+
+describe('the home folder of a model server', () => {
+  const SERVER = { process: { argv: ['x'], bundles: [], server: { model: 'qwen', sha256: 'definition' } } } as never;
+  const TERMS = { scope: FINANCE, cacheSeconds: 86_400 };
+  const ofTenant = (tenant: string) => [{ id: tenant, scope: { tenant } }];
+
+  it.for([
+    ['a tenant that sent prompts', ofTenant('sales'), true],
+    ['another tenant', ofTenant('legal'), false],
+    ['its last job', ofJob(B), true],
+    ['an earlier job', ofJob(A), false],
+  ] as const)('after a restart and an erasure for %s, while the next replica starts', async ([, orders, isErased]) => {
+    const { state, start } = await machine();
+    const before = await start();
+    before.use(A, 'm', SERVER)(done);
+    const home = before.data.holdings.homeOf('definition') ?? '';
+    before.data.holdings.recordPrompt('qwen', 'sales');
+    before.data.holdings.recordPrompt('other', 'legal');
+    before.use(B, 'm', SERVER)(done);
+    before.data.holdings.addObject(home, TERMS, 'home');
+    state.modules.add('home');
+    await before.data.close();
+
+    const { data, use } = await start();
+    expect(data.scopes()).toContainEqual({ tenant: 'sales' });
+    expect(data.retireHomes(orders).has('definition')).toBe(isErased);
+    use(C, 'm', SERVER);
+    await data.erase(orders);
+    expect([state.modules.has('home'), data.holdings.homeOf('definition') === home]).toEqual([!isErased, !isErased]);
+  });
+});
