@@ -146,7 +146,7 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
   'date, in a time zone': { env: { TZ: 'Asia/Tokyo' }, run: 'date -d @0', told: /time zone is UTC.*--env TZ=Asia\/Tokyo/ },
   'date, with the time zone given': { env: { TZ: 'Asia/Tokyo' }, flags: ['--env', 'TZ=Asia/Tokyo'], run: 'date -d @0' },
   'the user’s name': { run: 'whoami', told: /runs as the user job/ },
-  'the home folder': { run: 'echo $HOME', told: /home folder is always empty/ },
+  'the home folder': { run: 'echo $HOME', told: /home folder has none of your files/ },
   'links among the inputs': { files: TREE, before: 'ln -s docs/a.txt l && ln -s docs d', run: 'readlink l d && cat l d/deep/b.txt' },
   'hard links among the inputs': { before: 'echo 1 > a && ln a b', run: 'echo 2 >> a; cat b', told: /hard links, such as a and b/ },
   'the time of a link': { files: TREE, before: `ln -s docs/a.txt l && ${OLD} -h l`, run: 'stat -c %Y l docs/a.txt' },

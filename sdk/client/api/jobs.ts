@@ -7,16 +7,15 @@ import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { UploadReport } from '#contract/data/job-upload.ts';
-import { GridError } from '#runtime/errors.ts';
 
+import { explainMissingRoute } from '../legacy/missing-route.ts';
 import type { ApiRequest, Query, RouteCalls } from './transport.ts';
 
 /** Coordinators up to version 0.2.0 lack the route. */
-function explainMissingSuspension(cause: unknown): never {
-  if (!(cause instanceof GridError) || !cause.message.includes('there is no route')) throw cause;
-  const fix = 'upgrade the coordinator, or pause the job without --now';
-  throw new GridError('NOT_FOUND', 'this coordinator is too old to suspend shards, so the job is unchanged', { fix, cause });
-}
+const explainMissingSuspension = explainMissingRoute(
+  'to suspend shards, so the job is unchanged',
+  'upgrade the coordinator, or pause the job without --now',
+);
 
 /** Jobs, their results and their environments. */
 export function jobRoutes({ call, open }: RouteCalls) {

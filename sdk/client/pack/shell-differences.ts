@@ -88,7 +88,7 @@ export function shellDifferences(
       `a shard’s time zone is UTC. For yours, give ${setting('TZ', local['TZ'] || new Intl.DateTimeFormat().resolvedOptions().timeZone)}`,
     job.continue !== true &&
       (started(/^(whoami|id|hostname)$/) !== undefined || (HOME.test(text) && !isSet('HOME') && !isSet('USER'))) &&
-      'in the full sandbox a shard runs as the user job on the host job. Its home folder is always empty, and is discarded',
+      'in the full sandbox a shard runs as the user job on the host job. Its home folder has none of your files, and is not returned',
     otherModes.length > 0 &&
       `files have the mode 644 or 755 in a shard, so ${archiver} does not see the mode of ${listed(otherModes, 2)}. Set it with chmod in the command`,
     ownerReader !== undefined &&

@@ -36,4 +36,5 @@ class Handler(BaseHTTPRequestHandler):
 
 
 ThreadingHTTPServer.request_queue_size = 128
-ThreadingHTTPServer(("127.0.0.1", 8000), Handler).serve_forever()
+port = int(sys.argv[2]) if len(sys.argv) > 2 else 8000
+ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()
