@@ -246,7 +246,8 @@ export class EngineSession {
       running.failAll('UNLOADED', 'the model was unloaded');
       options.onState('unloaded', 0);
     } else {
-      log.warn({ model: name }, this.#hasHadRequests ? `the engine ended with ${cause.code}; the grid has the reason` : cause.reason);
+      if (this.#process.isJob !== true)
+        log.warn({ model: name }, this.#hasHadRequests ? `the engine ended with ${cause.code}; the grid has the reason` : cause.reason);
       if (cause.crashed === true) running.failCause(cause.code, cause.reason);
       running.failAll(cause.code, cause.reason);
       options.onState('failed', 0, cause.reason);

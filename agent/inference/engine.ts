@@ -9,6 +9,8 @@ import type { FromHost, ToHost } from './host-protocol.ts';
 export interface EngineProcess {
   /** Undefined if the engine is not a local process. */
   readonly pid: number | undefined;
+  /** It runs as a job, which the grid may cancel at any time, and whose attempt reports its failures. */
+  readonly isJob?: true;
   send(message: ToHost): void;
   /** Kills the engine. `onExit` follows. */
   kill(): void;

@@ -115,7 +115,7 @@ export class SandboxServer {
   #engineOf(root: HttpClient, http: HttpClient, model: ListedModel | undefined): StartEngine {
     const { host, release } = this.#args;
     const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
-    return (events) =>
+    const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {
         this.#onExit = onExit;
         return {
@@ -129,6 +129,7 @@ export class SandboxServer {
           },
         };
       });
+    return (events) => ({ ...start(events), isJob: true });
   }
 }
 

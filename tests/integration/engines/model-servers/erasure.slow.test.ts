@@ -26,6 +26,7 @@ it.for(['running', 'stopped', 'running again'])(
       await grid.client.modelAction('echo', 'unload');
       await echo.untilNoJob();
       await expect.poll(filesWithSecret, POLL).toContain('/builds/');
+      expect(agent.output()).not.toContain('HOST_LOST');
       await (state === 'stopped' ? agent.stop() : agent.kill());
       agent = await grid.startAgent('first');
     }
