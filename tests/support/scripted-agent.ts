@@ -4,12 +4,16 @@ import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { ToAgent, AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
 import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
+import { CHAT_REVISION_2, GIVEN_FIELDS, REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
+
+/** Without these, the coordinator begins a second attempt for each request, in the form for an older agent. */
+export const CURRENT_REQUESTS = [CHAT_REVISION_2, REPLY_REVISION_2, GIVEN_FIELDS];
 
 const MEMORY = 2 ** 40;
 const HEARTBEAT_MS = 1_000;
