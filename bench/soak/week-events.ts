@@ -52,7 +52,7 @@ export async function bringProgram({ design }: Week): Promise<void> {
   const program = path.join(person.folder, '../opt/sqlite/bin/sqlite3');
   await person.sh(`install -D "$(command -v sqlite3)" '${program}'`);
   const command = `'${program}' :memory: 'select {shard}, sum(value * value % (7 + {shard})) from generate_series(1, 9999)'`;
-  await assert.rejects(person.sh(`corpgrid run -- ${command}`), /--bring/);
+  await assert.rejects(person.sh(`corpgrid run -- ${command}`), /sqlite3, which is outside the working directory\. Add --capture/);
   await person.run('brought', 3, command, `--bring '${program}'`);
 }
 
@@ -64,13 +64,16 @@ export async function makeRoomBesideNotebook({ office, design, research, compare
   analyst.shardsReceived += 1;
   await notebook.run('squares = [n * n % 9973 for n in range(5000)]; print(sum(squares))');
 
+  // An idle session would lend its core to a newcomer, so that only one shard had to make room.
+  const typeUntil = (what: string, check: () => Promise<boolean>): Promise<void> => until(what, () => notebook.run('pass').then(check));
+
   const sweep = await holder.submit('sweep', 2 * office.slots, 'sh hold.sh factor 7000{shard}', '--copies off');
-  await until('the sweep fills the grid', async () => (await office.withFreeSlots()).length === 0);
+  await typeUntil('the sweep fills the grid', async () => (await office.withFreeSlots()).length === 0);
   const { tenants, others } = await research.people[0].client.currentUsage();
   assert(others.running > 0 && tenants.every(({ tenant }) => tenant === 'research'), 'another tenant must appear only as a sum');
   const newcomers = [colleague, research.people[1]];
   const small = await Promise.all(newcomers.map((person) => person.submit('small', 1, `sh long.sh ${person.name}`)));
-  await until('two shards have made room', async () => ((await holder.client.job(sweep.id)).interruptions?.displaced ?? 0) >= 2);
+  await typeUntil('two shards have made room', async () => ((await holder.client.job(sweep.id)).interruptions?.displaced ?? 0) >= 2);
   await notebook.run('print(max(squares))');
   await Promise.all(small.map((job) => job.collect()));
   await finishHeld(office, sweep);
