@@ -10,7 +10,7 @@ const SAMPLE_MS = 1_000;
 
 /**
  * The mean private memory of all coordinators and of all agents in MiB. It also notes that of each process. A single sample would depend
- * on the time since the last garbage collection, which frees about 30 MiB of an agent.
+ * on the time since the last garbage collection, which frees up to a third of an agent's memory.
  */
 export async function meanMemoryDuring(office: Office, work: () => Promise<void>): Promise<Record<string, number>> {
   const ended = work().then(() => true);
