@@ -116,7 +116,7 @@ describeRealGridUi('long work on a desk', (ui) => {
     await runs(second, 1);
     finish(second);
     const { stderr } = await ended;
-    expect(stderr).toMatch(/no estimate while a shard is overdue.*done: 4 of 4 shards\n {2}1 copy, \d+ s of work lost/s);
+    expect(stderr).toMatch(/no estimate while a shard is overdue.*done: 4 of 4 shards\n {2}took [^\n]+\n {2}1 copy, \d+ s of work lost/s);
     expect((await run('--array 0-3 --cache --copies off', script)).stderr).toContain('4 results reused');
     expect(await cli('jobs', (await newest()).id)).toContain('no spare copies');
     expect(await run('--copies 2')).toMatchObject({ code: 2, stderr: expect.stringContaining('give on or off') });
