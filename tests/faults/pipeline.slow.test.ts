@@ -30,6 +30,15 @@ it('a pipeline gives the same files when the coordinator and an agent are killed
       const leased = job && (await grid.client.shardReports(job.id, 0)).find(({ state }) => state === 'leased');
       Object.assign(running, { job: job?.id, device: leased?.device });
       return leased !== undefined;
+    }).catch(async (cause: unknown) => {
+      const steps = (await grid.client.jobs()).filter(({ id }) => !before.has(id));
+      const states = steps.map(async (job) => [
+        job.name,
+        job.state,
+        await grid.client.get(`/api/jobs/${job.id}/why`),
+        await grid.client.shardReports(job.id, 0),
+      ]);
+      throw new Error(`${JSON.stringify(await Promise.all(states))}\n${grid.coordinator.output()}`, { cause });
     });
     const victim = agents.find(({ device }) => device === running.device)?.name ?? '';
     await Promise.all([grid.agents.findLast((agent) => agent.name === victim)?.kill(), grid.coordinator.kill()]);
