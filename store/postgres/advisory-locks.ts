@@ -1,2 +1,9 @@
 /** The first key of the store's two-key advisory locks, by purpose. The second key is the hash of a job's id or a tenant's name, or 0. */
-export const ADVISORY_LOCKS = { logs: 24_001, parallelLimit: 24_002, usageTotals: 24_009, storage: 24_082, backup: 24_100 } as const;
+export const ADVISORY_LOCKS = {
+  logs: 24_001,
+  parallelLimit: 24_002,
+  usageTotals: 24_009,
+  storage: 24_082,
+  backup: 24_100,
+  copies: 24_110,
+} as const;

@@ -85,6 +85,20 @@ export function storeObjectsContract(open: OpenStore): void {
       expect(await store.copyUses('ours')).toEqual([use('a', 'z', 7), use('a', '', 3)]);
     });
 
+    it('that are copies are admitted one at a time, up to a limit for each tenant', async () => {
+      const { store } = await Scene.open(open);
+      const names = ['a', 'b', 'c', 'd'];
+      const admit = (original, tenant = 'ours', ignored = []) =>
+        store.recordCopyUse({ tenant, original, holder: 'x', usedAt: 1, copy: object(original, 2 ** 33) }, 0, { bytes: 2 ** 34, ignored });
+      for (const name of names) await store.recordObjects([object(name)], NOW);
+      const answers = await Promise.all(names.map((name) => admit(name)));
+      const admitted = names.filter((_, at) => answers[at]);
+      expect(admitted).toHaveLength(2);
+      expect((await store.copyUses('ours')).map(({ original }) => original).sort()).toEqual(admitted);
+      expect([await admit(admitted[0]), await admit('a', 'theirs')]).toEqual([true, true]);
+      expect(await admit(names[answers.indexOf(false)], 'ours', [hash(admitted[0])])).toBe(true);
+    });
+
     it('are swept after they were unused for long', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

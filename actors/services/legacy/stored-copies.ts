@@ -7,7 +7,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import { totalSize } from '#runtime/chunks/object-batch.ts';
 import { GridError } from '#runtime/errors.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
-import { CLIENT, type CopyUseMethods, type CopyUseRow } from '#store/legacy/copy-uses.ts';
+import { CLIENT, type CopyLimit, type CopyUseMethods, type CopyUseRow } from '#store/legacy/copy-uses.ts';
 
 import { keepListed } from '../chunks/chunk-lists.ts';
 
@@ -43,27 +43,44 @@ export async function storedCopy(
   const tenants = queues.get(store) ?? new Map<string, ReturnType<typeof oneAtATime>>();
   const serially = tenants.get(tenant) ?? oneAtATime();
   queues.set(store, tenants.set(tenant, serially));
-  async function use(copy: ObjectRef): Promise<ObjectRef> {
-    await store.recordCopyUse({ tenant, original, holder: job ?? CLIENT, copy, usedAt: at }, at - UNWANTED_MS);
-    return copy;
-  }
+  const use = (copy: ObjectRef, limit?: CopyLimit): Promise<boolean> =>
+    store.recordCopyUse({ tenant, original, holder: job ?? CLIENT, copy, usedAt: at }, at - UNWANTED_MS, limit);
   async function find(): Promise<ObjectRef | null> {
     const [latest] = await store.copyUses(tenant, original);
-    return latest === undefined ? null : wantObject(services, await use(latest.copy), at);
+    if (latest === undefined) return null;
+    await use(latest.copy);
+    return wantObject(services, latest.copy, at);
   }
   async function make(): Promise<ObjectRef> {
     const converted = await convert();
-    await makeRoom(services, { tenant, at }, original, converted.size);
-    return use(await keepListed(services, tenant, converted.open(), at, converted.size));
+    let limit = await makeRoom(services, { tenant, at }, original, converted.size);
+    const copy = await keepListed(services, tenant, converted.open(), at, converted.size);
+    // Another coordinator may have taken the room meanwhile.
+    while (!(await use(copy, limit)))
+      limit = await makeRoom(services, { tenant, at }, original, copy.size).catch(async (error: unknown) => {
+        await deleteCopy(services, copy.sha256, at);
+        throw error;
+      });
+    return copy;
   }
   return (await find()) ?? serially(async () => (await find()) ?? make());
 }
 
-/** Deletes the copies of finished jobs. Version 0.3.0 accepted no unfinished jobs whose files exceed the quota either. */
-async function makeRoom({ store, objects }: CopyServices, { tenant, at }: CopyUse, original: string, size: number): Promise<void> {
+/** A copy stays if it was needed after `usedAt`, or if a job refers to the same bytes. */
+async function deleteCopy({ store, objects }: CopyServices, sha256: string, usedAt: number): Promise<void> {
+  await store.sweepObjects({ before: usedAt + 1, among: [sha256] }, (gone) => deleteAll(objects, gone));
+}
+
+/**
+ * Deletes the copies of finished jobs, and returns the limit for the new one. Version 0.3.0 accepted no unfinished jobs whose files exceed
+ * the quota either.
+ */
+async function makeRoom(services: CopyServices, { tenant, at }: CopyUse, original: string, size: number): Promise<CopyLimit> {
+  const { store, objects } = services;
   const quota = (await store.storageLevels()).get(tenant)?.quotaBytes ?? Infinity;
+  const all = await store.copyUses(tenant);
   // The store has lost any earlier copy of this original.
-  const others = (await store.copyUses(tenant)).filter((use) => use.original !== original);
+  const others = all.filter((use) => use.original !== original);
   const copies = new Map(others.map(({ copy }) => [copy.sha256, copy]));
   async function isNeeded(uses: readonly CopyUseRow[]): Promise<boolean> {
     for (const { holder, usedAt } of uses)
@@ -79,11 +96,12 @@ async function makeRoom({ store, objects }: CopyServices, { tenant, at }: CopyUs
     return new GridError('STORAGE_QUOTA', message, { fix: 'ask an admin to raise the quota, or to upgrade it' });
   }
   for (const [sha256, uses] of [...Map.groupBy(others, ({ copy }) => copy.sha256)].reverse()) {
-    if ((await refusal()) === undefined) return;
+    if ((await refusal()) === undefined) break;
     if (await isNeeded(uses)) continue;
-    await store.sweepObjects({ before: (uses[0]?.usedAt ?? 0) + 1, among: [sha256] }, (gone) => deleteAll(objects, gone));
+    await deleteCopy(services, sha256, uses[0]?.usedAt ?? 0);
     copies.delete(sha256);
   }
   const error = await refusal();
   if (error !== undefined) throw error;
+  return { bytes: quota, ignored: all.flatMap(({ copy }) => (copies.has(copy.sha256) ? [] : copy.sha256)) };
 }

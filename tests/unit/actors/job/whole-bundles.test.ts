@@ -17,7 +17,7 @@ function scene(hasRoom = true) {
   return {
     ...services,
     restart: () => void (services.store = { ...services.store }),
-    copy: (folder: string) => wholeBundleOf(services, { tenant: 'default', job: folder, at: 1 }, [{ ...large, folder }, small]),
+    copy: (folder: string) => wholeBundleOf({ ...services }, { tenant: 'default', job: folder, at: 1 }, [{ ...large, folder }, small]),
   };
 }
 
@@ -63,4 +63,21 @@ it('a restarted coordinator counts and reuses the earlier copies, and replaces a
   expect(put).not.toHaveBeenCalled();
   await objects.delete(first.sha256);
   expect(await objects.head((await copy('a')).sha256)).toEqual(first);
+});
+
+it('coordinators that copy at the same time stay within the quota together', async () => {
+  const { copy, restart, store, objects } = scene();
+  await store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 15_000 }, 1);
+  vi.spyOn(store, 'findJob').mockResolvedValue({ state: 'running' });
+  const put = vi.spyOn(objects, 'put');
+  const results = await Promise.allSettled(
+    ['a', 'b', 'c'].map((folder) => {
+      restart();
+      return copy(folder);
+    }),
+  );
+  expect(results.flatMap(({ reason }) => reason?.code ?? [])).toEqual(['STORAGE_QUOTA', 'STORAGE_QUOTA']);
+  const written = await Promise.all(put.mock.results.map(({ value }) => value));
+  const stored = await Promise.all(written.map(({ sha256 }) => objects.head(sha256)));
+  expect(stored).toEqual(results.map(({ value }) => value ?? null));
 });
