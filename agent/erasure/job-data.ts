@@ -1,4 +1,5 @@
 import type { CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
+import { removeLeftSandboxFolders } from '#agent/sandbox/sandbox-folders.ts';
 import type { Journal } from '#agent/session/journal.ts';
 import { type DataScope, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
@@ -95,6 +96,7 @@ export class JobData {
       if (chosen.length > 0) await this.#options.closeIdle();
       const erased = new Set(chosen);
       await this.#remove(chosen, jobs, (one, name) => one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
+      await removeLeftSandboxFolders();
     });
   }
 

@@ -7,7 +7,6 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
-import { removeTree } from '#runtime/os/remove-tree.ts';
 import { cloneFile } from '#runtime/os/clone-file.ts';
 
 import { openLoopbackProxy } from './loopback-proxy.ts';
@@ -22,6 +21,7 @@ import {
   type WorkerChannel,
 } from './process-tree.ts';
 import { fileProvider } from './provided-files.ts';
+import { removeSandboxFolder } from './sandbox-folders.ts';
 
 /**
  * A process tree for systems without mounts. Its command sees the real paths of a new folder, and the sandbox grants access to them. It
@@ -80,7 +80,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   try {
     for (const folder of [folders.work, folders.tmp, ...readable]) await mkdir(folder);
   } catch (error) {
-    await removeTree(root);
+    await removeSandboxFolder(root);
     throw error;
   }
   const writes = [folders.work, folders.tmp, ...(checkpoint === undefined ? [] : [checkpoint])];
@@ -161,7 +161,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     async close() {
       kill();
       await finished;
-      await removeTree(root).catch(() => undefined);
+      await removeSandboxFolder(root);
     },
   };
 }

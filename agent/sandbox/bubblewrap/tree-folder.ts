@@ -3,8 +3,6 @@ import { chmod, lchown, link, mkdir, mkdtemp, readdir, realpath, stat, unlink, w
 import { devNull } from 'node:os';
 import path from 'node:path';
 
-import { removeTree } from '#runtime/os/remove-tree.ts';
-
 import { supervisorText } from '../calls/supervisor-text.ts';
 import {
   CHECKPOINT_PATH,
@@ -18,6 +16,7 @@ import {
   type WorkFile,
 } from '../process-tree.ts';
 import { fileProvider, linkOrCopy } from '../provided-files.ts';
+import { removeSandboxFolder } from '../sandbox-folders.ts';
 import { foldersAbove } from './environment-view.ts';
 import type { HostAddresses } from './host-addresses.ts';
 import { JOB_USER } from './job-user.ts';
@@ -88,7 +87,7 @@ export async function createTreeFolder(options: TreeOptions, switchesUser: boole
   try {
     return await populate(root, options, switchesUser, addresses);
   } catch (error) {
-    await removeTree(root);
+    await removeSandboxFolder(root);
     throw error;
   }
 }
@@ -202,7 +201,7 @@ async function populate(
         },
       };
     },
-    remove: () => removeTree(root),
+    remove: () => removeSandboxFolder(root),
   };
 }
 
