@@ -1,11 +1,14 @@
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 import type { ReplicaPurpose, ServerFailure, ServerJob } from '#contract/inference/model-server.ts';
 import { BUSY_REASONS } from '#contract/jobs/why-pending.ts';
 import { isListed } from '#runtime/errors.ts';
 import type { ModelServerRow } from '#store/stored-models.ts';
 
 const MAX_JOBS = 10_000;
+/** More failures in a row than these do not lengthen the pause. */
+const MAX_FAILURES = 8;
 const LOG_END = { bytes: 4_000, lines: 20 };
 
 /** The unfinished job of a replica. */
@@ -71,6 +74,13 @@ export class ServerJobs {
     if (job?.state !== 'failed') return undefined;
     const [shard] = await this.#jobs.shardReports(id, { from: 0, to: 1 }, null);
     return { job: id, reason: shard?.failure?.message ?? job.reason ?? 'its job failed', log: await this.#logEnd(id) };
+  }
+
+  /** The newest jobs of this server, as far back as all have failed. */
+  async lastFailed({ order, createdAt }: ModelServerRow): Promise<JobSummary[]> {
+    const listed = await this.#jobs.list(null, MAX_FAILURES, { name: order.model, areServers: true });
+    const end = listed.findIndex(({ state, submittedAt }) => state !== 'failed' || submittedAt < createdAt);
+    return listed.slice(0, end < 0 ? undefined : end);
   }
 
   async #logEnd(id: string): Promise<string> {

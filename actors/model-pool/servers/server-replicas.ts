@@ -48,6 +48,8 @@ interface ServerReplicasArgs extends Omit<ReplicasArgs, 'services'> {
   readonly log: Log;
 }
 
+const pauseMs = (pauses: number): number => (pauses === 0 ? 0 : backoffMs(pauses, RETRY));
+
 /** A purpose is compared with its stored form, which has no undefined fields. */
 const asStored = <T extends object>(value: T): T => JSON.parse(JSON.stringify(value)) as T;
 
@@ -72,6 +74,8 @@ export class ServerReplicas {
   #lastEnded = '';
   #failure: ServerFailure | undefined;
   #failures = 0;
+  /** False until the failures from before the pool's start have been read, or no longer count. */
+  #knowsFailures = false;
   #ticks = 0;
   #isStale = true;
   #isBusy = false;
@@ -157,6 +161,7 @@ export class ServerReplicas {
   forgetFailures(): void {
     this.#failure = undefined;
     this.#failures = 0;
+    this.#knowsFailures = true;
   }
 
   /** Cancels the jobs that are not ready. */
@@ -244,6 +249,7 @@ export class ServerReplicas {
     if (this.#readyAt.has(job)) return;
     this.#readyAt.set(job, this.#now);
     this.#failure = undefined;
+    this.#knowsFailures = true;
   }
 
   #end(job: string, afterMs = 0): void {
@@ -265,6 +271,7 @@ export class ServerReplicas {
   /** The pool handles messages meanwhile, so each step reads the fields anew. */
   async #reconcile(): Promise<void> {
     const jobs = this.#args.jobs();
+    if (!this.#knowsFailures) await this.#readFailures(jobs);
     await this.#read(jobs);
     for (const [id, at] of this.#endsAt) if (at <= this.#now) await jobs.cancel(id);
     const wish = this.#wish;
@@ -280,6 +287,18 @@ export class ServerReplicas {
     const { queues, replicas } = this.#args;
     if (scope === undefined) return claimant === 'job' || this.#isBelowMinimum;
     return queues.items.some((request) => claimant === 'batch' || !replicas.hasAssignable(replicas.excludedFor(request)));
+  }
+
+  /** The store does not say whether a failed server had been ready, so the first failure counts as a crash. */
+  async #readFailures(jobs: ServerJobs): Promise<void> {
+    const failed = await jobs.lastFailed(this.#args.server);
+    const [last] = failed;
+    const failure = last && (await jobs.failureOf(last.id));
+    if (failure !== undefined && !this.#knowsFailures) {
+      this.#failures = failed.length;
+      this.#failure = { ...failure, retryAt: (last?.finishedAt ?? 0) + pauseMs(failed.length - 1) };
+    }
+    this.#knowsFailures = true;
   }
 
   async #read(jobs: ServerJobs): Promise<void> {
@@ -336,6 +355,6 @@ export class ServerReplicas {
     if (readyAt !== undefined && (failure === undefined || this.#now - readyAt >= STABLE_MS)) this.#failures = 0;
     if (failure === undefined) return;
     const pauses = ++this.#failures - Number(readyAt !== undefined);
-    this.#failure = { ...failure, retryAt: this.#now + (pauses === 0 ? 0 : backoffMs(pauses, RETRY)) };
+    this.#failure = { ...failure, retryAt: this.#now + pauseMs(pauses) };
   }
 }

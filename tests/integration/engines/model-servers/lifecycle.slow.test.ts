@@ -96,7 +96,7 @@ it('keeps an unchanged server, and lets a replaced one finish its reply', async 
   expect(await grid.client.job(job)).toMatchObject({ state: 'cancelled' });
 });
 
-it('shows an admin the log of a failed start, and does not start again', async () => {
+it('shows an admin the log of a failed start, and does not start again, also after a restart', async () => {
   const sdk = await connect({ url: grid.url, key: grid.adminKey });
   await sdk.models.serve('broken', { port: 8_000, run: ['sh', '-c', 'echo out of memory >&2; exit 3'] });
   const broken = servedModel(grid, 'broken', await keyOf('sales'));
@@ -104,6 +104,11 @@ it('shows an admin the log of a failed start, and does not start again', async (
   expect(await broken.jobs()).toHaveLength(1);
   expect((await grid.corpgrid('models')).stdout).toContain('| out of memory');
   expect((await grid.corpgrid('models', 'load', 'broken', '--wait')).stderr).toContain('out of memory');
+  await grid.coordinator.kill();
+  await grid.restartCoordinator();
+  await expect(broken.ask('hi')).rejects.toThrow(/its server has failed/);
+  expect(await broken.jobs()).toHaveLength(2);
+  expect((await grid.corpgrid('models')).stdout).toContain('| out of memory');
   await broken.serve(HERE, '--start-timeout', '1s', '--', 'sleep', '600');
   expect((await grid.corpgrid('models', 'load', 'broken', '--wait')).stderr).toContain('not ready on port 8000 after 1 s');
   await sdk.models.remove('broken');

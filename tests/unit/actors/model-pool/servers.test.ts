@@ -16,7 +16,7 @@ const server = {
 };
 
 /** A pool whose jobs all meet one fate. */
-function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', keepLoaded = false) {
+function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', keepLoaded = false, failed: object[] = []) {
   const open = new Map<string, OpenJob>();
   const starts: number[] = [];
   const jobs = {
@@ -27,6 +27,7 @@ function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', kee
     cancel: async (id: string) => open.delete(id),
     open: async () => [...open.values()],
     waitOf: async () => ({ reason: 'no GPU', hasNoMachine: true }),
+    lastFailed: async () => failed,
     failureOf: async (job: string) => (fate === 'fails' ? { job, reason: 'exit code 1', log: '' } : undefined),
   };
   const args = {
@@ -45,6 +46,16 @@ it('doubles the pause between the starts of a failing server that is kept loaded
     const { starts } = poolOf(stage, 'fails', true);
     await stage.host.advance(480_000);
     expect(starts).toEqual([0, 1, 3, 7]);
+  }));
+
+it('continues the pause of a server that failed before the pool started', () =>
+  withSystem(async (stage) => {
+    const failed = ['third', 'second', 'first'].map((id) => ({ id, finishedAt: stage.host.clock.wall() }));
+    const { starts, pool } = poolOf(stage, 'fails', true, failed);
+    await stage.host.advance(5_000);
+    expect((await pool.report(undefined, ASK)).server).toMatchObject({ state: 'failed', failure: { job: 'third' } });
+    await stage.host.advance(700_000);
+    expect(starts).toEqual([2, 10]);
   }));
 
 it('cancels an admin’s load that finds no machine for five minutes', () =>
