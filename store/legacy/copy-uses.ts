@@ -30,4 +30,6 @@ export interface CopyUseMethods {
   recordCopyUse(row: CopyUseRow, forgetBefore: number, limit?: CopyLimit): Promise<boolean>;
   /** The uses of the tenant's copies, or of the copies of one original, the latest first. */
   copyUses(tenant: string, original?: string): Promise<readonly CopyUseRow[]>;
+  /** The tenants that have used this copy. */
+  copyTenants(sha256: string): Promise<readonly string[]>;
 }

@@ -28,6 +28,10 @@ export function copyUseMethods(db: Database): CopyUseMethods {
         await sql`delete from copy_uses where sha256 = ${copy.sha256} and used_at < ${forgetBefore}`.execute(tx);
         return true;
       }),
+    async copyTenants(sha256) {
+      const { rows } = await sql<{ tenant: string }>`select distinct tenant from copy_uses where sha256 = ${sha256}`.execute(db);
+      return rows.map(({ tenant }) => tenant);
+    },
     async copyUses(tenant, original) {
       const { rows } = await sql<Omit<CopyUseRow, 'copy'> & ObjectRef>`
         select sha256, tenant, original, holder, size, used_at as "usedAt" from copy_uses

@@ -80,6 +80,7 @@ export function storeObjectsContract(open: OpenStore): void {
         await store.recordCopyUse(row, 0);
       expect(await store.copyUses('ours')).toEqual(uses);
       expect(await store.copyUses('ours', 'a')).toEqual(uses.slice(1));
+      expect((await store.copyTenants(hash('a'))).toSorted()).toEqual(['ours', 'theirs']);
       await store.recordCopyUse(use('a', 'z', 7), 3);
       expect(await swept(scene)).toEqual([hash('b')]);
       expect(await store.copyUses('ours')).toEqual([use('a', 'z', 7), use('a', '', 3)]);

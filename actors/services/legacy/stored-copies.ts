@@ -29,6 +29,11 @@ export interface CopyUse {
   readonly at: number;
 }
 
+interface NewCopy {
+  readonly size: number;
+  readonly isStored: boolean;
+}
+
 /** A coordinator makes one copy at a time for each tenant. The key is the coordinator's store. */
 const queues = new WeakMap<object, Map<string, ReturnType<typeof oneAtATime>>>();
 
@@ -53,12 +58,12 @@ export async function storedCopy(
   }
   async function make(): Promise<ObjectRef> {
     const converted = await convert();
-    let limit = await makeRoom(services, { tenant, at }, original, converted.size);
+    let limit = await makeRoom(services, { tenant, at }, original, { size: converted.size, isStored: false });
     const copy = await keepListed(services, tenant, converted.open(), at, converted.size);
     // Another coordinator may have taken the room meanwhile.
     while (!(await use(copy, limit)))
-      limit = await makeRoom(services, { tenant, at }, original, copy.size).catch(async (error: unknown) => {
-        await deleteCopy(services, copy.sha256, at);
+      limit = await makeRoom(services, { tenant, at }, original, { size: copy.size, isStored: true }).catch(async (error: unknown) => {
+        await deleteCopy(services, { tenant, at }, copy.sha256);
         throw error;
       });
     return copy;
@@ -66,16 +71,22 @@ export async function storedCopy(
   return (await find()) ?? serially(async () => (await find()) ?? make());
 }
 
-/** A copy stays if it was needed after `usedAt`, or if a job refers to the same bytes. */
-async function deleteCopy({ store, objects }: CopyServices, sha256: string, usedAt: number): Promise<void> {
-  await store.sweepObjects({ before: usedAt + 1, among: [sha256] }, (gone) => deleteAll(objects, gone));
+/** A copy stays if it was needed after `at`, if another tenant has the same copy, or if a job refers to the same bytes. */
+async function deleteCopy({ store, objects }: CopyServices, { tenant, at }: CopyUse, sha256: string): Promise<void> {
+  if ((await store.copyTenants(sha256)).some((other) => other !== tenant)) return;
+  await store.sweepObjects({ before: at + 1, among: [sha256] }, (gone) => deleteAll(objects, gone));
 }
 
 /**
  * Deletes the copies of finished jobs, and returns the limit for the new one. Version 0.3.0 accepted no unfinished jobs whose files exceed
  * the quota either.
  */
-async function makeRoom(services: CopyServices, { tenant, at }: CopyUse, original: string, size: number): Promise<CopyLimit> {
+async function makeRoom(
+  services: CopyServices,
+  { tenant, at }: CopyUse,
+  original: string,
+  { size, isStored }: NewCopy,
+): Promise<CopyLimit> {
   const { store, objects } = services;
   const quota = (await store.storageLevels()).get(tenant)?.quotaBytes ?? Infinity;
   const all = await store.copyUses(tenant);
@@ -89,7 +100,7 @@ async function makeRoom(services: CopyServices, { tenant, at }: CopyUse, origina
   }
   async function refusal(): Promise<GridError | undefined> {
     const need = `an agent or client of version 0.3.0 or older needs a copy of ${sizeText(size)} of the job's files`;
-    if ((await objects.hasRoom?.(size)) === false)
+    if (!isStored && (await objects.hasRoom?.(size)) === false)
       return new GridError('TOO_LARGE', `${need}, and the store has no room`, { fix: 'ask an admin to free space, or to upgrade it' });
     if (totalSize([...copies.values()]) + size <= quota) return undefined;
     const message = `${need}, and the copies of unfinished jobs would exceed the storage quota`;
@@ -98,7 +109,7 @@ async function makeRoom(services: CopyServices, { tenant, at }: CopyUse, origina
   for (const [sha256, uses] of [...Map.groupBy(others, ({ copy }) => copy.sha256)].reverse()) {
     if ((await refusal()) === undefined) break;
     if (await isNeeded(uses)) continue;
-    await deleteCopy(services, sha256, uses[0]?.usedAt ?? 0);
+    await deleteCopy(services, { tenant, at: uses[0]?.usedAt ?? 0 }, sha256);
     copies.delete(sha256);
   }
   const error = await refusal();

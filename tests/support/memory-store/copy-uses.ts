@@ -25,6 +25,7 @@ export function copyUseMethods(connection: Connection, tables: Tables): CopyUseM
         tx.put(tables.copyUses, sha256, [...others, { ...row, usedAt: Math.max(row.usedAt, known?.usedAt ?? 0) }]);
         return true;
       }),
+    copyTenants: (sha256) => connection.read('copyTenants', () => [...new Set(tables.copyUses.get(sha256)?.map(({ tenant }) => tenant))]),
     copyUses: (tenant, original) =>
       connection.read('copyUses', () =>
         [...tables.copyUses.values()]

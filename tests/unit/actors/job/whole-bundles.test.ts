@@ -16,6 +16,7 @@ function scene(hasRoom = true) {
   const [large, small] = [services.objects.keep(fileSetOf({ large: TEXT })), services.objects.keep(fileSetOf({ z: '' }))];
   return {
     ...services,
+    copyFor: (tenant: string, folder: string) => wholeBundleOf(services, { tenant, job: tenant, at: 1 }, [{ ...large, folder }, small]),
     restart: () => void (services.store = { ...services.store }),
     copy: (folder: string) => wholeBundleOf({ ...services }, { tenant: 'default', job: folder, at: 1 }, [{ ...large, folder }, small]),
   };
@@ -80,4 +81,12 @@ it('coordinators that copy at the same time stay within the quota together', asy
   const written = await Promise.all(put.mock.results.map(({ value }) => value));
   const stored = await Promise.all(written.map(({ sha256 }) => objects.head(sha256)));
   expect(stored).toEqual(results.map(({ value }) => value ?? null));
+});
+
+it('one tenant’s quota does not delete an equal copy of another tenant', async () => {
+  const { copy, copyFor, store, objects } = scene();
+  await store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 15_000 }, 1);
+  const theirs = await copyFor('sales', 'a');
+  for (const folder of ['a', 'b']) await copy(folder);
+  expect(await objects.head(theirs.sha256)).toEqual(theirs);
 });
