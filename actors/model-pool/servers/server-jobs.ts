@@ -76,11 +76,12 @@ export class ServerJobs {
     return { job: id, reason: shard?.failure?.message ?? job.reason ?? 'its job failed', log: await this.#logEnd(id) };
   }
 
-  /** The newest jobs of this server, as far back as all have failed. */
+  /** The newest finished jobs of this server, as far back as all have failed. */
   async lastFailed({ order, createdAt }: ModelServerRow): Promise<JobSummary[]> {
     const listed = await this.#jobs.list(null, MAX_FAILURES, { name: order.model, areServers: true });
-    const end = listed.findIndex(({ state, submittedAt }) => state !== 'failed' || submittedAt < createdAt);
-    return listed.slice(0, end < 0 ? undefined : end);
+    const finished = listed.filter(({ finishedAt }) => finishedAt !== null);
+    const end = finished.findIndex(({ state, submittedAt }) => state !== 'failed' || submittedAt < createdAt);
+    return finished.slice(0, end < 0 ? undefined : end);
   }
 
   async #logEnd(id: string): Promise<string> {

@@ -291,12 +291,15 @@ export class ServerReplicas {
 
   /** The store does not say whether a failed server had been ready, so the first failure counts as a crash. */
   async #readFailures(jobs: ServerJobs): Promise<void> {
-    const failed = await jobs.lastFailed(this.#args.server);
+    const { server } = this.#args;
+    const failed = await jobs.lastFailed(server);
     const [last] = failed;
+    const stableMs = server.order.startSeconds * 1_000 + STABLE_MS;
+    const stable = failed.findIndex(({ submittedAt, finishedAt }) => (finishedAt ?? 0) - submittedAt >= stableMs);
     const failure = last && (await jobs.failureOf(last.id));
     if (failure !== undefined && !this.#knowsFailures) {
-      this.#failures = failed.length;
-      this.#failure = { ...failure, retryAt: (last?.finishedAt ?? 0) + pauseMs(failed.length - 1) };
+      this.#failures = stable < 0 ? failed.length : stable + 1;
+      this.#failure = { ...failure, retryAt: (last?.finishedAt ?? 0) + pauseMs(this.#failures - 1) };
     }
     this.#knowsFailures = true;
   }
@@ -353,6 +356,8 @@ export class ServerReplicas {
     this.#endsAt.delete(job);
     this.#lastEnded = job;
     if (readyAt !== undefined && (failure === undefined || this.#now - readyAt >= STABLE_MS)) this.#failures = 0;
+    // The failures of further replicas must not keep this one from starting again.
+    if (readyAt !== undefined) this.#failure = undefined;
     if (failure === undefined) return;
     const pauses = ++this.#failures - Number(readyAt !== undefined);
     this.#failure = { ...failure, retryAt: this.#now + pauseMs(pauses) };

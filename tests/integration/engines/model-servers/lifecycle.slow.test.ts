@@ -135,6 +135,26 @@ it('adds a replica for a queue', async () => {
   await second.stop();
 });
 
+it('starts a working server again at once, although a further replica has failed', async () => {
+  const second = await grid.startAgent('second');
+  const picky = servedModel(grid, 'picky');
+  await grid.client.modelAction('echo', 'unload');
+  await echo.untilNoJob();
+  // The home folder of each machine counts its starts, and only a third one is answered.
+  const script = 'echo >> ~/starts; test $(wc -l < ~/starts) -ge 3 && python3 echo-server.py picky';
+  await picky.serve(HERE, '--input', 'echo-server.py', '--', 'sh', '-c', script);
+  const load = (device: string) => grid.corpgrid('models', 'load', 'picky', '--device', device, '--wait');
+  for (const code of [1, 1, 0]) expect(await load(agent.device)).toMatchObject({ code });
+  await load(second.device);
+  await expect.poll(picky.report, POLL).toMatchObject({ state: 'ready', failure: { retryAt: expect.any(Number) } });
+  await grid.client.modelAction('picky', 'unload');
+  await picky.untilNoJob();
+  await expect.poll(picky.report, POLL).toMatchObject({ state: 'stopped' });
+  await second.stop();
+  expect(await picky.ask('hi')).toBe('picky hi');
+  await grid.client.deleteModel('picky');
+});
+
 it('gives a replica no request of a tenant that its machine’s pool excludes', async () => {
   await grid.client.post('/api/pools', { name: 'closed', tenants: ['default'] });
   expect(await grid.corpgrid('pools', 'add', 'closed', agent.device)).toMatchObject({ code: 0 });

@@ -11,7 +11,7 @@ import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 
 const sha256 = 'a'.repeat(64);
 const server = {
-  order: { model: 'm', sha256, port: 1 },
+  order: { model: 'm', sha256, port: 1, startSeconds: 900 },
   spec: JobSpec.parse({ version: 1, name: 'm', run: ['serve'], shards: { count: 1 } }),
 };
 
@@ -50,12 +50,25 @@ it('doubles the pause between the starts of a failing server that is kept loaded
 
 it('continues the pause of a server that failed before the pool started', () =>
   withSystem(async (stage) => {
-    const failed = ['third', 'second', 'first'].map((id) => ({ id, finishedAt: stage.host.clock.wall() }));
+    const failed = ['third', 'second', 'first'].map((id) => ({
+      id,
+      submittedAt: stage.host.clock.wall(),
+      finishedAt: stage.host.clock.wall(),
+    }));
     const { starts, pool } = poolOf(stage, 'fails', true, failed);
     await stage.host.advance(5_000);
     expect((await pool.report(undefined, ASK)).server).toMatchObject({ state: 'failed', failure: { job: 'third' } });
     await stage.host.advance(700_000);
     expect(starts).toEqual([2, 10]);
+  }));
+
+it('does not count the crashes of servers that had run for long', () =>
+  withSystem(async (stage) => {
+    const finishedAt = stage.host.clock.wall();
+    const failed = ['third', 'second', 'first'].map((id) => ({ id, submittedAt: finishedAt - 86_400_000, finishedAt }));
+    const { starts } = poolOf(stage, 'fails', true, failed);
+    await stage.host.advance(5_000);
+    expect(starts).toEqual([0]);
   }));
 
 it('cancels an admin’s load that finds no machine for five minutes', () =>
