@@ -11,6 +11,7 @@ import {
   type UsageTotalsRow,
 } from '#contract/api/usage-totals.ts';
 import { userOf } from '#contract/api/usage.ts';
+import { isServerJob } from '#contract/jobs/private-job.ts';
 import { DeviceId } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Store } from '#store/store.ts';
@@ -53,18 +54,27 @@ export async function readUsageTotals(store: Store, query: UsageTotalsQuery, now
   return { by, from, to, prices, total: figuresOf(sumOfAmounts(whole ?? rows), prices), rows: labelled };
 }
 
-/** @throws GridError NOT_FOUND */
-export async function readDeviceHistory(store: Store, given: string, query: DeviceWorkQuery): Promise<DeviceHistoryRow[]> {
+/** Only an admin gets the job of a model server; others get its model. @throws GridError NOT_FOUND */
+export async function readDeviceHistory(
+  store: Store,
+  given: string,
+  query: DeviceWorkQuery,
+  isAdmin: boolean,
+): Promise<DeviceHistoryRow[]> {
   const device = await deviceId(store, given);
   await store.sumUsage();
   const [rows, prices] = await Promise.all([store.deviceWork(device, query), store.prices()]);
-  const names = await store.jobNames([...new Set(rows.map(({ job }) => job))], query.tenant ?? null);
+  const names = await store.jobNames([...new Set(rows.map(({ job }) => job))], null);
+  function workOf(job: string, model: string): Pick<DeviceHistoryRow, 'job' | 'model'> {
+    if (job === '') return { job: null, model };
+    const name = names.get(job) ?? null;
+    return isAdmin || !isServerJob(job) ? { job: { id: job, name }, model: null } : { job: null, model: name ?? 'server' };
+  }
   return rows.map(({ lastAt, tenant, key, job, model, ...amounts }) => ({
     lastAt,
     tenant,
     key: keyLabel(tenant, key),
-    job: job === '' ? null : { id: job, name: names.get(job) ?? null },
-    model: job === '' ? model : null,
+    ...workOf(job, model),
     ...figuresOf(amounts, prices),
   }));
 }

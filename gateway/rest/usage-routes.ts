@@ -32,7 +32,7 @@ export function usageRoutes(serve: Serve, { tenants, services, usageLog, current
 
   serve('GET /api/devices/:id/history', async ({ params: { id }, query: page, by }) => {
     await usageLog.flush(undefined, SLOW_ASK);
-    return readDeviceHistory(services.store, id, { ...page, tenant: reportScope(by) });
+    return readDeviceHistory(services.store, id, { ...page, tenant: reportScope(by) }, by.role === 'admin');
   });
 
   serve('GET /api/usage/prices', async () => ({ prices: await services.store.prices() }));

@@ -1,6 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { STORAGE_KINDS, type TenantStorage } from '#contract/data/storage.ts';
+import { SERVER_JOB_MARK } from '#contract/jobs/private-job.ts';
 
 import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '../tenant-policy.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
@@ -30,14 +31,14 @@ export function releaseUploadsOf(jobs: readonly string[]): RawBuilder<unknown> {
 
 /**
  * Everything that the tenant stores: references to objects (`sha256`, as in `REFERENCED_OBJECTS`), and `bytes` in the database. The array
- * of job ids makes each branch use its index.
+ * of job ids makes each branch use its index. The replicas of model servers count as little as stored models.
  */
 function partsOf(tenant: string) {
   const ofVotes = sql`job_id, 'outputs', case when bytes is null then sha256 end, octet_length(bytes)`;
   const ofDeployment = (table: string, bytes: string) =>
     sql`select deployment, null, sum(octet_length(${sql.ref(bytes)})) from ${sql.table(table)} where deployment in (select id from deployed) group by 1`;
   return sql`
-    with own as materialized (select id, deployment from jobs where tenant = ${tenant}),
+    with own as materialized (select id, deployment from jobs where tenant = ${tenant} and strpos(id::text, ${SERVER_JOB_MARK}) <> 9),
       deployed as materialized (select id, name, versions, state_bytes from deployments where tenant = ${tenant})
     select case when d.id is null then 'job' else 'deployment' end, coalesce(d.name, own.id::text), kind, sha256, bytes from (
       select id, 'inputs', word, null::bigint from jobs j, lateral ${hashesIn('j.spec')} h where tenant = ${tenant}
@@ -90,7 +91,10 @@ function measurement(tenant: string, at: number) {
       from (select sha256, min(kind) as kind from parts group by sha256) p join object_owners w using (sha256) join objects o using (sha256)
       where w.tenant = ${tenant} and sha256 not in (select sha256 from stored_models)
     ), reserved as materialized (
-      select sha256, size, sha256 in (select sha256 from owned union all select sha256 from stored_models) as is_named
+      select sha256, size, sha256 in (
+        select sha256 from owned union all select sha256 from stored_models
+        union all select word from model_servers m, lateral ${hashesIn('m.server')} h
+      ) as is_named
       from upload_reservations where tenant = ${tenant} and at > ${at - RESERVED_MS}
     ), kinds as (
       select kind, sum(bytes) as bytes from (

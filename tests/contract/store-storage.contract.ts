@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { serverJobId } from '#contract/jobs/private-job.ts';
 import { DEFAULT_POLICY, RESERVED_MS } from '#store/tenant-policy.ts';
 
 import { JOB, jobId, object, type OpenStore, Scene } from './store-scene.ts';
@@ -41,6 +42,17 @@ export function storeStorageContract(open: OpenStore): void {
           { type: 'file', id: 'file-1', bytes: 700 },
         ],
       });
+    });
+
+    it('neither counts nor names the files and replicas of a model server', async () => {
+      const scene = await limited(2 ** 40);
+      const { store } = scene;
+      await store.reserveUpload('acme', [MODULE], NOW);
+      await store.grantObjects('acme', [MODULE], NOW);
+      const { spec } = await scene.queuedJob({ module: MODULE }, { id: serverJobId('a'.repeat(23)) });
+      const order = { model: 'm', sha256: 'b'.repeat(64), port: 1, startSeconds: 1 };
+      await store.saveModelServer({ order, spec, tenant: 'acme', keyId: 'k', createdAt: 1 });
+      expect(await store.measureStorage('acme', NOW)).toMatchObject({ usedBytes: 0, largest: [] });
     });
 
     it('does not depend on what another tenant has, or on a size that nobody verified', async () => {

@@ -1,4 +1,5 @@
 import { STORAGE_KINDS, type StorageKind, type TenantStorage } from '#contract/data/storage.ts';
+import { isServerJob } from '#contract/jobs/private-job.ts';
 
 import { storedInputsOf } from '#store/appended-shards.ts';
 import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '#store/tenant-policy.ts';
@@ -42,7 +43,7 @@ function partsOfJob(tables: Tables, { row, votes, reused, appended, reports, log
 function holdersOf(tables: Tables, tenant: string): (readonly [Holder, Part[]])[] {
   const holders: (readonly [Holder, Part[]])[] = [];
   for (const job of tables.jobs.values())
-    if (job.row.tenant === tenant) holders.push([{ type: 'job', id: job.row.id }, partsOfJob(tables, job)]);
+    if (job.row.tenant === tenant && !isServerJob(job.row.id)) holders.push([{ type: 'job', id: job.row.id }, partsOfJob(tables, job)]);
   for (const { row, entities, messages } of tables.deployments.values()) {
     const sizes = [
       ...Array.from(entities.values(), ({ state }) => state?.length ?? 0),
@@ -102,7 +103,8 @@ export function storageMethods(connection: Connection, tables: Tables): StorageM
           if (typeof held === 'string') owned.set(held, { kind, size });
         }
         const storedBytes = sum(Object.values(kinds));
-        const isNamed = (sha256: string): boolean => owned.has(sha256) || models.has(sha256);
+        const isNamed = (sha256: string): boolean =>
+          owned.has(sha256) || models.has(sha256) || hashesIn([...tables.modelServers.values()]).includes(sha256);
         kinds.uploads = sum(reserved(tenant, at).map(({ sha256, size }) => (isNamed(sha256) ? 0 : size)));
         releaseUploads(tx, tables, tenant, isNamed);
         tx.put(tables.measurements, tenant, { storedBytes, measureAt: at + MEASURED_MS });

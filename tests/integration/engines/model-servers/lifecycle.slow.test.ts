@@ -68,6 +68,16 @@ it('gives a request without output to the next server', async () => {
   expect(await echo.jobs()).toMatchObject([{ state: 'running' }, { state: 'failed' }]);
 });
 
+it('names an ended replica in the history of its device and in the storage report only to admins', async () => {
+  const [, { id }] = await echo.jobs();
+  const history = `/api/devices/${agent.device}/history`;
+  await expect.poll(async () => JSON.stringify(await grid.client.get(history)), POLL).toContain(id);
+  for (const role of ['submitter', 'auditor'] as const) {
+    const client = createGridClient({ url: grid.url, key: (await grid.client.createKey({ name: role, tenant: 'default', role })).key });
+    for (const route of [history, '/api/storage']) expect(JSON.stringify(await client.get(route)), route).not.toContain(id);
+  }
+});
+
 it('keeps the replica when the coordinator restarts', async () => {
   const job = await echo.job();
   await grid.coordinator.kill();
