@@ -170,6 +170,8 @@ const requestFields = {
    * coordinator that sends this accepts log-probabilities without tokens. Only for agents with the feature `given-fields`.
    */
   givenFields: z.array(GivenField).optional(),
+  /** With `givenFields`: a text completion that names no `max_tokens`, so that the server's default applies. */
+  hasServerLimit: z.literal(true).optional(),
   /** Replaces the chat template in the model's file. */
   template: Text.optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */

@@ -5,6 +5,9 @@ import { Count, Token } from './token-fields.ts';
 /** The `maxTokens` of a completion that runs until the model stops or the context is full. */
 export const NO_TOKEN_LIMIT = 1_000_000;
 
+/** OpenAI's default for the `max_tokens` of a text completion. */
+export const DEFAULT_TEXT_TOKENS = 16;
+
 /** Code completion clients send about a dozen stop strings. */
 export const MAX_STOPS = 32;
 

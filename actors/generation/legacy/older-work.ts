@@ -2,6 +2,7 @@ import { hasConvertedImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { COMMON_LEVELS, isLevel, nearestLevels } from '#contract/inference/reasoning-effort.ts';
+import { DEFAULT_TEXT_TOKENS } from '#contract/inference/sampling.ts';
 
 import type { ModelWork } from '../generation-work.ts';
 
@@ -12,8 +13,9 @@ import type { ModelWork } from '../generation-work.ts';
  */
 export function asOlderAgentsDo(work: ModelWork): ModelWork | null {
   if (!('request' in work)) return olderTask(work.task);
-  const { replyRevision, givenFields, ...atLevelTwo } = work.request;
+  const { replyRevision, givenFields, hasServerLimit, ...atLevelTwo } = work.request;
   if (givenFields !== undefined && atLevelTwo.sampling.logprobs !== undefined) return null;
+  if (hasServerLimit === true) return { request: { ...atLevelTwo, sampling: { ...atLevelTwo.sampling, maxTokens: DEFAULT_TEXT_TOKENS } } };
   if ((replyRevision ?? givenFields) !== undefined) return { request: atLevelTwo };
   if (work.request.template !== undefined) return null;
   const lowered = atLevelOne(work.request) ?? atLevelZero(work.request);

@@ -10,7 +10,7 @@ import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
 import { logprobsOf } from './upstream-logprobs.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
-import { refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
+import { isLikeVllm, refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** Relays the completion of a server that reports text and no tokens. No other device can continue such a completion. */
@@ -131,7 +131,7 @@ export async function completeByUpstream(
   const asked = withDocumentsAsText(completion.request);
   refuseUnsupported(asked, kind);
   // vLLM and SGLang validate the effort, where other servers may print any word into the prompt.
-  const levels = kind === 'vllm' || kind === 'sglang' ? EFFORT_LEVELS : efforts;
+  const levels = isLikeVllm(kind) ? EFFORT_LEVELS : efforts;
   const chunks = controlledChunks(asked, (request) => openAiChunks(http, upstreamCall(model, request, kind)), levels);
   const end = await relayCompletion(host, chunks, completion);
   // The upstream has one cache for all tenants, so its count would reveal their prompts.

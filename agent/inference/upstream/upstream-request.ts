@@ -12,6 +12,9 @@ import { ServedError } from '../http-engine/http-client.ts';
 
 export type ServerKind = 'vllm' | 'sglang' | 'llama-server' | 'ollama' | 'other';
 
+/** SGLang follows vLLM's extensions of OpenAI's API. */
+export const isLikeVllm = (kind: ServerKind): boolean => kind === 'vllm' || kind === 'sglang';
+
 const UNREADABLE_IMAGE: Partial<Record<ServerKind, ImageType>> = { 'llama-server': 'image/webp', ollama: 'image/gif' };
 
 function templateArgumentsOf({ templateArguments = '{}' }: GenerationRequest): Record<string, unknown> {
@@ -63,9 +66,9 @@ export function samplingOf(request: GenerationRequest, kind: ServerKind): object
     isGiven(request, field) ? (value ?? (givenFields && neutral)) : undefined;
   const penalty = given('repetitionPenalty', repetition?.penalty, 1);
   const beyondOpenAi = {
-    top_k: given('topK', sampling.topK, kind === 'vllm' || kind === 'sglang' ? -1 : 0),
+    top_k: given('topK', sampling.topK, isLikeVllm(kind) ? -1 : 0),
     min_p: given('minP', sampling.minP, 0),
-    ...(kind === 'vllm' || kind === 'sglang'
+    ...(isLikeVllm(kind)
       ? { repetition_penalty: penalty }
       : { repeat_penalty: penalty, repeat_last_n: given('repetitionWindow', repetition?.window) }),
   };
@@ -94,7 +97,7 @@ export function callableTools({ tools, choice }: ToolUse): object[] {
 
 function toolsOf(request: GenerationRequest, kind: ServerKind): object {
   const { toolUse } = request;
-  const obeysChoice = kind === 'vllm' || kind === 'sglang';
+  const obeysChoice = isLikeVllm(kind);
   if (toolUse === undefined || (toolUse.choice === 'none' && !obeysChoice)) return {};
   const { choice, parallel } = toolUse;
   // llama-server treats the choice of a named tool as `auto`. It gets only that tool, and `required`.
@@ -180,7 +183,8 @@ export function upstreamCall(model: string | undefined, request: GenerationReque
   // llama-server reports no log-probabilities without an alternative.
   const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
   const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(request, kind) };
-  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix, logprobs } };
+  const limit = request.hasServerLimit === true ? undefined : sampling.maxTokens;
+  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: limit, prompt, suffix, logprobs } };
   const schema = jsonSchema === undefined ? undefined : parseExactJson(jsonSchema);
   return {
     path: '/chat/completions',

@@ -1,12 +1,14 @@
 import { z } from 'zod';
 
 import { MAX_TOKENIZED } from '#contract/inference/model-task.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { Text, Token } from '#contract/inference/token-fields.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
+import type { Completion } from '../http-engine/served-engine.ts';
 import { type ServedTask, unsupported } from '../http-engine/served-tasks.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
-import { conversationOf, withDocumentsAsText } from './upstream-request.ts';
+import { conversationOf, isLikeVllm, withDocumentsAsText } from './upstream-request.ts';
 
 const Tokens = z.object({ tokens: z.array(Token).max(MAX_TOKENIZED) });
 /** The field is vLLM's, SGLang's or llama-server's. */
@@ -39,4 +41,23 @@ export async function tokenizeByUpstream(
     values({ from: 0, text: await post('/detokenize', { tokens: task.tokens, skip_special_tokens: false }, Rendered) });
   else values({ from: 0, ...(await post('/tokenize', await textFields(), Tokens)) });
   return 0;
+}
+
+/**
+ * Limits a text completion that asks for no limit to the rest of the context. vLLM and SGLang refuse a larger limit, and take a missing one
+ * as 16 tokens. `http` is for the server's root. @throws ServedError
+ */
+export async function withinContext(
+  { http, model, kind = 'other' }: UpstreamModel,
+  contextSize: number | undefined,
+  completion: Completion,
+): Promise<Completion> {
+  const { request, signal } = completion;
+  const { prompt, sampling } = request;
+  const isUnlimited = prompt !== undefined && sampling.maxTokens === NO_TOKEN_LIMIT && request.hasServerLimit !== true;
+  if (!isUnlimited || contextSize === undefined || !isLikeVllm(kind)) return completion;
+  const { tokens } = typeof prompt === 'string' ? await http.post('/tokenize', { model, prompt }, Tokens, signal) : { tokens: prompt };
+  // SGLang refuses a request that fills the context exactly.
+  const maxTokens = Math.max(1, contextSize - tokens.length - 1);
+  return { ...completion, request: { ...request, sampling: { ...sampling, maxTokens } } };
 }

@@ -10,7 +10,7 @@ import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { ModelList } from './upstream-models.ts';
-import { tokenizeByUpstream } from './upstream-tokens.ts';
+import { tokenizeByUpstream, withinContext } from './upstream-tokens.ts';
 import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
 export interface UpstreamOptions {
@@ -49,17 +49,20 @@ function createBackend(
 /** The part of an engine that does not depend on who runs the server. `http` is for its `/v1`. */
 export function upstreamRequests(
   server: PingedServer & Pick<UpstreamModel, 'http' | 'model'> & { readonly root: HttpClient },
-  { kind, canReason, efforts }: UpstreamTraits,
+  { kind, canReason, efforts, contextSize }: UpstreamTraits,
 ): Omit<ServedBackend, 'open' | 'close'> {
   const { host, http, root, model } = server;
   const compute = (work: ServedTask): Promise<number> =>
     isVocabularyTask(work.task) && kind !== 'ollama' && kind !== 'other'
       ? tokenizeByUpstream({ host, http: root, model, kind }, work)
       : computeByHttp(http, { model, prefix: '' }, work);
-  const complete = (completion: Completion): Promise<CompletionEnd> =>
+  const complete = async (completion: Completion): Promise<CompletionEnd> =>
     kind === 'ollama'
       ? completeByOllama({ host, http: root, model, canReason }, completion)
-      : completeByUpstream({ host, http, model, kind, efforts }, completion);
+      : completeByUpstream(
+          { host, http, model, kind, efforts },
+          await withinContext({ host, http: root, model, kind }, contextSize, completion),
+        );
   let lastOutputAt = 0;
   return {
     pid: undefined,

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { GenerationRequest } from '#contract/inference/generation.ts';
+import { DEFAULT_TEXT_TOKENS, NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import type { PromptScoring } from '#gateway/inference/dialect.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { controlTokensOf, ModelName, optional, SamplingFields, samplingOf, Text, Token } from '#gateway/inference/request/schema-parts.ts';
@@ -50,7 +51,7 @@ function nameOf([field, part]: readonly PropertyKey[]): string {
 }
 
 /** @throws BadChatRequest that names the first field that is invalid or not supported */
-export function parseCompletionRequest(body: unknown, randomSeed: () => number): CompletionRequest {
+export function parseCompletionRequest(body: unknown, randomSeed: () => number, isUpstream = false): CompletionRequest {
   const { data, ignored } = parseCompletion(body);
   const streaming = streamOf(data, ignored);
   if ((data.best_of ?? 1) > (data.n ?? 1)) refuse('best_of', "may not exceed 'n': the grid does not rank choices");
@@ -71,8 +72,9 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
   const suffix = data.suffix ?? '';
   if (suffix !== '' && hasTokens) refuse('suffix', 'is supported only for text prompts');
   if (suffix !== '' && isScored) refuse('suffix', "is not supported when 'echo' is combined with 'logprobs' or with a 'max_tokens' of 0");
+  const limit = isUpstream && data.max_tokens == null && { hasServerLimit: true };
   const sampling = samplingOf(data, {
-    maxTokens: generates ? (data.max_tokens ?? 16) : 1,
+    maxTokens: generates ? (data.max_tokens ?? (isUpstream ? NO_TOKEN_LIMIT : DEFAULT_TEXT_TOKENS)) : 1,
     logprobs: data.logprobs ?? undefined,
     randomSeed,
     ignored,
@@ -87,9 +89,9 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
     tier: tierOf(data.service_tier),
     requests: prompts.map((prompt) => {
       // With a suffix, the prompt is the user's file, in which the name of a control token is plain text.
-      if (suffix !== '') return checkFinal(GenerationRequest, { prompt, suffix, sampling, ...runOf(data) }, nameOf);
+      if (suffix !== '') return checkFinal(GenerationRequest, { prompt, suffix, sampling, ...limit, ...runOf(data) }, nameOf);
       const names = typeof prompt === 'string' ? controlTokensOf(prompt) : {};
-      return checkFinal(GenerationRequest, { prompt, ...names, sampling, ...runOf(data) }, nameOf);
+      return checkFinal(GenerationRequest, { prompt, ...names, sampling, ...limit, ...runOf(data) }, nameOf);
     }),
     echoes: prompts.map((each) => (echo && !isScored && typeof each === 'string' ? each : '')),
     scoring: isScored ? { generates } : undefined,

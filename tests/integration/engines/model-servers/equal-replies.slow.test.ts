@@ -32,7 +32,7 @@ describe.skipIf(LLAMA_SERVER === undefined)('a llama-server that starts after it
     const port = await freePort();
     const upstream = `http://127.0.0.1:${port}/v1`;
     await grid.startAgent('gpu', { more: ['--upstream', upstream] });
-    const options = `--port ${port} --alias smol -t 1 -np 1 -c 1024 --no-cache-prompt --seed 7 --temp 1.3 --top-k 9 --repeat-penalty 1.1`;
+    const options = `--port ${port} --alias smol -t 1 -np 1 -c 1024 --no-cache-prompt --seed 7 --temp 1.3 --top-k 9 --repeat-penalty 1.1 -n 24`;
     server = spawn(LLAMA_SERVER ?? '', ['-m', await hubModel(SMOL, 'Q8_0'), ...options.split(' ')], { stdio: 'ignore' });
     await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
     clients = [upstream, `${grid.url}/v1`].map((baseURL) => new OpenAI({ baseURL, apiKey: grid.adminKey }));
@@ -40,6 +40,13 @@ describe.skipIf(LLAMA_SERVER === undefined)('a llama-server that starts after it
   afterAll(async () => {
     server.kill('SIGKILL');
     await grid.end();
+  });
+
+  it('gives a text completion without max_tokens the server’s own limit', async () => {
+    const request = { model: 'smol', prompt: 'Once upon a time', temperature: 0 };
+    const [direct, relayed] = await Promise.all(clients.map((client) => client.completions.create(request)));
+    expect(relayed?.usage?.completion_tokens).toBe(24);
+    expect(relayed?.choices[0]?.text).toBe(direct?.choices[0]?.text);
   });
 
   it.each(Object.entries(REQUESTS))('replies alike directly and through the grid, with %s', async (_name, fields) => {

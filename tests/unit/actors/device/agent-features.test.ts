@@ -154,3 +154,9 @@ describe('a task for an agent without `search-tasks`', () => {
     expect([truncated, plain, scored].map((task) => asOlderAgentsDo({ task }))).toEqual([{ task: plain }, null, null]);
   });
 });
+
+it('an agent of version 0.3.0 gets OpenAI’s default limit in place of the server’s own', () => {
+  const sampling = { maxTokens: 1_000_000, temperature: 0, topP: 1, seed: 1, stop: [] };
+  const older = asOlderAgentsDo({ request: { prompt: 'Once', sampling, givenFields: [], hasServerLimit: true } });
+  expect(older).toEqual({ request: { prompt: 'Once', sampling: { ...sampling, maxTokens: 16 } } });
+});

@@ -8,7 +8,9 @@ import { completeByOllama } from '#agent/inference/upstream/ollama-chat.ts';
 import { UpstreamCalls } from '#agent/inference/upstream/upstream-calls.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
 import { refuseUnsupported, type ServerKind, upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
+import { upstreamRequests } from '#agent/inference/upstream/upstream.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { realHost } from '#runtime/host.ts';
 import { events, json, scriptedHttp } from '#tests/support/scripted-http.ts';
@@ -72,6 +74,21 @@ describe('the request to an upstream', () => {
     expect(Object.keys(sent({ givenFields: [] }, 'vllm'))).toEqual(['model', 'stream', 'stream_options', 'max_tokens', 'messages']);
     const neutral = sent({ givenFields: ['topK', 'repetitionPenalty', 'temperature'] }, 'sglang');
     expect(neutral).toMatchObject({ top_k: -1, repetition_penalty: 1, temperature: 0 });
+  });
+
+  it.each([
+    ['vllm', {}, 96],
+    ['sglang', { prompt: [1, 2] }, 97],
+    ['vllm', { hasServerLimit: true }, undefined],
+    ['llama-server', {}, NO_TOKEN_LIMIT],
+  ])('has a limit that %s accepts for a text completion without one (%j)', async (kind, changes, limit) => {
+    const end = events([{ choices: [{ text: '', finish_reason: 'stop' }] }, '[DONE]']);
+    const { url, calls } = await scriptedHttp({ '/tokenize': json({ tokens: [1, 2, 3] }), '/v1/completions': end });
+    const server = { host: realHost(), ping: async () => {}, root: createHttpClient(url), http: createHttpClient(`${url}/v1`), model: 'm' };
+    const { complete } = upstreamRequests(server, { kind, contextSize: 100 });
+    const text = { messages: undefined, prompt: 'Once', sampling: { ...SAMPLING, maxTokens: NO_TOKEN_LIMIT }, ...changes };
+    expect(await run(complete, text)).toMatchObject({ end: 'stop' });
+    expect(calls.at(-1)?.body.max_tokens).toBe(limit);
   });
 
   it('has all sampling fields of a coordinator that does not name the given ones', () => {
