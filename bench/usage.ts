@@ -96,7 +96,7 @@ async function measure(db: Database, store: Store, coreHours: number): Promise<F
   const reports: Record<string, number> = {};
   for (const by of USAGE_GROUPINGS) reports[`year_by_${by}_ms`] = await report({ by }, coreHours);
   reports['year_of_one_device_by_day_ms'] = await report({ by: 'day', device: 'desk-1' }, coreHours / DEVICES);
-  reports['device_history_ms'] = await timed(() => readDeviceHistory(store, 'desk-1', { offset: 0, limit: 50 }));
+  reports['device_history_ms'] = await timed(() => readDeviceHistory(store, 'desk-1', { offset: 0, limit: 50 }, true));
   const plain = await timed(() =>
     sql`
       select device, sum(shards), sum(core_seconds), sum(gpu_seconds), sum(lost_core_seconds), sum(lost_gpu_seconds), sum(requests),

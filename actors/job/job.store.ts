@@ -41,6 +41,7 @@ export type JobStoreMethods =
   | keyof StorageMethods
   | 'chunkListsOf'
   | 'copyUses'
+  | 'copyTenants'
   | 'recordCopyUse'
   | 'readLogs'
   | 'shardTimes'

@@ -72,7 +72,7 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number, 
   const suffix = data.suffix ?? '';
   if (suffix !== '' && hasTokens) refuse('suffix', 'is supported only for text prompts');
   if (suffix !== '' && isScored) refuse('suffix', "is not supported when 'echo' is combined with 'logprobs' or with a 'max_tokens' of 0");
-  const limit = isUpstream && data.max_tokens == null && { hasServerLimit: true };
+  const limit = isUpstream && data.max_tokens == null && { hasServerLimit: true as const };
   const sampling = samplingOf(data, {
     maxTokens: generates ? (data.max_tokens ?? (isUpstream ? NO_TOKEN_LIMIT : DEFAULT_TEXT_TOKENS)) : 1,
     logprobs: data.logprobs ?? undefined,

@@ -15,7 +15,7 @@ export function copyUseMethods(connection: Connection, tables: Tables): CopyUseM
             .flat()
             .filter((use) => use.tenant === row.tenant && !limit.ignored.includes(use.copy.sha256));
           const sizes = new Map([...counted, row].map(({ copy }) => [copy.sha256, copy.size]));
-          if (sizes.values().reduce((sum, size) => sum + size) > limit.bytes) return false;
+          if ([...sizes.values()].reduce((sum, size) => sum + size) > limit.bytes) return false;
         }
         await tx.lock('object', [sha256], 'update');
         if (!tables.objects.has(sha256)) return true;
