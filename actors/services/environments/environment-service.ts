@@ -6,10 +6,13 @@ import type { BuiltEnvironment } from '#contract/environments/built-environment.
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
+import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
+import type { ModelServerRow } from '#store/stored-models.ts';
 
+import { environmentId } from './build-job.ts';
 import { settleBuild } from './build-result.ts';
 
 const MAX_PARALLEL_LOOKUPS = 8;
@@ -27,7 +30,11 @@ export interface EnvironmentService {
    * @throws GridError NOT_FOUND; CONFLICT if the job has no environment
    */
   lockOfJob(job: string, tenant: string | null): Promise<EnvironmentLock>;
-  /** Deletes the environment, and cancels its build if that is still running. Jobs that already have the environment keep it. */
+  /**
+   * Deletes the environment, and cancels its build if that is still running. Jobs that already have the environment keep it.
+   *
+   * @throws GridError FORBIDDEN if a model server uses it and the caller is no admin, because its next build may have other versions
+   */
   remove(id: string, tenant: string | null): Promise<void>;
 }
 
@@ -87,7 +94,11 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
       throw new GridError('CONFLICT', `job ${id} ${problem}`, { fix: 'name another job, or one of `corpgrid environments`' });
     },
     async remove(id, tenant) {
-      const { state, build } = await find(id, tenant);
+      const { state, build, platform } = await find(id, tenant);
+      const usesIt = (server: ModelServerRow): boolean =>
+        server.spec.environment !== undefined && environmentId(scopeOfJob(server), { request: server.spec.environment, platform }) === id;
+      if (tenant !== null && (await store.listModelServers()).some(usesIt))
+        throw new GridError('FORBIDDEN', `a model server uses the environment ${id}`, { fix: 'ask an admin to delete it' });
       if (state === 'building') {
         await jobs.control(build, 'cancel', tenant).catch((error: unknown) => {
           // The build has just ended.

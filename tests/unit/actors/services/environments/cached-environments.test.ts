@@ -181,3 +181,15 @@ scenario('the lock of a job is that of the environment it ran in, not of a later
   const plain = await grid.run({ environment: undefined });
   await expect(environments.lockOfJob(plain.id, null)).rejects.toThrow('asked for no environment');
 });
+
+scenario('only an admin deletes the environment of a model server', async (grid) => {
+  const { environments } = grid;
+  await grid.addMachine('first', true);
+  const earlier = await grid.run();
+  const id = earlier.environment?.id ?? '';
+  const { spec } = await grid.store.findJob(earlier.id);
+  await grid.store.saveModelServer({ order: { model: 'm', sha256: 'a'.repeat(64) }, spec, tenant: 'default', keyId: 'k', createdAt: 1 });
+  await expect(environments.remove(id, 'default')).rejects.toMatchObject({ code: 'FORBIDDEN' });
+  await environments.remove(id, null);
+  expect(await environments.list(null)).toEqual([]);
+});
