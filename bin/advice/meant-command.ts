@@ -50,10 +50,17 @@ function wordsFor(program: Command, noun: string, verb: string): string | undefi
   return found === undefined ? undefined : `${parent?.name()} ${found}`;
 }
 
+/** Drops the leading operands for a command that takes none, such as the name in `models show NAME`. */
+function acceptedBy(program: Command, words: string, rest: readonly string[]): readonly string[] {
+  const command = words.split(' ').reduce((parent, word) => parent.commands.find((one) => one.name() === word) ?? parent, program);
+  const firstFlag = rest.findIndex((word) => word.startsWith('-'));
+  return command.registeredArguments.length > 0 ? rest : rest.slice(firstFlag < 0 ? rest.length : firstFlag);
+}
+
 function meantWords(program: Command): string[] | undefined {
   const [first = '', second = '', ...rest] = program.args;
   const pair = wordsFor(program, first, second) ?? wordsFor(program, second, first);
-  if (pair !== undefined) return [...pair.split(' '), ...rest];
+  if (pair !== undefined) return [...pair.split(' '), ...acceptedBy(program, pair, rest)];
   if (/\.(ya?ml|json)$/i.test(first)) return ['submit', ...program.args];
   return commandFor(first) === first ? undefined : [...commandFor(first).split(' '), ...program.args.slice(1)];
 }

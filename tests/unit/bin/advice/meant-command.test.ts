@@ -22,6 +22,7 @@ describe('a near miss of a command', () => {
   it.each([
     ['status', 'jobs'],
     ['ps --json', 'jobs --json'],
+    ['models show smol --json', 'models list --json'],
     ['log 1a2b3c4d', 'logs 1a2b3c4d'],
     ['log 1a2b3c4d -f', 'logs 1a2b3c4d -f'],
     ['jobs cancel 1a2b3c4d', 'cancel 1a2b3c4d'],
