@@ -139,7 +139,7 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
             "and fails with WSL's mirrored networking: `corpgrid doctor` on the machine names the cause"
         )
     if "bound" in subjects("incomplete", True):
-        yield "the record of a worker reached its bound, so further missing files are not named"
+        yield "a worker used too many paths to check them all, so it may have missed a file without a warning"
     if "hidden" in subjects("incomplete", True):
         yield "a process of a worker could not be watched, so the files that it missed are not named"
 
