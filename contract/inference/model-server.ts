@@ -50,9 +50,11 @@ export interface ServerFailure {
   readonly retryAt: number;
 }
 
-/** Only admins get more than `state`. */
+/** Only admins get more than `state` and `isNew`. */
 export interface ServerReport {
   readonly state: ServerJob['state'] | 'stopped' | 'failed';
+  /** The server has never been ready, so the model's `contextSize` is only a default. */
+  readonly isNew?: true | undefined;
   readonly command?: string;
   readonly port?: number;
   readonly jobs?: readonly ServerJob[];
@@ -65,7 +67,8 @@ export function mergeServerReports(reports: readonly ServerReport[]): ServerRepo
   const all = reports.flatMap(({ jobs = [] }) => jobs).sort((a, b) => Number(a.state === 'ready') - Number(b.state === 'ready'));
   const jobs = [...new Map(all.map((job) => [job.id, job])).values()];
   const failure = reports.find((report) => report.failure)?.failure;
-  return reports[0] && { ...reports[0], state: serverStateOf(reports, failure), jobs, failure };
+  const isNew = reports.every((report) => report.isNew) || undefined;
+  return reports[0] && { ...reports[0], state: serverStateOf(reports, failure), isNew, jobs, failure };
 }
 
 export function serverStateOf(jobs: readonly Pick<ServerReport, 'state'>[], failure: ServerFailure | undefined): ServerReport['state'] {

@@ -127,7 +127,7 @@ export function unknownModel(name: string): GridError {
 
 /** A server's command may hold a password, and its log any tenant's prompt. */
 function serverOf({ server }: PoolReport, by: Principal | undefined): Pick<ModelReport, 'server'> | undefined {
-  return server && { server: by === undefined || by.role === 'admin' ? server : { state: server.state } };
+  return server && { server: by === undefined || by.role === 'admin' ? server : { state: server.state, isNew: server.isNew } };
 }
 
 /** The requests that lack a machine. Only admins see those of other tenants, because the reason names the tenant's device pools. */

@@ -76,6 +76,7 @@ export class ServerReplicas {
   #failures = 0;
   /** False until the failures from before the pool's start have been read, or no longer count. */
   #knowsFailures = false;
+  #wasReady: boolean;
   #ticks = 0;
   #isStale = true;
   #isBusy = false;
@@ -83,6 +84,7 @@ export class ServerReplicas {
 
   constructor(args: ServerReplicasArgs) {
     this.#args = args;
+    this.#wasReady = args.server.traits !== undefined;
   }
 
   /** Whether the pool may stop without leaving a job behind. */
@@ -101,7 +103,7 @@ export class ServerReplicas {
       ),
     ];
     const state = jobs.length === 0 && this.#wish !== undefined ? 'waiting' : serverStateOf(jobs, this.#failure);
-    return { state, command: commandLineOf(spec), port: order.port, jobs, failure: this.#failure };
+    return { state, isNew: !this.#wasReady || undefined, command: commandLineOf(spec), port: order.port, jobs, failure: this.#failure };
   }
 
   offered(session: Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>, { job, startMs }: NonNullable<UpstreamReport['replica']>): void {
@@ -199,8 +201,9 @@ export class ServerReplicas {
       running: 'its server is still starting',
     };
     const why = job?.hasNoMachine === true ? machine : job ? phases[job.phase] : `its server has ${hasFailed ? 'failed' : 'stopped'}`;
+    const seconds = Math.ceil(((this.#failure?.retryAt ?? 0) - this.#now) / 1_000);
     const fix = hasFailed
-      ? '`corpgrid models` shows an admin the end of its log'
+      ? `try again in ${seconds} s; \`corpgrid models\` shows an admin the end of its log`
       : 'try again; `corpgrid models` shows an admin what it waits for';
     return new GridError(hasFailed ? 'MODEL_FAILED' : 'UNREACHABLE', `model ${hosts.model.name} cannot be served now: ${why}`, { fix });
   }
@@ -248,6 +251,7 @@ export class ServerReplicas {
   #becameReady(job: string): void {
     if (this.#readyAt.has(job)) return;
     this.#readyAt.set(job, this.#now);
+    this.#wasReady = true;
     this.#failure = undefined;
     this.#knowsFailures = true;
   }

@@ -47,7 +47,7 @@ export async function untilLoaded(client: GridClient, name: string, device: stri
 export async function untilServing(client: GridClient, name: string, device: string | undefined): Promise<ModelReport> {
   const isReady = ({ replicas }: ModelReport): boolean =>
     replicas.some((one) => one.state === 'ready' && (device ?? one.device) === one.device);
-  const lineOf = ({ server }: ModelReport): string => [name, server?.state, server?.jobs?.at(-1)?.reason ?? []].flat().join(': ');
+  const lineOf = ({ server }: ModelReport): string => `${name}: ${server?.jobs?.at(-1)?.reason ?? server?.state}`;
   const model = await withHeartbeat(`starting ${name}`, (progress) =>
     follow(
       () => listedModel(client, name),

@@ -148,7 +148,8 @@ function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {
   return devices.map((name) => (fitsGpusOf.includes(name) ? `${name} (GPU)` : name)).join(', ');
 }
 
-function contextOf({ contextSize, facts }: ModelReport): string {
+function contextOf({ contextSize, facts, server }: ModelReport): string | null {
+  if (server?.isNew === true) return null;
   const trained = facts?.contextLength ?? contextSize;
   return trained > contextSize ? `${contextSize} of ${trained}` : String(contextSize);
 }

@@ -99,9 +99,10 @@ export function failureText({ reason, log }: ServerFailure): string {
   ].join('\n');
 }
 
-export function failureFix(name: string, { job }: ServerFailure): string {
+export function failureFix(name: string, { job, retryAt }: ServerFailure): string {
   const log = job === null ? '' : `\`${CLI} logs -f ${job}\` shows its log; `;
-  return `${log}correct it with \`${CLI} models serve\`, or try again with \`${CLI} models load ${name}\``;
+  const retry = retryAt > Date.now() ? `try again with \`${CLI} models load ${name}\`` : 'let the next request start it again';
+  return `${log}correct it with \`${CLI} models serve\`, or ${retry}`;
 }
 
 export function printServer({ name, server }: ModelReport): void {

@@ -30,6 +30,8 @@ const keyOf = async (tenant: string, role: 'submitter' | 'viewer' = 'submitter')
 it('lists the model before it runs, and starts one job for twenty requests', async () => {
   expect(await grid.client.get('/v1/models')).toMatchObject({ data: [{ id: 'echo' }] });
   expect(await echo.jobs()).toEqual([]);
+  expect(await echo.report()).toMatchObject({ isNew: true });
+  expect((await grid.corpgrid('models')).stdout).not.toContain('32768');
   const prompts = Array.from({ length: 20 }, (_, n) => String(n));
   expect(await Promise.all(prompts.map((prompt) => echo.ask(prompt)))).toEqual(prompts.map((prompt) => `one ${prompt}`));
   expect(await echo.jobs()).toHaveLength(1);
@@ -116,7 +118,7 @@ it('shows an admin the log of a failed start, and does not start again, also aft
   expect((await grid.corpgrid('models', 'load', 'broken', '--wait')).stderr).toContain('out of memory');
   await grid.coordinator.kill();
   await grid.restartCoordinator();
-  await expect(broken.ask('hi')).rejects.toThrow(/its server has failed/);
+  await expect(broken.ask('hi')).rejects.toThrow(/its server has failed.*try again in \d+ s/);
   expect(await broken.jobs()).toHaveLength(2);
   expect((await grid.corpgrid('models')).stdout).toContain('| out of memory');
   await broken.serve(HERE, '--start-timeout', '1s', '--', 'sleep', '600');

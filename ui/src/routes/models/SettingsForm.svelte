@@ -63,7 +63,7 @@
   {#if generatesText(kindOf(model.facts))}
     <TextField label="Fallback" name="fallback" hint="The model that answers when no machine can serve this one." bind:value={values.fallback} />
   {/if}
-  <CheckField label="Use drafts (speculative decoding)" bind:checked={values.drafts} />
+  {#if !model.server}<CheckField label="Use drafts (speculative decoding)" bind:checked={values.drafts} />{/if}
   <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />
   <TextField label="Pools" name="pools" hint="Only devices of these pools run the model. Separated by commas; empty for any." bind:value={values.pools} />
   <CheckField label="Run only on trusted devices" bind:checked={values.trustedOnly} />
