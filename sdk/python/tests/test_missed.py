@@ -97,7 +97,7 @@ def test_a_record_raises_nothing_and_its_texts_are_escaped(tmp_path: Path, capsy
     assert capsys.readouterr().err == ""
     project.record.update(unwatched=1, watchSeconds=0.5)
     project.observe(PermissionError(), missing=["a\x1b[8m\n", "x" * 1000], incomplete=["bound", "hidden"])
-    expected = ["ptrace", "/opt/x", "not watched", "bound", "could not be watched", "warning: a call found no", "watch=False"]
+    expected = ["ptrace", "/opt/x", "not watched", "too many paths", "could not be watched", "warning: a call found no", "watch=False"]
     for line, part in zip(capsys.readouterr().err.splitlines(), expected, strict=True):
         assert part in line
         assert line.isprintable()
