@@ -110,7 +110,9 @@ async function makeRoom(
     if ((await refusal()) === undefined) break;
     if (await isNeeded(uses)) continue;
     await deleteCopy(services, { tenant, at: uses[0]?.usedAt ?? 0 }, sha256);
-    copies.delete(sha256);
+    // A new job may have taken the copy before the sweep.
+    const remaining = (await store.copyUses(tenant)).filter(({ copy }) => copy.sha256 === sha256);
+    if (!(await isNeeded(remaining))) copies.delete(sha256);
   }
   const error = await refusal();
   if (error !== undefined) throw error;

@@ -16,7 +16,8 @@ function scene(hasRoom = true) {
   const [large, small] = [services.objects.keep(fileSetOf({ large: TEXT })), services.objects.keep(fileSetOf({ z: '' }))];
   return {
     ...services,
-    copyFor: (tenant: string, folder: string) => wholeBundleOf(services, { tenant, job: tenant, at: 1 }, [{ ...large, folder }, small]),
+    copyFor: (tenant: string, folder: string, at = 1) =>
+      wholeBundleOf(services, { tenant, job: tenant, at }, [{ ...large, folder }, small]),
     restart: () => void (services.store = { ...services.store }),
     copy: (folder: string) => wholeBundleOf({ ...services }, { tenant: 'default', job: folder, at: 1 }, [{ ...large, folder }, small]),
   };
@@ -89,4 +90,13 @@ it('one tenant’s quota does not delete an equal copy of another tenant', async
   const theirs = await copyFor('sales', 'a');
   for (const folder of ['a', 'b']) await copy(folder);
   expect(await objects.head(theirs.sha256)).toEqual(theirs);
+});
+
+it('a copy that a new job takes just before its deletion still counts', async () => {
+  const { copy, copyFor, store } = scene();
+  await store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 15_000 }, 1);
+  vi.spyOn(store, 'findJob').mockImplementation(async (id) => ({ state: id === 'a' ? 'done' : 'running' }));
+  await copy('a');
+  vi.spyOn(store, 'copyTenants').mockImplementationOnce(() => copyFor('default', 'a', 2).then(() => ['default']));
+  await expect(copy('b')).rejects.toMatchObject({ code: 'STORAGE_QUOTA' });
 });
