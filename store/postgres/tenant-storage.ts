@@ -31,7 +31,7 @@ export function releaseUploadsOf(jobs: readonly string[]): RawBuilder<unknown> {
 
 /**
  * Everything that the tenant stores: references to objects (`sha256`, as in `REFERENCED_OBJECTS`), and `bytes` in the database. The array
- * of job ids makes each branch use its index. The replicas of model servers count as little as stored models.
+ * of job ids makes each branch use its index. Like stored models, the replicas of model servers do not count.
  */
 function partsOf(tenant: string) {
   const ofVotes = sql`job_id, 'outputs', case when bytes is null then sha256 end, octet_length(bytes)`;

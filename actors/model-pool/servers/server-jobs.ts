@@ -7,7 +7,7 @@ import { isListed } from '#runtime/errors.ts';
 import type { ModelServerRow } from '#store/stored-models.ts';
 
 const MAX_JOBS = 10_000;
-/** More failures in a row than these do not lengthen the pause. */
+/** The pause has reached its maximum after this many failures in a row, so older jobs are not read. */
 const MAX_FAILURES = 8;
 const LOG_END = { bytes: 4_000, lines: 20 };
 
