@@ -16,6 +16,7 @@ import { type ModelTask, SEARCH_TASKS } from '#contract/inference/model-task.ts'
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import type { WorkScope } from '#contract/pools/pool-rules.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import {
   ANY_USAGE,
@@ -27,6 +28,7 @@ import {
   LONG_SUSPENSIONS,
   OUTPUT_BATCHES,
   PLAIN_RESULTS,
+  PROMPT_POOLS,
   RANDOM_IDS,
   REPLY_REVISION_2,
   REUSED_PACKS,
@@ -141,9 +143,10 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   return given.every(([name]) => FIRST_VERSION_FIELDS.has(name)) ? plain : null;
 }
 
-/** The prompt's tenant, for an agent that separates the caches of tenants. */
-export function tenantFor(tenant: string | undefined, features: ReadonlySet<string>): { tenant?: string } {
-  return tenant !== undefined && features.has(TENANT_CACHES) ? { tenant } : {};
+/** Whose prompt it is, as far as the agent understands that. */
+export function promptScopeFor({ tenant, pools }: Partial<WorkScope>, features: ReadonlySet<string>): Partial<WorkScope> {
+  if (tenant === undefined || !features.has(TENANT_CACHES)) return {};
+  return pools !== undefined && features.has(PROMPT_POOLS) ? { tenant, pools } : { tenant };
 }
 
 type Ended = Extract<FromAgent, { type: 'generationEnded' }>;

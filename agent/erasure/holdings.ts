@@ -4,7 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
-import { DataTerms, DEFAULT_CACHE_SECONDS, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import { DataScope, DataTerms, DEFAULT_CACHE_SECONDS, scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import type { ServerOrder } from '#contract/inference/model-server.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
@@ -28,8 +28,8 @@ const SavedHolding = z.object({
   usedAt: z.number(),
   /** Each is `CACHE/NAME`. */
   entries: z.array(z.string()),
-  /** Present for the home folder of a model server, which belongs to the last `job` that used it. `tenants` have sent it prompts. */
-  home: z.object({ model: z.string(), sha256: z.string(), job: z.string(), tenants: z.array(z.string()) }).optional(),
+  /** Present for the home folder of a model server, which belongs to the last `job` that used it. `scopes` have sent it prompts. */
+  home: z.object({ model: z.string(), sha256: z.string(), job: z.string(), scopes: z.array(DataScope) }).optional(),
 });
 type SavedHolding = z.infer<typeof SavedHolding>;
 
@@ -124,10 +124,11 @@ export class Holdings {
   }
 
   /** A model's server may write the prompt into its home folder. */
-  recordPrompt(model: string, tenant: string): void {
+  recordPrompt(model: string, scope: DataScope): void {
+    const text = scopeText(scope);
     for (const holding of this.#homes) {
-      if (holding.home?.model !== model || holding.home.tenants.includes(tenant)) continue;
-      holding.home.tenants.push(tenant);
+      if (holding.home?.model !== model || holding.home.scopes.some((one) => scopeText(one) === text)) continue;
+      holding.home.scopes.push(scope);
       this.#touch(holding);
       void this.save();
     }
@@ -152,7 +153,7 @@ export class Holdings {
   #recordHome({ model, sha256 }: ServerOrder, { job, fence, terms = UNKNOWN_TERMS }: AttemptSpec): Holding {
     const id = this.homeOf(sha256) ?? `home-${cacheKeyOf(job, JSON.stringify(fence))}`;
     const holding = this.#recordEntries(id, terms, []);
-    holding.home = { model, sha256, job, tenants: holding.home?.tenants ?? [] };
+    holding.home = { model, sha256, job, scopes: holding.home?.scopes ?? [] };
     this.#homes.add(holding);
     return holding;
   }

@@ -1,7 +1,7 @@
 import type { CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { removeLeftSandboxFolders } from '#agent/sandbox/sandbox-folders.ts';
 import type { Journal } from '#agent/session/journal.ts';
-import { type DataScope, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
+import { type DataScope, distinctScopes, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
@@ -32,7 +32,7 @@ export function erasureMatcher(orders: readonly EraseOrder[]): (job: string, sco
   return (job, scope) => names.has(job) || names.has(scopeText(scope));
 }
 
-/** The tenants whose prompts these orders are about. */
+/** The tenants whose prompts these orders are about. Their pools are ignored, because coordinators up to 0.3.0 send prompts without them. */
 export function tenantsOf(orders: readonly EraseOrder[]): string[] {
   return orders.flatMap((order) => ('scope' in order ? [order.scope.tenant] : []));
 }
@@ -66,8 +66,7 @@ export class JobData {
   }
 
   scopes(): DataScope[] {
-    const scopes = this.holdings.all().flatMap(({ terms, home }) => [terms.scope, ...(home?.tenants ?? []).map((tenant) => ({ tenant }))]);
-    return [...new Map(scopes.map((scope) => [scopeText(scope), scope])).values()];
+    return distinctScopes(this.holdings.all().flatMap(({ terms, home }) => [terms.scope, ...(home?.scopes ?? [])]));
   }
 
   /** Returns the definitions of the model servers whose home folders these orders are about. Their attempts must stop before `erase`. */
@@ -129,7 +128,7 @@ export class JobData {
   #holdingsSelectedBy(orders: readonly EraseOrder[]): Holding[] {
     const concerns = erasureMatcher(orders);
     const tenants = new Set(tenantsOf(orders));
-    const hasPrompts = ({ home }: Holding): boolean => home?.tenants.some((tenant) => tenants.has(tenant)) === true;
+    const hasPrompts = ({ home }: Holding): boolean => home?.scopes.some(({ tenant }) => tenants.has(tenant)) === true;
     return this.holdings
       .all()
       .filter((one) => one.kind === 'unknown' || concerns(one.home?.job ?? one.id, one.terms.scope) || hasPrompts(one));

@@ -25,6 +25,7 @@ export function tellModels(message: ModelCommand, models: ModelsRef, logs: Gener
         generation,
         model,
         tenant,
+        pools: _pools,
         note,
         receipt,
         announceEnd,

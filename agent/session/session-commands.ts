@@ -106,7 +106,7 @@ export class SessionCommands {
         return tellModels(message, models, logs);
       case 'generate':
       case 'compute':
-        erasures.recordPrompt(message.model, message.tenant);
+        erasures.recordPrompt(message);
         return tellModels(message, models, logs);
       case 'exec':
         // The request may wait for the command, which must not delay other messages.

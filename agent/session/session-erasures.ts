@@ -3,7 +3,14 @@ import { erasureMatcher, tenantsOf } from '#agent/erasure/job-data.ts';
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
-import { type EraseOrder, MAX_HELD_SCOPES, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import {
+  type DataScope,
+  distinctScopes,
+  type EraseOrder,
+  MAX_HELD_SCOPES,
+  scopeText,
+  UNKNOWN_SCOPE,
+} from '#contract/agent/erasure-link.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 
 import type { SessionArgs } from './session-args.ts';
@@ -32,8 +39,8 @@ export class SessionErasures {
   readonly #context: SessionContext;
   readonly #args: SessionArgs;
   readonly #parts: Parts;
-  /** By tenant: the models whose engines may have its prompts in their memory. */
-  readonly #promptedModels = new Map<string, Set<string>>();
+  /** The engines of these models may have prompts of these scopes in their memory. */
+  readonly #prompts = new Map<string, { readonly model: string; readonly scope: DataScope }>();
 
   constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
     const { jobData, log } = args;
@@ -50,13 +57,14 @@ export class SessionErasures {
   }
 
   inventory(): Pick<AgentHello, 'scopes'> {
-    const scopes = [...(this.#args.jobData?.scopes() ?? []), ...Array.from(this.#promptedModels.keys(), (tenant) => ({ tenant }))];
+    const scopes = distinctScopes([...(this.#args.jobData?.scopes() ?? []), ...this.#prompts.values().map(({ scope }) => scope)]);
     return scopes.length === 0 ? {} : { scopes: scopes.slice(0, MAX_HELD_SCOPES) };
   }
 
-  recordPrompt(model: string, tenant = UNKNOWN_SCOPE.tenant): void {
-    this.#promptedModels.set(tenant, (this.#promptedModels.get(tenant) ?? new Set<string>()).add(model));
-    this.#args.jobData?.holdings.recordPrompt(model, tenant);
+  recordPrompt({ model, tenant = UNKNOWN_SCOPE.tenant, pools }: { readonly model: string } & Partial<DataScope>): void {
+    const scope = pools === undefined ? { tenant } : { tenant, pools };
+    this.#prompts.set(`${model} ${scopeText(scope)}`, { model, scope });
+    this.#args.jobData?.holdings.recordPrompt(model, scope);
   }
 
   erase(orders: readonly EraseOrder[]): void {
@@ -89,13 +97,14 @@ export class SessionErasures {
 
   /** Unloads the models that have seen the tenant's prompts. Only the end of an engine's process removes all that it has of a prompt. */
   async #erasePrompts(tenant: string): Promise<void> {
-    const names = [...(this.#promptedModels.get(tenant) ?? [])];
-    if (names.length === 0) return;
-    this.#promptedModels.delete(tenant);
+    const prompts = [...this.#prompts].filter(([, { scope }]) => scope.tenant === tenant);
+    if (prompts.length === 0) return;
+    const names = [...new Set(prompts.map(([, { model }]) => model))];
+    for (const [key] of prompts) this.#prompts.delete(key);
     try {
       await this.#parts.models.unloadNow(names, UNLOAD);
     } catch (error) {
-      for (const model of names) this.recordPrompt(model, tenant);
+      for (const [key, prompt] of prompts) this.#prompts.set(key, prompt);
       throw error;
     }
     this.#parts.logs.forgetModels(names);

@@ -27,6 +27,10 @@ export function scopeText({ tenant, pools = [] }: DataScope): string {
   return `${tenant} ${pools.join()}`;
 }
 
+export function distinctScopes(scopes: readonly DataScope[]): DataScope[] {
+  return [...new Map(scopes.map((scope) => [scopeText(scope), scope])).values()];
+}
+
 /** Part of an attempt's command: whose data it brings, and for how long the machine may keep that after its last use. */
 export const DataTerms = z.object({ scope: DataScope, cacheSeconds: z.number().int().nonnegative() });
 export type DataTerms = z.infer<typeof DataTerms>;

@@ -91,6 +91,9 @@ export const GIVEN_FIELDS = 'given-fields';
 /** The agent understands `server` in a command. */
 export const MODEL_SERVERS = 'model-servers';
 
+/** The agent understands `pools` in `generate` and `compute`, and has them in the scopes of its hello. */
+export const PROMPT_POOLS = 'prompt-pools';
+
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and 0.3.0 has 2. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -118,6 +121,7 @@ const LEVELS: readonly (readonly string[])[] = [
     WORKSPACES,
     GIVEN_FIELDS,
     MODEL_SERVERS,
+    PROMPT_POOLS,
   ],
 ];
 

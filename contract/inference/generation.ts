@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { DataScope } from '../agent/erasure-link.ts';
 import { Bytes } from '../primitives.ts';
 import { ChatImage, MAX_IMAGES } from './chat-image.ts';
 import { EFFORT_LEVELS } from './reasoning-effort.ts';
@@ -194,6 +195,9 @@ export const MAX_NOTE = 100_000;
  */
 export const PromptTenant = z.string().max(200).optional();
 
+/** The device pools of the job that sent the prompt, for its erasure. Only for agents with the feature `prompt-pools`. */
+export const PromptPools = DataScope.shape.pools;
+
 /** The feature of agents that understand `reportsPrompt`. */
 export const PROMPT_REPORTS = 'prompt-reports';
 
@@ -206,6 +210,7 @@ export const GenerateMessage = z.strictObject({
   model: z.string().min(1).max(120),
   ...requestFields,
   tenant: PromptTenant,
+  pools: PromptPools,
   /** Opaque data that the coordinator needs back after its own restart. The agent keeps it with the generation's log. */
   note: z.string().max(MAX_NOTE).optional(),
   /** Asks for a signed statement with the end message; 2 adds likelihoods. Only for agents with the feature `receipts` or `receipts-2`. */

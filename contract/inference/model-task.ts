@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { Bytes, Sha256 } from '../primitives.ts';
 import { AnswerStatement } from '../receipts/answer-receipt.ts';
-import { ChatMessage, GenerationId, GenerationRequest, PromptTenant, TokenLogprob, ToolUse } from './generation.ts';
+import { ChatMessage, GenerationId, GenerationRequest, PromptPools, PromptTenant, TokenLogprob, ToolUse } from './generation.ts';
 import { KvCache } from './model-settings.ts';
 import { Count, Prompt, Text, Token, tokenList } from './token-fields.ts';
 
@@ -105,6 +105,7 @@ export const ComputeMessage = z.strictObject({
   model: z.string().min(1).max(120),
   task: ModelTask,
   tenant: PromptTenant,
+  pools: PromptPools,
 });
 
 /** Results of a task; `from` is the index of the first. A message without results is a keep-alive. */

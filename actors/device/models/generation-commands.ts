@@ -8,10 +8,10 @@ import {
   GENERATION_2,
   lacksSearchTasks,
   lacksTokenizer,
+  promptScopeFor,
   receiptOrderFor,
   requestFor,
   taskFor,
-  tenantFor,
 } from '../agent-features.ts';
 import type { DeviceProtocol } from '../device.protocol.ts';
 import type { DeviceParts } from '../device-parts.ts';
@@ -26,7 +26,7 @@ export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, Devic
     const adapted = requestFor(request, features);
     if (adapted === null) return refuseAsTooOld(generation, owner);
     const options = {
-      ...tenantFor(tenant, features),
+      ...promptScopeFor({ tenant, pools }, features),
       ...(note !== undefined && features.has(GENERATION_2) && { note }),
       ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
       ...(receipt && receiptOrderFor(request, features)),
@@ -47,7 +47,7 @@ export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, Devic
       return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
     generations.begin(
       { owner, scope: { tenant: tenant ?? '', pools } },
-      { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) },
+      { type: 'compute', generation, model, task: taskFor(task, features), ...promptScopeFor({ tenant, pools }, features) },
       send,
     );
   },

@@ -210,6 +210,7 @@ describe('the home folder of a model server', () => {
 
   it.for([
     ['a tenant that sent prompts', ofTenant('sales'), true],
+    ['some pools of that tenant', [{ id: 'eu', scope: { tenant: 'sales', pools: ['eu'] } }], true],
     ['another tenant', ofTenant('legal'), false],
     ['its last job', ofJob(B), true],
     ['an earlier job', ofJob(A), false],
@@ -218,15 +219,16 @@ describe('the home folder of a model server', () => {
     const before = await start();
     before.use(A, 'm', SERVER)(done);
     const home = before.data.holdings.homeOf('definition') ?? '';
-    before.data.holdings.recordPrompt('qwen', 'sales');
-    before.data.holdings.recordPrompt('other', 'legal');
+    before.data.holdings.recordPrompt('qwen', { tenant: 'sales' });
+    before.data.holdings.recordPrompt('qwen', { tenant: 'sales', pools: ['eu'] });
+    before.data.holdings.recordPrompt('other', { tenant: 'legal' });
     before.use(B, 'm', SERVER)(done);
     before.data.holdings.addObject(home, TERMS, 'home');
     state.modules.add('home');
     await before.data.close();
 
     const { data, use } = await start();
-    expect(data.scopes()).toContainEqual({ tenant: 'sales' });
+    expect(data.scopes()).toEqual(expect.arrayContaining([{ tenant: 'sales' }, { tenant: 'sales', pools: ['eu'] }]));
     expect(data.retireHomes(orders).has('definition')).toBe(isErased);
     use(C, 'm', SERVER);
     await data.erase(orders);
