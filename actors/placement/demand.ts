@@ -114,6 +114,8 @@ export interface Demand {
    * interrupted only if it allows retries.
    */
   readonly mayInterrupt: boolean;
+  /** The job's only side effects are calls of the grid's models. It makes room for them, because each might otherwise wait for the other. */
+  readonly yieldsToModels?: boolean;
   /** The time between the job's checkpoints; 0 without any. */
   readonly checkpointMs: number;
 }
@@ -180,6 +182,8 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
       !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && (spec.open?.calls ?? spec.server) === undefined,
     isAwaited: spec.open !== undefined || spec.build !== undefined || spec.server?.purpose.claimant === 'request',
     mayInterrupt: allowsRepetition(spec) && spec.build === undefined && !isSession(spec),
+    ...(spec.network?.grid === true &&
+      allowsRepetition({ ...spec, network: { ...spec.network, grid: false } }) && { yieldsToModels: true }),
     checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),
   };
 }

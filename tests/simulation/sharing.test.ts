@@ -152,6 +152,7 @@ it.each([
   ['pool', { slots: 2, pool: { makeRoom: 'off' } }, {}],
   ['agentVersion', { slots: 2, level: 1 }, {}],
   ['effects', { slots: 2 }, { network: { allow: [HOST] } }],
+  ['effects', { slots: 2 }, { network: { grid: true } }],
   ['share', { slots: 1 }, {}],
 ])('no room is made, and the waiting job learns why: %s', async (obstacle, machine, changes) => {
   const grid = await team(machine);

@@ -7,7 +7,7 @@ import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
 import { fits } from './reservations.ts';
-import { interruptionBar, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack } from './rights.ts';
+import { interruptionBar, isForModel, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack } from './rights.ts';
 import { borrowersToSuspend } from './sessions.ts';
 import { addUsage, NO_USAGE, partyOf, personOf, type ShareUsage } from './shares.ts';
 
@@ -39,7 +39,7 @@ interface Interruptible {
 /** Finds the attempts that should make room. A `Lender` is the work that waits for it. Changes nothing, and serves one review. */
 export class RoomFinder {
   readonly #fleet: Fleet;
-  readonly #machines = new Map<FleetNode, Interruptible>();
+  readonly #machines = new Map<FleetNode, Partial<Record<'forModel' | 'forJob', Interruptible>>>();
   /** Kept for the further shards of a job, which ask with the same list of machines. */
   readonly #holders = new WeakMap<readonly FleetNode[], Partial<Record<Means, Holders>>>();
 
@@ -85,8 +85,8 @@ export class RoomFinder {
       const { node, jobInfo } = lease;
       if (!this.#mayInterrupt(waiter, 'release', lease, []))
         return jobInfo.tenant === job.tenant && jobInfo.priority > job.priority ? 'priority' : 'share';
-      const keepsProgress = !this.#mayRelease(lease) && !fits(this.#interruptibleOn(node).emptiest, waiter);
-      return interruptionBar(node, jobInfo.demand) ?? (keepsProgress ? 'progress' : 'share');
+      const keepsProgress = !this.#mayRelease(lease) && !fits(this.#interruptibleOn(node, isForModel(waiter)).emptiest, waiter);
+      return interruptionBar(node, jobInfo.demand, isForModel(waiter)) ?? (keepsProgress ? 'progress' : 'share');
     };
     const obstacles = new Set(nodes.flatMap((node) => held.on(node).map(obstacleOf)));
     return obstacles.size === 0 ? undefined : [...obstacles];
@@ -102,7 +102,8 @@ export class RoomFinder {
     const isReleasable = (lease: ChargedLease): boolean => by === 'release' && this.#mayRelease(lease);
     const isEnoughWith = (interrupted: readonly ChargedLease[], released: readonly ChargedLease[]): boolean =>
       isEnough(except(interrupted, released), released);
-    const candidates = this.#interruptibleOn(node).leases.filter((lease) => lease.displaced === undefined || isReleasable(lease));
+    const { leases } = this.#interruptibleOn(node, isForModel(waiter));
+    const candidates = leases.filter((lease) => lease.displaced === undefined || isReleasable(lease));
     candidates.sort(
       (a, b) => Number(isReleasable(b)) - Number(isReleasable(a)) || this.#interruptionOrder(a.jobInfo, b.jobInfo, waiter?.job),
     );
@@ -125,7 +126,7 @@ export class RoomFinder {
   /** The attempts with which a plan may begin, on the machines where these means could be enough. */
   #holdersOn(nodes: readonly FleetNode[], waiter: Lender, by: Means): Holders {
     const leasesOn = (node: FleetNode): readonly ChargedLease[] => {
-      const { leases, releasable, allSuspended, emptiest } = this.#interruptibleOn(node);
+      const { leases, releasable, allSuspended, emptiest } = this.#interruptibleOn(node, isForModel(waiter));
       if (by === 'release') return releasable.length > 0 && fits(emptiest, waiter) ? releasable : [];
       return fits(allSuspended, waiter) ? leases : [];
     };
@@ -206,19 +207,23 @@ export class RoomFinder {
     return mayRelease(lease, this.#fleet.now(), this.#fleet.times.young);
   }
 
-  #interruptibleOn(node: FleetNode): Interruptible {
-    const known = this.#machines.get(node);
-    if (known !== undefined) return known;
+  #interruptibleOn(node: FleetNode, forModel = false): Interruptible {
+    const known = this.#machines.get(node) ?? {};
+    this.#machines.set(node, known);
+    return (known[forModel ? 'forModel' : 'forJob'] ??= this.#findInterruptible(node, forModel));
+  }
+
+  #findInterruptible(node: FleetNode, forModel: boolean): Interruptible {
     const all = this.#fleet.held.on(node);
     // The room of an earlier plan is not free yet. An attempt with a queue behind it is about to end.
     const isLeaving = all.some((lease) => lease.isLeaving);
-    const leases = all.filter(({ jobInfo, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, jobInfo.demand) === null);
+    const leases = all.filter(
+      ({ jobInfo, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, jobInfo.demand, forModel) === null,
+    );
     const releasable = leases.filter((lease) => this.#mayRelease(lease));
     const allSuspended = viewWithout(withoutModels(node), leases);
     const emptiest = releasable.length === 0 ? allSuspended : viewWithout(withoutModels(node), except(leases, releasable), releasable);
-    const machine = { leases: leases.sort(newestFirst), releasable, allSuspended, emptiest };
-    this.#machines.set(node, machine);
-    return machine;
+    return { leases: leases.sort(newestFirst), releasable, allSuspended, emptiest };
   }
 }
 

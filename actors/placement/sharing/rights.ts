@@ -12,12 +12,18 @@ import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 /** Who may take room from whom (decision 0096). `holder` is the job that has the room, and `lost` is all that its party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
-export function interruptionBar(node: FleetNode, { mayInterrupt, isSession, server }: Demand): Obstacle | null {
+export function interruptionBar(node: FleetNode, demand: Demand, forModel = false): Obstacle | null {
+  const { mayInterrupt, yieldsToModels, isSession, server } = demand;
   if (server !== undefined) return 'server';
   if (isSession === true) return 'session';
   if (!makesRoom(node.membership)) return 'pool';
   if (!node.displaces) return 'agentVersion';
-  return mayInterrupt ? null : 'effects';
+  return mayInterrupt || (forModel && yieldsToModels === true) ? null : 'effects';
+}
+
+/** Whether a model may wait for this work: its own load, which has no `waiter`, its server, or a build, which may be that of a server. */
+export function isForModel(waiter: Lender | undefined): boolean {
+  return waiter === undefined || waiter.job.demand.server !== undefined || waiter.job.demand.isBuild;
 }
 
 /** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */

@@ -4,7 +4,6 @@ import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 
 import { servedModel } from './served-model.ts';
 
@@ -52,15 +51,12 @@ it.for(['running', 'stopped', 'running again'])(
 it('a machine that left a pool while it was off erases the prompts of that pool’s jobs', async () => {
   const grid = await startGrid();
   onTestFinished(() => grid.end());
-  const agent = await grid.startAgent('first');
+  const agent = await grid.startAgent('first', { slots: 2 });
   await grid.client.post('/api/pools', { name: 'eu', tenants: ['*'] });
   expect(await grid.corpgrid('pools', 'add', 'eu', agent.device)).toMatchObject({ code: 0 });
   const echo = await serveEcho(grid);
   const { key } = await grid.client.createKey({ name: 'sales', tenant: 'sales', role: 'submitter' });
-  const sales = (...args: string[]) => runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: key });
-  const body = JSON.stringify({ model: 'echo', messages: [{ role: 'user', content: SECRET }] });
-  const ask = 'curl -sS "$OPENAI_BASE_URL/chat/completions" -H "content-type: application/json" -d "$0"';
-  const run = await sales('run', '--no-workdir', '--grid-models', '--pool', 'eu', '--name', 'ask', '--', 'sh', '-c', ask, body);
+  const run = await servedModel(grid, 'echo', key).askFromJob(SECRET, '--pool', 'eu', '--name', 'ask');
   expect(run.stdout, run.stderr).toContain(`echo ${SECRET}`);
 
   // The job's own files have the same scope, and would cause the erasure too.

@@ -34,6 +34,12 @@ export function servedModel(grid: Grid, model: string, apiKey = grid.adminKey, u
     exec: async (script: string) => corpgrid(['exec', await job(), '--', 'sh', '-c', script]),
     ask: async (content: string, tokens = 8) =>
       (await openai.chat.completions.create(request(content, tokens))).choices[0]?.message.content,
+    /** Runs a job whose shards each send this prompt, and print the reply. */
+    askFromJob(content: string, ...options: string[]) {
+      const curl = 'curl -sS --fail-with-body "$OPENAI_BASE_URL/chat/completions" -H "content-type: application/json" -d "$0"';
+      const args = ['run', '--no-workdir', '--grid-models', ...options, '--', 'sh', '-c', curl, JSON.stringify(request(content, 8))];
+      return runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: apiKey });
+    },
     /** Resolves at the first text, with a function that reads the rest. */
     async begin(content: string): Promise<() => Promise<unknown>> {
       const chunks = (await openai.chat.completions.create({ ...request(content, 1_500), stream: true }))[Symbol.asyncIterator]();
