@@ -100,7 +100,7 @@ describeRealGridUi('usage and the audit log', (ui) => {
     await link(page, NAME).first().click();
     await expect.poll(acts).toEqual([`${NAME} tried to drain the device desk not allowed (403)`, `${NAME} submitted the job ${NAME}`]);
     await page.getByLabel('Every request').check();
-    await page.getByText('started the upload of the file').first().waitFor();
+    await page.getByText('uploaded a batch of files').first().waitFor();
     await link(page, 'Clear the filters').click();
     await page.getByLabel('Find a person, job or device').fill('desk');
     await page.getByText('joined the grid as the device').waitFor();

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import { readdir, readFile } from 'node:fs/promises';
+import { globSync, statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
@@ -38,9 +39,9 @@ it.runIf(process.platform === 'linux')(
     const attempt = (): string => childrenOf(agent.pid).map(stateOf).join();
     await waitUntil('it runs', () => attempt() !== '');
 
-    const started = async (): Promise<boolean> =>
-      (await readdir(path.join(grid.folder, 'laptop/work'), { recursive: true })).some((name) => name.endsWith('output'));
-    await waitUntil('its module runs', started);
+    // The output file exists before the runner has started, which can take longer than the time for a last checkpoint.
+    const hasOutput = (): boolean => globSync(path.join(grid.folder, 'laptop/work/**/*output')).some((file) => statSync(file).size > 0);
+    await waitUntil('its module runs', hasOutput);
     await plug(0);
     await waitUntil('the process is suspended', () => attempt().includes('T'));
     await waitUntil('its checkpoint is stored', () => grid.coordinator.output().includes('checkpoint kept'));
