@@ -11,12 +11,18 @@ import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
 import { hasConvertedImages, hasImages, IMAGES } from '#contract/inference/chat-image.ts';
-import { CONTINUED_PROMPTS, FREE_ARGUMENTS, type GenerationRequest, MANY_TOOLS, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import {
+  CONTINUED_PROMPTS,
+  FREE_ARGUMENTS,
+  type GenerationRequest,
+  MANY_TOOLS,
+  NATIVE_TEMPLATES,
+  type PromptScope,
+} from '#contract/inference/generation.ts';
 import { type ModelTask, SEARCH_TASKS } from '#contract/inference/model-task.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import type { WorkScope } from '#contract/pools/pool-rules.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import {
   ANY_USAGE,
@@ -144,7 +150,7 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
 }
 
 /** Whose prompt it is, as far as the agent understands that. */
-export function promptScopeFor({ tenant, pools }: Partial<WorkScope>, features: ReadonlySet<string>): Partial<WorkScope> {
+export function promptScopeFor({ tenant, pools }: PromptScope, features: ReadonlySet<string>): PromptScope {
   if (tenant === undefined || !features.has(TENANT_CACHES)) return {};
   return pools !== undefined && features.has(PROMPT_POOLS) ? { tenant, pools } : { tenant };
 }

@@ -11,6 +11,7 @@ import {
   scopeText,
   UNKNOWN_SCOPE,
 } from '#contract/agent/erasure-link.ts';
+import type { PromptScope } from '#contract/inference/generation.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 
 import type { SessionArgs } from './session-args.ts';
@@ -57,11 +58,11 @@ export class SessionErasures {
   }
 
   inventory(): Pick<AgentHello, 'scopes'> {
-    const scopes = distinctScopes([...(this.#args.jobData?.scopes() ?? []), ...this.#prompts.values().map(({ scope }) => scope)]);
+    const scopes = distinctScopes([...(this.#args.jobData?.scopes() ?? []), ...Array.from(this.#prompts.values(), ({ scope }) => scope)]);
     return scopes.length === 0 ? {} : { scopes: scopes.slice(0, MAX_HELD_SCOPES) };
   }
 
-  recordPrompt({ model, tenant = UNKNOWN_SCOPE.tenant, pools }: { readonly model: string } & Partial<DataScope>): void {
+  recordPrompt({ model, tenant = UNKNOWN_SCOPE.tenant, pools }: { readonly model: string } & PromptScope): void {
     const scope = pools === undefined ? { tenant } : { tenant, pools };
     this.#prompts.set(`${model} ${scopeText(scope)}`, { model, scope });
     this.#args.jobData?.holdings.recordPrompt(model, scope);

@@ -228,6 +228,8 @@ export const GenerateMessage = z.strictObject({
   mayLoseSpaces: z.literal(true).optional(),
 });
 
+export type PromptScope = Pick<z.infer<typeof GenerateMessage>, 'tenant' | 'pools'>;
+
 /**
  * From a coordinator that has lost its state of the generation. The agent resends the note and the log from the first token, and continues.
  * For an unknown generation it sends an end with `NOT_READY`.
