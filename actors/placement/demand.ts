@@ -30,7 +30,7 @@ import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
 import { MIB } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
-import { allowsRepetition } from '#actors/services/scheduling/job-rules.ts';
+import { allowsRepetition, yieldsToModels } from '#actors/services/scheduling/job-rules.ts';
 import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 
 /** The resources and properties that one attempt of a job needs from its machine. */
@@ -114,7 +114,7 @@ export interface Demand {
    * interrupted only if it allows retries.
    */
   readonly mayInterrupt: boolean;
-  /** The job's only side effects are calls of the grid's models. It makes room for them, because each might otherwise wait for the other. */
+  /** The job's attempts may be suspended for a model, even without `mayInterrupt`. */
   readonly yieldsToModels?: boolean;
   /** The time between the job's checkpoints; 0 without any. */
   readonly checkpointMs: number;
@@ -182,8 +182,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
       !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && (spec.open?.calls ?? spec.server) === undefined,
     isAwaited: spec.open !== undefined || spec.build !== undefined || spec.server?.purpose.claimant === 'request',
     mayInterrupt: allowsRepetition(spec) && spec.build === undefined && !isSession(spec),
-    ...(spec.network?.grid === true &&
-      allowsRepetition({ ...spec, network: { ...spec.network, grid: false } }) && { yieldsToModels: true }),
+    yieldsToModels: yieldsToModels(spec),
     checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),
   };
 }

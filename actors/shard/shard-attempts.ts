@@ -1,5 +1,5 @@
 import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/job-events.ts';
-import { allowsRepetition, followsSuspension } from '#actors/services/scheduling/job-rules.ts';
+import { allowsRepetition, followsSuspension, yieldsToModels } from '#actors/services/scheduling/job-rules.ts';
 import { isSession, RETURN_MS } from '#contract/exec/session.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import { MAX_FAILURE_TEXT } from '#contract/jobs/failure.ts';
@@ -251,7 +251,11 @@ export class ShardAttempts {
     const { failure: given } = reported;
     const failure = given && { ...given, message: given.message.slice(0, MAX_FAILURE_TEXT - note.length).toWellFormed() + note };
     const explained = failure === undefined ? reason + note : headlineOf(failure) + quoteNote(failure);
-    const isRetryUncounted = (history.hadFreeRetry !== true || attempt.wasDisplaced === true) && allowsRepetition(this.#args.job.spec);
+    const { spec } = this.#args.job;
+    const isRetryUncounted =
+      attempt.wasDisplaced === true
+        ? allowsRepetition(spec) || yieldsToModels(spec)
+        : history.hadFreeRetry !== true && allowsRepetition(spec);
     if (attempt.wasDisplaced !== true) history.hadFreeRetry = true;
     this.end(attempt, isRetryUncounted ? 'released' : 'failed', explained, { ...reported, ...(failure && { failure }) });
   }

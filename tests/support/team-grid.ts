@@ -1,6 +1,6 @@
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 
-import { officeGrid } from './office-grid.ts';
+import { type OfficeMachine, officeGrid } from './office-grid.ts';
 import type { SimulatedAgent } from './simulated-agent.ts';
 
 export const SECOND = 1_000;
@@ -15,6 +15,7 @@ export interface Server {
   readonly level?: number;
   /** The settings of its pool, which admits only the default tenant. */
   readonly pool?: object;
+  readonly answer?: OfficeMachine['answer'];
 }
 
 /** Servers that several people use, in virtual time. */
@@ -22,7 +23,7 @@ export async function team(...servers: Server[]) {
   const office = await officeGrid(1, HOUR);
   await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, allowHosts: [HOST] }, 0);
   const agents: SimulatedAgent[] = [];
-  for (const { slots, gpus = 0, level, pool } of servers) {
+  for (const { slots, gpus = 0, level, pool, answer } of servers) {
     if (pool !== undefined) {
       await office.store.createPool('own', ['default'], 0);
       await office.store.changePoolSettings('own', pool);
@@ -32,7 +33,7 @@ export async function team(...servers: Server[]) {
     const capabilities = {
       slots,
       cores: slots,
-      kinds: ['wasm', 'process'],
+      kinds: ['wasm', 'process', 'inference'],
       features: ['machine-limits', 'process-tree', 'attempt-reports', 'failure-codes', 'gpu-grants', 'chunks'],
       gpus: Array.from({ length: gpus }, () => ({ name: 'card', backend: 'cuda', memoryBytes: 2 ** 34 })),
       access: { hosts: [HOST], folders: [], encryptionKey: office.key.publicKey },
@@ -46,6 +47,7 @@ export async function team(...servers: Server[]) {
         memoryMiB: ({ process }) => Number(process?.env['USED_MIB'] ?? 48),
         allocatesWithinMs: SECOND,
         pools: pool && ['own'],
+        answer,
       }),
     );
   }

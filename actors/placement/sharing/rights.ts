@@ -29,6 +29,8 @@ export function isForModel(waiter: Lender | undefined): boolean {
 /** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */
 export function mayRelease(lease: ChargedLease, now: number, youngMs: number): boolean {
   const { jobInfo, savedAt, displaced } = lease;
+  // A release would end the request for which the model is started, and the repeated shard would evict the model again.
+  if (!jobInfo.demand.mayInterrupt) return false;
   if (jobInfo.priority < 0 || ranMsOf(lease, now) < youngMs) return true;
   return savedAt !== undefined && (displaced?.since ?? now) - savedAt < youngMs + jobInfo.demand.checkpointMs;
 }

@@ -35,6 +35,11 @@ export function allowsRepetition(spec: JobSpec): boolean {
   return !isInteractive(spec) && (!hasEffects(spec) || spec.maxFailures > 1);
 }
 
+/** Whether the job's only side effects are calls of the grid's models. Its shards are then suspended for the models that they wait for. */
+export function yieldsToModels(spec: JobSpec): boolean {
+  return spec.network?.grid === true && allowsRepetition({ ...spec, network: { ...spec.network, grid: false } });
+}
+
 /**
  * Whether another machine may repeat the shard to see whether the first machine is at fault. A job's limits and objects are the same
  * everywhere. Modules and kernels use nothing that is installed on a machine, and placement backs off from their failures unless their job
