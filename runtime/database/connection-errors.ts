@@ -62,6 +62,9 @@ export function isRetryable(error: unknown): boolean {
 export function asRefusal(error: unknown): unknown {
   // If an actor crashed on the error, it restarts from the database, so its caller can retry too.
   const failure = Refusal.is(error) && error.code === 'ACTOR_CRASHED' ? error.cause : error;
+  // A coordinator learns of a partition's new epoch a moment after the database has it, also during its own start.
+  if (failure instanceof Error && failure.name === 'StaleEpoch')
+    return new GridError('UNREACHABLE', 'the coordinators are handing over their work', { fix: 'try again in a moment', cause: error });
   if (!isRetryable(failure)) return error;
   if (causes(failure).some(({ code }) => code === DISK_FULL)) {
     return new GridError('DATABASE', 'disk full: the PostgreSQL server has no space left', { fix: 'free space on its disk', cause: error });

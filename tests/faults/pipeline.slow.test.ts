@@ -22,10 +22,12 @@ it('a pipeline gives the same files when the coordinator and an agent are killed
   expect(calm.code, calm.stderr).toBe(0);
   const before = new Set((await grid.client.jobs()).map(({ id }) => id));
 
-  const run = corpgrid('submit', 'slow.yaml', '--out', 'again');
+  let early: unknown;
+  const run = corpgrid('submit', 'slow.yaml', '--out', 'again').then((ended) => (early = ended));
   for (const name of ['split', 'sum', 'merge']) {
     const running = { job: '', device: '' };
     await waitUntil(`an attempt of ${name}`, async () => {
+      expect(early, 'the command has ended before its last fault').toBeUndefined();
       const job = (await grid.client.jobs()).find((each) => each.name === name && !before.has(each.id));
       const leased = job && (await grid.client.shardReports(job.id, 0)).find(({ state }) => state === 'leased');
       Object.assign(running, { job: job?.id, device: leased?.device });

@@ -11,6 +11,7 @@ import {
 } from '#runtime/database/connection-errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { staleEpoch } from '#store/postgres/hold-epochs.ts';
 
 function failure(code: string, message = 'failed'): Error {
   return Object.assign(new Error(message), { code });
@@ -144,6 +145,11 @@ describe('asRefusal', () => {
     expect(refusal).toMatchObject({ code: 'DATABASE', fix: 'try again in a moment', cause: error });
     expect(statusOf(refusal)).toBe(503);
   });
+
+  it.each([staleEpoch(7, 1, 2), new ActorCrashed('/jobs/1', 'control', staleEpoch(7, 1, 2))])(
+    'reports a write with an outdated epoch as retryable: %s',
+    (error) => expect(asRefusal(error)).toMatchObject({ code: 'UNREACHABLE', status: 503, cause: error }),
+  );
 
   it.each([
     failure('42703'),
