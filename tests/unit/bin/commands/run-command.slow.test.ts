@@ -43,11 +43,13 @@ describe('large input', { timeout: 300_000 }, () => {
     expect(sink.requests).toEqual(['POST /api/objects/missing', 'POST /api/objects/batch', 'POST /api/jobs']);
   });
 
-  it('100,000 small files are one pack, and too many for a default working directory', async () => {
+  it('100,000 small files are two packs, and too many for a default working directory', async () => {
     const folder = await folderWith({ 'in/': '' });
     for (const id of NUMBERS) writeFileSync(path.join(folder, 'in', id), id);
     const sink = await submit(folder, '--each', 'in/*');
-    expect(tableIn(sink)).toMatchObject({ count: ROWS, packs: [{ sha256: sha256Of(NUMBERS.join('')) }] });
+    // A pack ends at a file that is chosen by the hash of its name and size.
+    const packs = [NUMBERS.slice(0, 86_633), NUMBERS.slice(86_633)].map((files) => ({ sha256: sha256Of(files.join('')) }));
+    expect(tableIn(sink)).toMatchObject({ count: ROWS, packs });
     expect(sink.specs[0]?.bundles).toBeUndefined();
     expect(await runCorpgrid(['run', '--', 'ls'], sink.env, folder)).toMatchObject({
       code: 2,
