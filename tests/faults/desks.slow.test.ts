@@ -230,7 +230,8 @@ describe.runIf(process.platform === 'linux')('a desktop whose user comes and goe
     await user('present');
     await frozen(pid);
     const copy = await program(undefined, await grid.startAgent('server'));
-    expect(stateOf(pid).toUpperCase()).toBe('T');
+    // The original may have ended by now, because the grid releases it once the copy is far ahead.
+    expect((await attempts(id)).map((attempt) => attempt.copy)).toEqual([undefined, true]);
     process.kill(copy, 'SIGUSR2');
     await result(id);
     await waitUntil('the original has ended', () => !below(desk.pid).includes(pid));
