@@ -13,7 +13,7 @@ import { automaticCertificate } from '#coordinator/automatic-certificate.ts';
 import { openTls, renewTls } from '#coordinator/tls.ts';
 import { isExposed } from '#runtime/listen-url.ts';
 import { openWebSocket } from '#runtime/net/open-web-socket.ts';
-import { pinOrigins } from '#runtime/net/pinned.ts';
+import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -57,6 +57,13 @@ it('reuses the stored certificate until it lacks a name or nears its end', async
   expect(new X509Certificate(named.cert).checkHost('grid.example')).toBe('grid.example');
   expect(new X509Certificate(named.cert).checkIP('fd00::2')).toBe('fd00::2');
   expect((await certificate({ folder, now: Date.now() + 500 * DAY_MS })).cert).not.toBe(named.cert);
+});
+
+it.for(['abc', Uint8Array.of(1, 2, 3)])('sends a body with a given length to a pinned grid: %s', async (body) => {
+  const { url, pin } = await serve();
+  pinOrigins([url], pin);
+  const response = await pinnedFetch(`${url}/upload`, { method: 'POST', headers: { 'content-length': '3' }, body });
+  expect(await response.json()).toEqual({ ok: true });
 });
 
 it('accepts the pinned key for requests, long requests and WebSockets, and the certificate file as an authority', async () => {
