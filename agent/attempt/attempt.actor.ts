@@ -35,6 +35,8 @@ export interface AttemptArgs extends ExecutionArgs, SuspensionArgs, Pick<Transfe
   readonly isLeaving?: () => boolean;
   readonly owner: AttemptOwner;
   readonly onStarted?: (process: RunningProcess) => void;
+  /** Unlike a watch, it is also called if the session itself is stopping. */
+  readonly onStopped?: () => void;
   readonly onMemory?: (bytes: number) => void;
   readonly signer: VoteSigner;
   readonly gridUrl: () => string;
@@ -126,7 +128,7 @@ export const attemptActor = defineActor({
       endUse?.(() => Promise.allSettled([finishing, removal]).then(() => files.removeAll()));
       // The grid gives the attempt's licences to another program once this actor has stopped. A server returns its home folder.
       if ((command.confirmsStop ?? command.process?.server) !== undefined && !finished) await Promise.allSettled([finishing, removal]);
-      await removal;
+      await removal.finally(args.onStopped);
     });
 
     function fail(error: unknown): void {

@@ -453,6 +453,7 @@ export class SessionAttempts {
       onSaved,
       isStopping: () => this.isStopping,
       onStarted,
+      onStopped: () => attempt.server?.withdraw(true),
       onMemory,
       calls: attempt.lease,
       otherInputs: () => this.commands().flatMap((other) => (other.job === job ? ownInputs(other) : [])),
@@ -476,7 +477,6 @@ export class SessionAttempts {
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {
       attempt.preemption?.end();
-      attempt.server?.withdraw(true);
       if (reason === 'crashed') this.#owner.failed({ fence, job, shard, reason: 'the agent could not carry it out' });
     });
     return ref;
