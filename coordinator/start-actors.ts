@@ -12,6 +12,7 @@ import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { historyActor } from '#actors/history/history.actor.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
+import type { JobService } from '#actors/job/jobs.protocol.ts';
 import { ServerJobs } from '#actors/model-pool/servers/server-jobs.ts';
 import { noticeActor } from '#actors/notice/notice.actor.ts';
 import { sendNotice } from '#actors/notice/send-notice.ts';
@@ -46,6 +47,8 @@ import { pinPeer } from './tls.ts';
 export interface GatewayHooks extends Pick<Gateway, 'audience' | 'revive'> {
   /** Where other coordinators reach this one, once it listens. */
   address(): string;
+  /** Adds the queue, and what the devices lack, to the reasons for which a job waits. */
+  readonly why: JobService['why'];
 }
 
 export type Actors = Awaited<ReturnType<typeof startActors>>;
@@ -108,7 +111,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     services,
     audience,
     revive: (found) => gateway()?.revive(found) ?? null,
-    serverJobs: (): ServerJobs => new ServerJobs(services.store, guarded),
+    serverJobs: (): ServerJobs => new ServerJobs(services.store, { ...guarded, why: gateway()?.why ?? guarded.why }),
     usageJournal: openUsageJournal(path.join(dataFolder, 'usage'), coordinatorId),
     randomBytes: (length) => randomBytes(length),
     peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },

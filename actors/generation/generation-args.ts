@@ -27,6 +27,7 @@ export interface GenerationArgs {
   readonly tenant?: string;
   /** The device pools of the job that sent the prompt. Without them, the tenant's apply. */
   readonly pools?: readonly string[] | undefined;
+  readonly isFromJob?: boolean;
   /** The scopes of the caller's key. An error names no other model. */
   readonly modelScopes?: readonly string[] | undefined;
   /** If this model answers as the fallback of another: the device limits of the model that the client named. */

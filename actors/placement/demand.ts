@@ -8,7 +8,7 @@ import { isSession } from '#contract/exec/session.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { hasCmdQuotes } from '#contract/jobs/cmd-line.ts';
 import { inputSizesOf, needsChunks } from '#contract/data/job-sizes.ts';
-import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { continuesOnFailure, type JobSpec, servesModel } from '#contract/jobs/job-spec.ts';
 import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
 import { isVerified, classByOf, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { captureIn } from '#contract/environments/capture.ts';
@@ -100,6 +100,8 @@ export interface Demand {
   readonly hasPipOverrides: boolean;
   readonly access?: AccessNeeds | undefined;
   readonly callsModels?: boolean;
+  /** The job is a model server, or its build. */
+  readonly servesModel?: boolean;
   /** Null unless the job is a kernel. */
   readonly kernel: KernelNeeds | null;
   readonly continuesOnFailure: boolean;
@@ -175,11 +177,16 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     isCrossBuild: spec.build !== undefined && imageOf(spec.build.request) === undefined && spec.constraints?.arch === undefined,
     access: accessNeedsOf(spec, tenant),
     callsModels: spec.network?.grid === true,
+    servesModel: servesModel(spec),
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
     mayQueue:
-      !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && (spec.open?.calls ?? spec.server) === undefined,
+      !hasEffects(spec) &&
+      resources.gpu === undefined &&
+      !usesCountedResources(spec) &&
+      spec.open?.calls === undefined &&
+      !servesModel(spec),
     isAwaited: spec.open !== undefined || spec.build !== undefined || spec.server?.purpose.claimant === 'request',
     mayInterrupt: allowsRepetition(spec) && spec.build === undefined && !isSession(spec),
     yieldsToModels: yieldsToModels(spec),
@@ -191,6 +198,11 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
 function workOf({ args, shards }: Pick<JobSpec, 'args' | 'shards'>): string {
   const asked = 'inputs' in shards ? [shards.inputs.length, shards.inputs[0]] : 'table' in shards ? shards.table.object : shards;
   return sha256Hex(Buffer.from(JSON.stringify([args, asked])));
+}
+
+/** A model takes no slot, so neither does its server. The attempt of a job that is not known yet takes one. */
+export function slotsOf(demand: Demand | undefined): number {
+  return demand?.servesModel === true ? 0 : 1;
 }
 
 /** A model server takes room as a model does. */

@@ -1,6 +1,6 @@
 import type { Draw } from '#store/claims.ts';
 
-import type { Demand } from './demand.ts';
+import { type Demand, slotsOf } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { roomBlock } from './hard-filters.ts';
@@ -32,8 +32,11 @@ export interface Drawn extends Pick<DrawOptions, 'room'> {
   readonly forSlots: readonly Draw[];
   /** The draws for jobs that can queue attempts on a machine, or take room from a queue, a leased worker or a spare copy. */
   readonly forQueues: readonly Draw[];
-  /** The machines that may queue the drawn shards, or whose queues, leased workers or spare copies may give way to them. */
-  readonly queueing: ReadonlySet<FleetNode>;
+  /**
+   * The machines that need no free slot for the drawn shards: they may queue them, their queues, leased workers or spare copies may give
+   * way, or a shard takes no slot.
+   */
+  readonly withoutSlot: ReadonlySet<FleetNode>;
 }
 
 /** Decides how many shards of which jobs a round examines. */
@@ -45,7 +48,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
   const misses = Math.max(1, Math.floor(MAX_MISSES_PER_ROUND / lanes.length));
   const withRoom: string[][] = [];
   const forQueues: Draw[] = [];
-  const queueing = new Set<FleetNode>();
+  const withoutSlot = new Set<FleetNode>();
   const hasRoomAnywhere = roomCheck(fleet, at);
   let isThrough = true;
 
@@ -58,12 +61,13 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
     for (const job of lane) {
       if (seen - missed === MAX_JOBS_PER_LANE || missed === misses) break;
       seen += 1;
-      const hasRoom = room > 0 && hasRoomAnywhere(job);
+      const hasRoom = room >= slotsOf(job.demand) && hasRoomAnywhere(job);
+      if (slotsOf(job.demand) === 0) for (const node of fleet.withRoom(job, at)) withoutSlot.add(node);
       const wanted = ahead.wanted(job, at);
       const nodes = wanted.length > 0 ? wanted.map(({ queue }) => queue.node) : hasRoom ? [] : ahead.yieldingTo(job, at);
       const spares = sparesFor(job);
       yieldedSlots = Math.min(limit, Math.max(yieldedSlots, spares.length));
-      for (const node of [...nodes, ...spares]) queueing.add(node);
+      for (const node of [...nodes, ...spares]) withoutSlot.add(node);
       if (wanted.length > 0) {
         const attempts = wanted.reduce((sum, queue) => sum + queue.room, hasRoom ? room : 0);
         forQueues.push({ jobs: [job.job], limit: Math.min(limit, attempts) + 1 });
@@ -82,7 +86,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
 
   aside.drawn({ isThrough, seesAll: withRoom.length > 0 && fleet.held.vacated === 0 && fleet.allHaveSlots() });
   const perLane = Math.min(room, Math.ceil(limit / withRoom.length)) + EXTRA_SHARDS_PER_LANE + Math.min(fleet.failed.size, limit);
-  return { room, forSlots: withRoom.map((jobs) => ({ jobs, limit: perLane })), forQueues, queueing };
+  return { room, forSlots: withRoom.map((jobs) => ({ jobs, limit: perLane })), forQueues, withoutSlot };
 }
 
 /** Like `Fleet.hasRoomAnywhere`. Once a job has found no room, jobs of the same size examine only the machines that have that much free. */

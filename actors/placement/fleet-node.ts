@@ -1,6 +1,7 @@
 import {
   addClaim,
   type AwaitedLoad,
+  type CallSide,
   type ResourceClaim,
   freeMiB,
   ledgerWithout,
@@ -11,6 +12,7 @@ import {
   useOf,
   modelsGivingWay,
   serversOf,
+  takenCores,
 } from '#actors/services/scheduling/machine-ledger.ts';
 import type { AccessOffer } from '#contract/agent/access-order.ts';
 import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
@@ -234,8 +236,14 @@ export function readVitals(node: FleetNode, vitals: Vitals): void {
   node.tooHot = isTooHot(vitals, node.tooHot);
 }
 
-export function freeCores(node: FleetNode): number {
-  return Math.min(node.cores, node.ceilings.cores) - node.ledger.cores;
+export function freeCores(node: FleetNode, demand?: Demand): number {
+  return Math.min(node.cores, node.ceilings.cores) - takenCores(node.ledger, demand && sideOn(node, demand));
+}
+
+/** Agents up to version 0.3.0 count shared cores twice against their user's limit, so they have no callers. */
+function sideOn(node: FleetNode, { servesModel, callsModels }: Demand): CallSide | undefined {
+  if (servesModel === true) return 'server';
+  return callsModels === true && node.runsServers === true ? 'caller' : undefined;
 }
 
 /** Beside displaced attempts, an attempt without a given memory limit may start with this fraction of its usual memory. */
@@ -307,7 +315,8 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
   }
   const { cores, diskMiB, inputMiB = 0 } = demand;
   const server = demand.server && { serves: demand.server.order.model };
-  return addClaim(node.ledger, { cores, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken, ...server });
+  const side = sideOn(node, demand);
+  return addClaim(node.ledger, { cores, side, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken, ...server });
 }
 
 export function refund(node: FleetNode, claim: ResourceClaim): void {
@@ -335,8 +344,7 @@ export function without(node: FleetNode, amounts: readonly ResourceClaim[] | 'sh
 export function withoutModels(node: FleetNode, demand?: Demand): FleetNode {
   if (node.ledger.models.length === 0) return node;
   const yielding = modelsGivingWay(node.ledger, claimantOf(demand));
-  const servers = serversOf(node.ledger, yielding);
-  return without(node, [...yielding, ...servers], servers.length);
+  return without(node, [...yielding, ...serversOf(node.ledger, yielding)]);
 }
 
 /** The load of a model that waits for memory on this machine, if any. */

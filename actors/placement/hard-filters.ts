@@ -12,7 +12,7 @@ import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
-import type { Demand } from './demand.ts';
+import { type Demand, slotsOf } from './demand.ts';
 import {
   fitsGpu,
   freeCores,
@@ -121,8 +121,8 @@ function serverBlock(node: FleetNode, { order, purpose: { scope, limits, device 
 
 /** Why a machine that may run the job has no free capacity for it; null when it has. */
 export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null {
-  if (node.freeSlots < 1) return 'slots';
-  if (freeCores(node) < demand.cores) return node.ceilings.cores < node.cores ? 'limitReached' : 'cores';
+  if (node.freeSlots < slotsOf(demand)) return 'slots';
+  if (freeCores(node, demand) < demand.cores) return node.ceilings.cores < node.cores ? 'limitReached' : 'cores';
   const { ledger, ceilings } = node;
   if (ledger.awaited !== undefined) return 'memory';
   const memoryMiB = reservedOn(node, demand);

@@ -1,7 +1,7 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
-import type { Demand } from './demand.ts';
+import { type Demand, slotsOf } from './demand.ts';
 import { DeviceQueue } from './device-queue.ts';
 import { charge, refund, reservedOn, resize, type ResourceClaim, type FleetNode } from './fleet-node.ts';
 import type { PlaceableJob } from './job-order.ts';
@@ -100,7 +100,7 @@ export class LeaseTable {
     const demand = bars.large ?? job.demand;
     const memory = memoryOn(node, demand);
     const claim = charge(node, demand);
-    node.freeSlots -= 1;
+    node.freeSlots -= slotsOf(demand);
     this.#quotas.take(job);
     return {
       shardId,
@@ -117,7 +117,7 @@ export class LeaseTable {
     this.#shares.remove(shareEntry);
     if (claim === null) return;
     refund(node, claim);
-    node.freeSlots += 1;
+    node.freeSlots += slotsOf(job.demand);
   }
 
   /**
@@ -175,7 +175,7 @@ export class LeaseTable {
     const since = this.#now();
     this.#leaveQueue(lease);
     lease.displaced = { ...why, since, until: since + this.#times.displaced, memoryMiB: lease.claim?.memoryMiB ?? 0 };
-    lease.node.freeSlots += 1;
+    lease.node.freeSlots += slotsOf(lease.jobInfo?.demand);
     this.#shrinkIfDisplaced(lease);
   }
 
@@ -189,7 +189,7 @@ export class LeaseTable {
     lease.startedAt = now;
     lease.displaced = undefined;
     lease.claim = resize(node, claim, { cores: jobInfo.demand.cores, memoryMiB: displaced.memoryMiB });
-    node.freeSlots -= 1;
+    node.freeSlots -= slotsOf(jobInfo.demand);
     this.#endDisplacement(lease);
     this.#recount(lease);
     this.#shares.served(jobInfo);
@@ -322,6 +322,7 @@ export class LeaseTable {
 
   #charge(lease: LeaseEntry, job: PlaceableJob): void {
     lease.jobInfo = job;
+    if (lease.displaced === undefined) lease.node.freeSlots += slotsOf(undefined) - slotsOf(job.demand);
     lease.claim = charge(lease.node, job.demand, lease.gpus);
     if (job.demand.measured !== undefined) lease.claim = resizeToAgentReservation(lease, lease.claim);
     if (lease.displaced === undefined) return this.#recount(lease);
@@ -358,7 +359,7 @@ export class LeaseTable {
       successor.claim = resizeToAgentReservation(successor, successor.claim);
       return this.#recount(successor);
     }
-    if (lease.displaced === undefined) node.freeSlots += 1;
+    if (lease.displaced === undefined) node.freeSlots += slotsOf(lease.jobInfo?.demand);
     else if (isCharged(lease)) this.#endDisplacement(lease);
     if (claim !== null) refund(node, claim);
     // If this was its job's last running attempt, those that made room for the job stay suspended briefly, in case of another call.

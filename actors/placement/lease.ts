@@ -1,5 +1,6 @@
 import type { Fence } from '#contract/primitives.ts';
 
+import { slotsOf } from './demand.ts';
 import type { DeviceQueue, QueueEntry } from './device-queue.ts';
 import { type ResourceClaim, type FleetNode, without } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
@@ -105,6 +106,7 @@ export function keptMiB({ claim, displaced, usedMiB = Infinity }: ChargedLease):
 export function freedBy(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): ResourceClaim[] {
   const partOf = (lease: ChargedLease): ResourceClaim => ({
     cores: lease.claim.cores,
+    side: lease.claim.side,
     memoryMiB: lease.claim.memoryMiB - keptMiB(lease),
     diskMiB: 0,
     gpus: [],
@@ -115,7 +117,8 @@ export function freedBy(suspended: readonly ChargedLease[], released: readonly C
 /** The machine as it would be after these suspensions and releases. */
 export function viewWithout(node: FleetNode, suspended: readonly ChargedLease[], released: readonly ChargedLease[] = []): FleetNode {
   const running = [...suspended, ...released].filter(({ displaced, lends }) => displaced === undefined && lends !== true);
-  const view = without(node, freedBy(suspended, released), running.length);
+  const slots = running.reduce((sum, { jobInfo }) => sum + slotsOf(jobInfo.demand), 0);
+  const view = without(node, freedBy(suspended, released), slots);
   view.hasDisplaced ||= suspended.length > 0;
   return view;
 }

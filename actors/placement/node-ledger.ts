@@ -1,3 +1,4 @@
+import { takenCores } from '#actors/services/scheduling/machine-ledger.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -8,7 +9,7 @@ export function nodeLedger(node: FleetNode): DeviceLedger {
   return {
     device: node.device,
     cores: node.machineCores,
-    coresClaimed: node.ledger.cores,
+    coresClaimed: takenCores(node.ledger),
     memoryBytes: node.memoryMiB * MIB,
     memoryClaimedBytes: node.ledger.main.shardsMiB * MIB,
     slots: node.slots,

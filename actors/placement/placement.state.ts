@@ -22,8 +22,10 @@ import { SpareCopies, type WantedCopy } from './spare-copies.ts';
 export class PlacementState extends Fleet {
   readonly ahead = new LeaseAhead(this);
   readonly copies = new SpareCopies(this);
-  #drawn: Drawn = { room: Infinity, forSlots: [], forQueues: [], queueing: new Set() };
+  #drawn: Drawn = { room: Infinity, forSlots: [], forQueues: [], withoutSlot: new Set() };
   #slots: SlotFilling | undefined;
+  /** The open jobs that take no slot. */
+  readonly #slotless = new Set<string>();
 
   /** The assignments of the claim in flight. */
   get provisional(): PendingAssignment[] {
@@ -70,6 +72,7 @@ export class PlacementState extends Fleet {
     // Leases and queues refer to the known object, and must see a new priority.
     const job = Object.assign(this.jobs.get(opened.job) ?? this.held.ofJob(opened.job)[0]?.jobInfo ?? opened, opened);
     this.jobs.set(job.job, job);
+    if (job.demand.servesModel === true) this.#slotless.add(job.job);
     this.waits.open(job);
     this.mayNeedAttempt(job.job);
     return this.held.opened(job);
@@ -86,6 +89,7 @@ export class PlacementState extends Fleet {
     const known = this.jobs.get(job);
     if (known === undefined) return;
     this.jobs.delete(job);
+    this.#slotless.delete(job);
     this.aside.returnToRounds(job);
     this.ahead.forget(job);
     this.failed.closed(job);
@@ -184,7 +188,7 @@ export class PlacementState extends Fleet {
   /** Devices that could take an attempt of some job, into a slot or into a queue. */
   openDevices(): string[] {
     const open: string[] = [];
-    for (const node of this.nodes.values()) if (this.hasSlot(node) || this.#drawn.queueing.has(node)) open.push(node.device);
+    for (const node of this.nodes.values()) if (this.hasSlot(node) || this.#drawn.withoutSlot.has(node)) open.push(node.device);
     return open;
   }
 
@@ -193,9 +197,9 @@ export class PlacementState extends Fleet {
     const room = this.freeSlots(limit);
     const spares = this.copies.spares();
     const sparesFor = (job: PlaceableJob): FleetNode[] => this.copies.yieldingTo(job, spares, at);
-    const isFull = room <= 0 && !this.ahead.isActive && spares.length === 0;
+    const isFull = room <= 0 && !this.ahead.isActive && spares.length === 0 && [...this.#slotless].every((job) => this.aside.has(job));
     this.#drawn = isFull
-      ? { room, forSlots: [], forQueues: [], queueing: new Set() }
+      ? { room, forSlots: [], forQueues: [], withoutSlot: new Set() }
       : drawsOf(this, this.ahead, { room, limit, at, sparesFor });
     return [...this.#drawn.forSlots, ...this.#drawn.forQueues];
   }

@@ -21,9 +21,18 @@ export function reservedBy(commands: readonly AttemptSpec[]): Reserved {
   return { cores, memoryMiB };
 }
 
+/** The most cores that placement may have given both to model servers or their builds, and to the attempts that call models. */
+function sharedCores(commands: readonly AttemptSpec[]): number {
+  const { servers = [], others = [] } = Object.groupBy(commands, ({ process }) =>
+    (process?.server ?? process?.build) ? 'servers' : 'others',
+  );
+  const callers = others.filter(({ process }) => process?.access?.credentials !== undefined);
+  return Math.min(reservedBy(servers).cores, reservedBy(callers).cores);
+}
+
 export function isWithin(commands: readonly AttemptSpec[], ceilings: Reserved): boolean {
   const { cores, memoryMiB } = reservedBy(commands);
-  return cores <= ceilings.cores + TOLERANCE && memoryMiB <= ceilings.memoryMiB;
+  return cores - sharedCores(commands) <= ceilings.cores + TOLERANCE && memoryMiB <= ceilings.memoryMiB;
 }
 
 /** Whether other attempts may use this one's cores. */

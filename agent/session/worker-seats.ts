@@ -124,7 +124,8 @@ export class WorkerSeats {
       const capacity = this.#options.capacity();
       const running = [...this.#running].filter(({ command }) => this.#options.isDisplaced?.(command) !== true);
       const commands = [...running, ...this.#idle.keys()].map(({ command }) => command);
-      if (commands.length <= capacity.slots && isWithin(commands, capacity)) return;
+      const inSlots = commands.filter(({ process }) => process?.server === undefined);
+      if (inSlots.length <= capacity.slots && isWithin(commands, capacity)) return;
       this.#close(occupant);
     }
   }

@@ -11,6 +11,12 @@ export const NO_TIME_LIMIT = 3_650 * 86_400;
 /** Why an agent releases a replica whose model it has unloaded. */
 export const SERVER_UNLOADED = 'its machine unloaded the model';
 
+/** Why a server does not start, although the jobs in its way may be waiting for it. */
+export const HELD_BY_CALLERS = {
+  cause: 'jobs that call the grid’s models hold the GPU or memory that the server needs',
+  fix: 'run them without `--gpus`, with less `--memory`, or with a lower `--max-parallel`',
+};
+
 /** What an agent needs to connect to the server in a sandbox. `sha256` identifies the server's definition. */
 export const ServerOrder = z.strictObject({
   model: Label,

@@ -194,6 +194,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly workspace?: { readonly from?: string; readonly start: readonly ObjectRef[] } | undefined;
   /** The coordinator sets this for a process job if only admins have chosen what it runs. See actors/job/local-agent-work.ts. */
   readonly byAdmin?: true | undefined;
+  /** The job builds the environment of a model server. */
+  readonly forServer?: true | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
   readonly environmentBuild?: EnvironmentBuild | undefined;
   /**
@@ -247,6 +249,11 @@ export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure'
  */
 export function hasRandomIds(spec: JobSpec): boolean {
   return spec.kind === 'process' && !isVerified(spec) && spec.build === undefined;
+}
+
+/** Whether the job is a model server, or its build. The jobs that call the model wait for it, so it must not wait for their slots. */
+export function servesModel({ server, forServer }: Pick<JobSpec, 'server' | 'forServer'>): boolean {
+  return server !== undefined || forServer === true;
 }
 
 /** Whether agents are asked to record which files the job's command did not find. Nobody would read the records of the grid's own jobs. */

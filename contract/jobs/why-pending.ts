@@ -198,5 +198,6 @@ export type JobWait = z.infer<typeof JobWait>;
 
 /**
  * Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets.
+ * `callers`: the job is a model server, and attempts that may be waiting for it have its room.
  */
-export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'server' | 'pool' | 'agentVersion';
+export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'server' | 'callers' | 'pool' | 'agentVersion';

@@ -4,6 +4,7 @@ import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
 import { isSamePerson, ownerOf } from '#contract/api/person.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
+import { HELD_BY_CALLERS } from '#contract/inference/model-server.ts';
 import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import { reservationOf } from '#contract/jobs/requirements.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -28,6 +29,7 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   effects: 'shards with a network or secrets are interrupted only if their owner gave `--retries`',
   session: 'sessions are never interrupted; they end when they are idle, or when their owner cancels them',
   server: 'a model server is in use or kept loaded; an admin stops it with `corpgrid models unload`',
+  callers: `${HELD_BY_CALLERS.cause}; ${HELD_BY_CALLERS.fix}`,
   pool: 'the machines’ pool forbids it; an admin allows it with `corpgrid pools set POOL --make-room on`',
   agentVersion: 'the agents are too old to suspend shards for it; an admin can upgrade them',
 };

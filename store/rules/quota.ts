@@ -34,6 +34,8 @@ interface QuotaUser extends Pick<Resources, 'uses'> {
   /** 0 for an environment build, which is exempt from the person's limit because colleagues may wait for the same one. */
   readonly cores: number;
   readonly gpus: number;
+  /** A model server and its build are no running attempts of their tenant, whose shards may wait for them. */
+  readonly servesModel?: boolean;
 }
 
 /** An attempt that ends without a result keeps its counted resources until its agent confirms the end, but at most this long. */
@@ -63,14 +65,14 @@ const TOLERANCE = 1e-6;
 
 const keyOf = (kind: QuotaKind, ...names: string[]): string => [kind, ...names].join(' ');
 
-export function quotaNeeds({ tenant, person, cores, gpus, uses = {} }: QuotaUser): QuotaNeed[] {
+export function quotaNeeds({ tenant, person, cores, gpus, uses = {}, servesModel }: QuotaUser): QuotaNeed[] {
   const need = (kind: QuotaKind, name: string, amount: number, key = keyOf(kind, name)): QuotaNeed => ({ kind, name, key, amount });
   return [
     need('storage', tenant, 1),
     ...Object.entries(uses).map(([name, amount]) => need('resource', name, amount)),
     ...(cores > 0 ? [need('cores', person, cores, keyOf('cores', tenant, personName(person)))] : []),
     ...(gpus > 0 ? [need('gpus', tenant, gpus)] : []),
-    need('running', tenant, 1),
+    ...(servesModel === true ? [] : [need('running', tenant, 1)]),
   ];
 }
 

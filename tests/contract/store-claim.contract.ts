@@ -6,7 +6,7 @@ import { LINK_SESSION } from '#contract/api/person.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { Candidate } from '#store/claims.ts';
 
-import { greedy, JOB, jobId, object, type OpenStore, Scene } from './store-scene.ts';
+import { greedy, JOB, jobId, object, type OpenStore, Scene, spec } from './store-scene.ts';
 
 export function storeClaimContract(open: OpenStore): void {
   describe('a claim', () => {
@@ -78,6 +78,16 @@ export function storeClaimContract(open: OpenStore): void {
         const ofAcme = [...leases, ...more].filter(({ job }) => job !== jobId(3));
         expect(ofAcme).toHaveLength(5);
         expect([...leases, ...more]).toHaveLength(8);
+      });
+
+      it.for([{ server: { order: { model: 'm' } } }, { forServer: true }])('neither counts nor holds back a job with %j', async (mark) => {
+        const scene = await limited({ maxRunning: 1 });
+        const marked = { ...spec({ shards: { count: 2 }, quorum: 1 }), ...mark };
+        await scene.store.createJob({ id: other, tenant: 'acme', submittedBy: 'ann', spec: marked, at: 1_000 }, scene.epoch(other));
+        await scene.move(['queued'], 'running', other);
+        expect(await scene.claim(['a'], { limit: 1 })).toMatchObject([{ job: other }]);
+        await scene.runningJob({ shards: { count: 9 }, quorum: 1 });
+        expect((await scene.claim(['b'])).map(({ job }) => job).sort()).toEqual([JOB, other].sort());
       });
 
       it('reports the remaining quota to placement, and frees it when attempts end or are lost', async () => {

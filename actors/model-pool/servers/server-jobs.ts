@@ -23,7 +23,12 @@ export interface OpenJob {
   readonly phase: 'queued' | 'waiting' | 'running';
 }
 
-export type JobWait = Required<Pick<ServerJob, 'reason'>> & { readonly hasNoMachine: boolean };
+export interface JobWait extends Required<Pick<ServerJob, 'reason'>> {
+  readonly hasNoMachine: boolean;
+  readonly isOverQuota?: boolean;
+  /** On how many of the busy machines the attempts that call models are in its way. */
+  readonly heldByCallers?: 'some' | 'all' | undefined;
+}
 
 /** Submits, reads and cancels the jobs of model servers. The store has them, so all coordinators see the same, also after a restart. */
 export class ServerJobs {
@@ -63,9 +68,12 @@ export class ServerJobs {
   }
 
   async waitOf({ id, phase }: OpenJob): Promise<JobWait> {
-    const { text, hold, eligible, reasons, lacks } = await this.#jobs.why(id, null, null);
+    const { text, hold, eligible, reasons, lacks, queue } = await this.#jobs.why(id, null, null);
     const hasMachine = hold !== 'none' || eligible > 0 || reasons.some(({ reason }) => BUSY_REASONS.has(reason) || reason === 'backoff');
-    return { reason: text, hasNoMachine: phase === 'waiting' ? !hasMachine : lacks !== undefined };
+    const hasNoMachine = phase === 'waiting' ? !hasMachine : lacks !== undefined;
+    const callers = queue?.obstacles.find(({ reason }) => reason === 'callers');
+    if (callers === undefined) return { reason: text, hasNoMachine, isOverQuota: hold === 'quota' };
+    return { reason: callers.text, hasNoMachine, heldByCallers: queue?.obstacles.length === 1 ? 'all' : 'some' };
   }
 
   /** Undefined unless the job has failed. */

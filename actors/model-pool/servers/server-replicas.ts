@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
 import {
+  HELD_BY_CALLERS,
   type ReplicaPurpose,
   type ServerFailure,
   type ServerJob,
@@ -34,6 +35,8 @@ const SETTLE_MS = 3_000;
 const REQUEST_WAIT_MS = 290_000;
 /** A job without a machine stays for `kept`, so that one can be woken or started for it. Requests wait only for `awaited`. */
 const NO_MACHINE_MS = { awaited: 15_000, kept: 300_000 };
+/** A job's request waits only this long for room that the job itself may hold. Running work would have made room by then. */
+const CALLER_WAIT_MS = 30_000;
 /** Coordinators that start a replica within one such period choose the same job id. */
 const ID_PERIOD_MS = 10_000;
 
@@ -141,6 +144,7 @@ export class ServerReplicas {
     const wish = { claimant: claimantOf(request), scope: request.scope };
     const job = this.#jobFor(wish);
     if (job?.hasNoMachine === true) return request.isProbe !== true && this.#now - job.submittedAt < NO_MACHINE_MS.awaited;
+    if (job?.heldByCallers === 'all' && request.isFromJob === true) return this.#now - job.submittedAt < CALLER_WAIT_MS;
     if (job === undefined) this.start(wish);
     return job !== undefined || !this.#isPaused;
   }
@@ -193,11 +197,16 @@ export class ServerReplicas {
   whyNot(scope: RequestScope): GridError {
     const { hosts } = this.#args;
     const job = this.#jobFor({ claimant: 'batch', scope });
+    const refusal = `model ${hosts.model.name} cannot be served now`;
+    if (job?.heldByCallers !== undefined)
+      return new GridError('UNREACHABLE', `${refusal}: ${HELD_BY_CALLERS.cause}`, { fix: HELD_BY_CALLERS.fix });
     const hasFailed = job === undefined && this.#isPaused;
-    const machine = ['no connected machine', hosts.insideText(scope) ?? [], 'can run its server'].flat().join(' ');
+    const machine = ['no connected machine', hosts.insideText(scope) ?? [], `can ${job?.phase === 'queued' ? 'build' : 'run'} its server`]
+      .flat()
+      .join(' ');
     const phases = {
       queued: 'its server is being prepared',
-      waiting: 'its server waits for a machine',
+      waiting: `its server waits for ${job?.isOverQuota === true ? 'a quota of its tenant, or for a counted resource' : 'a machine'}`,
       running: 'its server is still starting',
     };
     const why = job?.hasNoMachine === true ? machine : job ? phases[job.phase] : `its server has ${hasFailed ? 'failed' : 'stopped'}`;
@@ -205,7 +214,7 @@ export class ServerReplicas {
     const fix = hasFailed
       ? `try again in ${seconds} s; \`corpgrid models\` shows an admin the end of its log`
       : 'try again; `corpgrid models` shows an admin what it waits for';
-    return new GridError(hasFailed ? 'MODEL_FAILED' : 'UNREACHABLE', `model ${hosts.model.name} cannot be served now: ${why}`, { fix });
+    return new GridError(hasFailed ? 'MODEL_FAILED' : 'UNREACHABLE', `${refusal}: ${why}`, { fix });
   }
 
   get #now(): number {

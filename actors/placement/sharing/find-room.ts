@@ -1,7 +1,8 @@
 import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 import type { Obstacle } from '#contract/jobs/why-pending.ts';
 
-import { type FleetNode, withoutModels } from '../fleet-node.ts';
+import { slotsOf } from '../demand.ts';
+import { type FleetNode, without, withoutModels } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
@@ -9,7 +10,7 @@ import { precedence } from './line.ts';
 import { fits } from './reservations.ts';
 import { interruptionBar, isForModel, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack } from './rights.ts';
 import { borrowersToSuspend } from './sessions.ts';
-import { addUsage, NO_USAGE, partyOf, personOf, type ShareUsage } from './shares.ts';
+import { addUsage, jobParty, NO_USAGE, partyOf, personOf, type ShareUsage } from './shares.ts';
 
 /** The attempts that make room on one machine. */
 export interface RoomPlan {
@@ -88,7 +89,9 @@ export class RoomFinder {
       const keepsProgress = !this.#mayRelease(lease) && !fits(this.#interruptibleOn(node, isForModel(waiter)).emptiest, waiter);
       return interruptionBar(node, jobInfo.demand, isForModel(waiter)) ?? (keepsProgress ? 'progress' : 'share');
     };
-    const obstacles = new Set(nodes.flatMap((node) => held.on(node).map(obstacleOf)));
+    const obstaclesOn = (node: FleetNode): Obstacle[] =>
+      this.#areCallersInTheWay(waiter, node) ? ['callers'] : held.on(node).map(obstacleOf);
+    const obstacles = new Set(nodes.flatMap(obstaclesOn));
     return obstacles.size === 0 ? undefined : [...obstacles];
   }
 
@@ -161,7 +164,7 @@ export class RoomFinder {
     function isEnough(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): boolean {
       const { slots } = freed([...suspended, ...released]);
       if (job.demand.isSession === true && !hasCoresWithout([...suspended, ...released])) return false;
-      const hasQuota = !needsQuota || shares.allows(tenant, 1 - slots, waiter.demand.gpus - freed(released).gpus);
+      const hasQuota = !needsQuota || shares.allows(tenant, slotsOf(job.demand) - slots, waiter.demand.gpus - freed(released).gpus);
       return hasQuota && fits(viewWithout(base, suspended, released), waiter);
     }
     return this.planOn(node, by, isEnough, waiter);
@@ -170,10 +173,34 @@ export class RoomFinder {
   #mayInterrupt(waiter: Lender, by: Means, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
     const { shares, reservations } = this.#fleet;
     const { job } = waiter;
+    if (job.demand.server !== undefined && this.#isLastCaller(lease, chosen)) return false;
     const lost = sumOf([lease, ...chosen.filter(({ jobInfo }) => partyOf(jobInfo, job) === partyOf(lease.jobInfo, job))]);
     const lender = waiter.lease === undefined ? reservations.collecting.get(lease.node) : waiter;
     if (lender?.job === job && mustGiveBack(shares, lender, lease, lost)) return true;
     return this.#mayTakeFrom(job, by, lease.jobInfo, lost) && (by !== 'loan' || (chosen.length === 0 && this.#isLoanDue(job, lease)));
+  }
+
+  /**
+   * Whether the attempt calls models, and none like it would keep running: of its job, or of at least its size on its machine. It might then
+   * never fit beside the server that takes its room, and the two would replace each other without end.
+   */
+  #isLastCaller(lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
+    const { node, job, jobInfo } = lease;
+    if (jobInfo.demand.callsModels !== true) return false;
+    const leaving = [lease, ...chosen];
+    if (this.#fleet.shares.usedBy(jobParty(job)).slots > sumOf(leaving.filter((other) => other.job === job)).slots) return false;
+    const { gpus, memoryMiB } = jobInfo.demand;
+    const staying = except(this.#interruptibleOn(node, true).leases, leaving).filter(({ displaced }) => displaced === undefined);
+    return !staying.some(({ jobInfo: { demand } }) => demand.callsModels === true && demand.gpus >= gpus && demand.memoryMiB >= memoryMiB);
+  }
+
+  /** Whether a model server gets room on the machine only once an attempt has ended that may be waiting for that server. */
+  #areCallersInTheWay(waiter: Lender, node: FleetNode): boolean {
+    if (!isForModel(waiter)) return false;
+    const leases = this.#fleet.held.on(node);
+    const others = leases.filter(({ claim }) => claim.side !== 'caller');
+    const base = without(node, node.ledger.models);
+    return fits(viewWithout(base, [], leases), waiter) && !fits(viewWithout(base, [], others), waiter);
   }
 
   #mayTakeFrom(job: PlaceableJob, by: Means, holder: PlaceableJob, lost: ShareUsage): boolean {

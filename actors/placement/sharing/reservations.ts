@@ -1,6 +1,6 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
-import type { Demand } from '../demand.ts';
+import { type Demand, slotsOf } from '../demand.ts';
 import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reservedOn, withoutModels } from '../fleet-node.ts';
 import { roomBlock } from '../hard-filters.ts';
 import type { PlaceableJob } from '../job-order.ts';
@@ -84,7 +84,7 @@ export class Reservations {
   }
 
   openTo(job: PlaceableJob, nodes: readonly FleetNode[]): readonly FleetNode[] {
-    return this.#isEmpty ? nodes : nodes.filter((node) => node.freeSlots > 0 && !this.keeps(node, job));
+    return this.#isEmpty ? nodes : nodes.filter((node) => node.freeSlots >= slotsOf(job.demand) && !this.keeps(node, job));
   }
 
   /** The machine's displaced attempts that may resume. Those of a paused job may not. */
@@ -183,10 +183,10 @@ export class Reservations {
 /** Whether the waiting work can start or resume on the machine. */
 export function fits(node: FleetNode, { demand, lease }: Pick<Lender, 'demand' | 'lease'>): boolean {
   if (lease === undefined) return roomBlock(node, demand) === null;
-  if (node.freeSlots < 1 || (demand.memoryMiB > 0 && awaitedLoad(lease.node) !== undefined)) return false;
+  if (node.freeSlots < slotsOf(demand) || (demand.memoryMiB > 0 && awaitedLoad(lease.node) !== undefined)) return false;
   // No work of the grid is in the way. The agent decides what happens if other programs have taken the memory.
-  if (node.freeSlots >= node.slots && node.ledger.models.length === 0) return true;
-  return freeCores(node) >= demand.cores && Math.max(0, freeMemoryMiB(node)) >= demand.memoryMiB;
+  if (node.freeSlots >= node.slots && node.ledger.models.length === 0 && node.ledger.coresOf.server === 0) return true;
+  return freeCores(node, demand) >= demand.cores && Math.max(0, freeMemoryMiB(node)) >= demand.memoryMiB;
 }
 
 /** Whether the lender's room is on loan to the job's calls. */
@@ -203,7 +203,7 @@ export function endsLoanTo({ lease }: Lender, job: PlaceableJob): boolean {
 export function leavesRoom(node: FleetNode, demand: Demand, lenders: readonly Lender[]): boolean {
   const all = [demand, ...lenders.map((lender) => lender.demand)];
   const sum = (amountOf: (one: Demand) => number): number => all.reduce((total, one) => total + amountOf(one), 0);
-  if (node.freeSlots < all.length || freeCores(node) < sum(({ cores }) => cores)) return false;
+  if ((slotsOf(demand) > 0 && node.freeSlots < sum(slotsOf)) || freeCores(node) < sum(({ cores }) => cores)) return false;
   if (freeMemoryMiB(node) < sum((one) => reservedOn(node, one))) return false;
   return (
     demand.gpus === 0 ||

@@ -1,3 +1,4 @@
+import { slotsOf } from '../demand.ts';
 import { awaitedLoad, type FleetNode } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
@@ -132,7 +133,7 @@ export class SharingReview {
     if (request === wait.found.last) item.able = able;
     item.served += 1;
 
-    const hasQuota = fleet.shares.allows(job.tenant, 1, demand.gpus) && (!isFirst || fleet.shares.allowsCores(job));
+    const hasQuota = fleet.shares.allows(job.tenant, slotsOf(demand), demand.gpus) && (!isFirst || fleet.shares.allowsCores(job));
     const free = hasQuota ? able.find((node) => this.#hasOrAwaitsRoom(node, waiter)) : undefined;
     const plan = free !== undefined || able.some((node) => isBlockedByModels(node, demand)) ? undefined : this.#findRoom(waiter, able);
     if (plan !== undefined && !(confirmed.has(wait) && this.#mayApply(plan, job))) {
@@ -218,7 +219,7 @@ export class SharingReview {
   #apply({ node, suspended, released, by }: RoomPlan, job?: PlaceableJob): void {
     const { held, shares } = this.#fleet;
     let cause: Displacement['cause'];
-    if (job !== undefined && !shares.allows(job.tenant)) cause = 'quota';
+    if (job !== undefined && !shares.allows(job.tenant, slotsOf(job.demand))) cause = 'quota';
     if (by === 'loan') cause = 'loan';
     for (const lease of suspended) held.displace(lease, { cause, roomKeptFor: job?.demand.isAwaited === true ? job : undefined });
     for (const lease of released) held.release(lease);

@@ -178,9 +178,8 @@ export class Reviewer {
       if (lender === undefined) continue;
       const claimant = claimantOf(lender.demand);
       const models = modelsGivingWay(node.ledger, claimant);
-      // The device knows only memory, and a model server also holds a slot and cores.
-      const servers =
-        mustLeave(serversOf(node.ledger, models), (gone) => fits(without(node, [...models, ...gone], gone.length), lender)) ?? [];
+      // The device knows only memory, and a model server also holds cores.
+      const servers = mustLeave(serversOf(node.ledger, models), (gone) => fits(without(node, [...models, ...gone]), lender)) ?? [];
       const claim = charge(without(node, [...models, ...servers]), lender.demand);
       this.#sessions.refOf(node.device)?.freeForJob({ claim, claimant, servers: servers.flatMap(({ serves }) => serves ?? []) });
     }

@@ -21,9 +21,9 @@ export function interruptionBar(node: FleetNode, demand: Demand, forModel = fals
   return mayInterrupt || (forModel && yieldsToModels === true) ? null : 'effects';
 }
 
-/** Whether a model may wait for this work: its own load, which has no `waiter`, its server, or a build, which may be that of a server. */
+/** Whether a model may wait for this work: its own load, which has no `waiter`, its server, or the build of that. */
 export function isForModel(waiter: Lender | undefined): boolean {
-  return waiter === undefined || waiter.job.demand.server !== undefined || waiter.job.demand.isBuild;
+  return waiter === undefined || waiter.job.demand.servesModel === true;
 }
 
 /** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */

@@ -251,7 +251,9 @@ function applyEntry({ job, group: { used }, usage }: ShareEntry, sign: 1 | -1): 
   const parties = [job.tenant, personOf(job), jobParty(job.job)];
   if (job.demand.isSession === true) parties.push(sessionsParty(job));
   for (const party of parties) {
-    const sum = addUsage(used.get(party) ?? { ...NO_USAGE }, usage, sign);
+    // A model serves all tenants, so its own tenant accounts only for its GPUs.
+    const part = party === job.tenant && job.demand.servesModel === true ? { ...NO_USAGE, gpus: usage.gpus } : usage;
+    const sum = addUsage(used.get(party) ?? { ...NO_USAGE }, part, sign);
     if (sum.slots === 0 && sum.gpus === 0) used.delete(party);
     else used.set(party, sum);
   }

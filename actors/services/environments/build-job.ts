@@ -8,7 +8,7 @@ import {
   type EnvironmentRequest,
   imageOf,
 } from '#contract/environments/environment-request.ts';
-import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { JobSpec, servesModel } from '#contract/jobs/job-spec.ts';
 import { needsLinux, systemsOf } from '#contract/jobs/job-systems.ts';
 import { SYSTEMS } from '#contract/jobs/requirements.ts';
 import { sortedNames, type WorkScope } from '#contract/pools/pool-rules.ts';
@@ -41,7 +41,7 @@ export function delays(build: JobSpec, job: JobSpec, devices: readonly DeviceRow
   const isStricter = (name: 'power' | 'owner'): boolean => job.constraints?.[name] === 'any' && build.constraints?.[name] !== 'any';
   const isLessRestricted = !demandsSandbox(job) && (job.byAdmin === build.byAdmin ? demandsSandbox(build) : job.byAdmin === true);
   if (isLessRestricted && buildersOf(devices).some(({ capabilities }) => capabilities?.ownSandbox !== undefined)) return true;
-  return build.priority < job.priority || isStricter('power') || isStricter('owner');
+  return build.priority < job.priority || isStricter('power') || isStricter('owner') || (servesModel(job) && !servesModel(build));
 }
 
 /** Whether the build was planned for other builders: none of the current ones suits it, but one would suit a new build. */
@@ -109,7 +109,7 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
       ...(isNative && systemOf(build.platform) === 'darwin' && { os: 'darwin' }),
     },
   });
-  return { ...spec, build, ...(jobs[0]?.byAdmin && { byAdmin: true }) };
+  return { ...spec, build, ...(jobs[0]?.byAdmin && { byAdmin: true }), ...(jobs.some(servesModel) && { forServer: true }) };
 }
 
 /** Whether the job's demands, other than its environment, allow the device. */

@@ -4,9 +4,13 @@ import { MIB } from '#contract/primitives.ts';
 
 import type { MemoryClaimant } from './memory-rule.ts';
 
+/** Model servers and the attempts that call models mostly wait for each other, so the two sides may reserve the same cores. */
+export type CallSide = 'server' | 'caller';
+
 /** What one attempt or one model holds of a machine. */
 export interface ResourceClaim {
   readonly cores: number;
+  readonly side?: CallSide | undefined;
   readonly memoryMiB: number;
   readonly diskMiB: number;
   readonly inputMiB?: number | undefined;
@@ -41,6 +45,8 @@ export interface MachineLedger {
   readonly shards: Set<ResourceClaim>;
   models: readonly ResourceClaim[];
   cores: number;
+  /** The parts of `cores` that each side has reserved. */
+  coresOf: Readonly<Record<CallSide, number>>;
   diskMiB: number;
   inputMiB: number;
   readonly main: MemoryUse;
@@ -54,6 +60,8 @@ export interface MachineLedger {
   awaited: AwaitedLoad | undefined;
 }
 
+const NO_CORES = { server: 0, caller: 0 };
+
 export function newLedger({ gpus }: Pick<Capabilities, 'gpus'>, { gpuUsedBytes }: Pick<Vitals, 'gpuUsedBytes'>): MachineLedger {
   const unclaimed = (bytes: number): MemoryUse => ({ shardsMiB: 0, modelsMiB: 0, foreignMiB: bytes / MIB });
   const ofGpus = gpus.map((_, index) => unclaimed(gpuUsedBytes[index] ?? 0));
@@ -61,6 +69,7 @@ export function newLedger({ gpus }: Pick<Capabilities, 'gpus'>, { gpuUsedBytes }
     shards: new Set(),
     models: [],
     cores: 0,
+    coresOf: NO_CORES,
     diskMiB: 0,
     inputMiB: 0,
     main: unclaimed(0),
@@ -96,9 +105,15 @@ export function modelsGivingWay({ models }: MachineLedger, to: MemoryClaimant): 
 export function ledgerWithout(ledger: MachineLedger, amounts: readonly ResourceClaim[] | 'shards'): MachineLedger {
   const copyOf = (use: MemoryUse): MemoryUse => ({ ...use, shardsMiB: amounts === 'shards' ? 0 : use.shardsMiB });
   const copy = { ...ledger, shards: new Set<ResourceClaim>(), main: copyOf(ledger.main), gpus: ledger.gpus.map(copyOf) };
-  if (amounts === 'shards') return Object.assign(copy, { cores: 0, diskMiB: 0, inputMiB: 0 });
+  if (amounts === 'shards') return Object.assign(copy, { cores: 0, coresOf: NO_CORES, diskMiB: 0, inputMiB: 0 });
   for (const amount of amounts) removeClaim(copy, amount);
   return copy;
+}
+
+/** The cores that are taken for an attempt of this side, or of neither. */
+export function takenCores({ cores, coresOf: { server, caller } }: MachineLedger, side?: CallSide): number {
+  if (side === undefined) return cores - Math.min(server, caller);
+  return cores - (side === 'server' ? caller : server);
 }
 
 /** What a further shard or model may take of one memory; negative if it is overcommitted. Other programs do not count against the limit. */
@@ -116,6 +131,9 @@ export function useOf({ main, gpus }: MachineLedger, gpu: number | null): Memory
 function count(ledger: MachineLedger, claim: ResourceClaim, sign: 1 | -1): void {
   const sum = claim.model === undefined ? 'shardsMiB' : 'modelsMiB';
   ledger.cores += sign * claim.cores;
+  // Sums of fractional cores would drift.
+  if (claim.side !== undefined)
+    ledger.coresOf = { ...ledger.coresOf, [claim.side]: Math.round(1e6 * (ledger.coresOf[claim.side] + sign * claim.cores)) / 1e6 };
   ledger.diskMiB += sign * claim.diskMiB;
   ledger.inputMiB += sign * (claim.inputMiB ?? 0);
   ledger.main[sum] += sign * claim.memoryMiB;

@@ -74,7 +74,8 @@ export async function readLimitedJobs(
           and a.state in (${stateList(STOPPED_STATES)}) and not a.end_confirmed and a.ended_at ${isRecent}
       ) as stopping,
       case when p.max_cores is null then 1 when j.spec -> 'build' is not null then 0 else coalesce((j.spec #>> '{resources,cores}')::float8, 1) end as cores,
-      case when t.max_gpus is null then 0 else coalesce((j.spec #>> '{resources,gpu,count}')::int, 0) end as gpus
+      case when t.max_gpus is null then 0 else coalesce((j.spec #>> '{resources,gpu,count}')::int, 0) end as gpus,
+      case when t.max_running is null then false else coalesce(j.spec -> 'server', j.spec -> 'forServer') is not null end as "servesModel"
     from jobs j left join leased l on l.job_id = j.id left join tenants t on t.name = j.tenant
       left join person_limits p on p.tenant = j.tenant and p.name = ${PERSON}
     where (j.state in ('queued', 'running', 'paused') or j.uses is not null and j.finished_at ${isRecent})

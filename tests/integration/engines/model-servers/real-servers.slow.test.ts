@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { type Desktop, startDesktop } from '#tests/support/desktop.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { hubFolder, hubModel, SMOL } from '#tests/support/hub-models.ts';
+import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 
 import { type ServedModel, servedModel } from './served-model.ts';
 
@@ -92,6 +93,25 @@ describe.each(['llama', 'transformers'] as const)('%s', (name) => {
     await desk.user('away');
     expect(await model.report()).toMatchObject({ state: 'stopped' });
   });
+});
+
+it('answers the OpenAI client in another tenant’s job, which has all slots before the server starts', async () => {
+  const { key } = await grid.client.createKey({ name: 'sales', tenant: 'sales', role: 'submitter' });
+  const script = `
+import openai
+client = openai.OpenAI(max_retries=0)
+for _ in range(2):
+    reply = client.chat.completions.create(model="llama", messages=[dict(role="user", content="${QUESTION}")], max_tokens=8, temperature=0)
+    print(reply.choices[0].message.content)`;
+  const args = ['run', '--no-workdir', '--grid-models', '--array', '1-4', '--pip', 'openai', '--', 'python', '-c', script];
+  const { code, stdout, stderr } = await runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: key });
+  expect([code, stdout.match(/Paris/g)?.length], stderr).toEqual([0, 8]);
+});
+
+it('fails a job that holds the GPU of the server that it calls, and names the cause', async () => {
+  const { code, stdout, stderr } = await servedModel(grid, 'llama').askFromJob(QUESTION, '--gpus', '1', '--retries', '1');
+  expect(code).not.toBe(0);
+  expect(stdout + stderr).toContain('hold the GPU or memory that the server needs');
 });
 
 it('two servers take turns on one GPU', async () => {
