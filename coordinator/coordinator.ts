@@ -45,9 +45,9 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     const backups = await openBackups(startup, storage);
     let hooks: GatewayHooks | undefined;
     const actors = await startActors(startup, storage, () => hooks);
-    const { gateway, audience, why } = await openGateway(startup, storage, actors, () => readMaintenance(startup, storage, backups));
+    const { gateway, audience, jobs } = await openGateway(startup, storage, actors, () => readMaintenance(startup, storage, backups));
     const address = (): string => options.advertise ?? listenUrl(listen, gateway.port, hostname(), tls === undefined ? 'http' : 'https');
-    hooks = { audience, revive: gateway.revive, address, why };
+    hooks = { audience, revive: gateway.revive, address, jobs };
 
     await gateway.listen(listen, options.port);
     if (tls === undefined && isExposed(listen)) log.warn({ listen }, UNENCRYPTED);

@@ -106,5 +106,5 @@ export async function openGateway(
   forGateway.actors.spawn({ id: 'waker', actor: wakerActor, restart: 'permanent', args: waking });
   if (renewCertificate !== undefined)
     forGateway.actors.spawn({ id: 'certificate', actor: certificateActor, restart: 'permanent', args: { renewCertificate, gateway, log } });
-  return { gateway, audience: waits.observing(gateway.audience), why: jobs.why };
+  return { gateway, audience: waits.observing(gateway.audience), jobs };
 }

@@ -47,8 +47,8 @@ import { pinPeer } from './tls.ts';
 export interface GatewayHooks extends Pick<Gateway, 'audience' | 'revive'> {
   /** Where other coordinators reach this one, once it listens. */
   address(): string;
-  /** Adds the queue, and what the devices lack, to the reasons for which a job waits. */
-  readonly why: JobService['why'];
+  /** Its reasons for a job's wait include the queue, and what the devices lack. */
+  readonly jobs: Pick<JobService, 'why'>;
 }
 
 export type Actors = Awaited<ReturnType<typeof startActors>>;
@@ -111,7 +111,8 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     services,
     audience,
     revive: (found) => gateway()?.revive(found) ?? null,
-    serverJobs: (): ServerJobs => new ServerJobs(services.store, { ...guarded, why: gateway()?.why ?? guarded.why }),
+    serverJobs: (): ServerJobs =>
+      new ServerJobs(services.store, { ...guarded, why: (...args) => (gateway()?.jobs ?? guarded).why(...args) }, grid.allPlacement),
     usageJournal: openUsageJournal(path.join(dataFolder, 'usage'), coordinatorId),
     randomBytes: (length) => randomBytes(length),
     peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },

@@ -27,7 +27,8 @@ export interface GenerationArgs {
   readonly tenant?: string;
   /** The device pools of the job that sent the prompt. Without them, the tenant's apply. */
   readonly pools?: readonly string[] | undefined;
-  readonly isFromJob?: boolean;
+  /** That job's id. */
+  readonly job?: string | undefined;
   /** The scopes of the caller's key. An error names no other model. */
   readonly modelScopes?: readonly string[] | undefined;
   /** If this model answers as the fallback of another: the device limits of the model that the client named. */

@@ -20,7 +20,7 @@ export class ReplicaRequest {
 
   /** @param watch reports the end of a pool to the generation, and returns a function that cancels the watch */
   constructor(owner: GenerationRef, args: GenerationArgs, watch: (ref: AnyRef) => () => void) {
-    const { work, usage, tenant = usage.tenant, pools, deviceLimits: limits, isProbe, isFromJob, readyOnly = false, priority = 0 } = args;
+    const { work, usage, tenant = usage.tenant, pools, deviceLimits: limits, isProbe, job, readyOnly = false, priority = 0 } = args;
     const request = 'request' in work ? work.request : undefined;
     const prompt = request && promptChain(request, tenant);
     this.#pool = args.pool;
@@ -31,7 +31,7 @@ export class ReplicaRequest {
         : { maxTokens: work.request.sampling.maxTokens };
     // A request that only checks the model's availability has a queue key of its own, so it does not wait behind its API key's requests.
     const key = isProbe === true ? `probe ${usage.apiKey}` : usage.apiKey;
-    this.#request = { owner, key, scope: { tenant, pools, limits }, prompt, priority, readyOnly, isProbe, isFromJob, ...size, ...images };
+    this.#request = { owner, key, scope: { tenant, pools, limits }, prompt, priority, readyOnly, isProbe, job, ...size, ...images };
     this.#watch = watch;
   }
 

@@ -136,8 +136,8 @@ export interface Acquirer {
   readonly usesVocabulary?: boolean | undefined;
   /** The request only asks whether a machine can serve the model. It may start a load, but takes no slot and waits for no machine. */
   readonly isProbe?: boolean | undefined;
-  /** A job has sent the request, and keeps its resources while it waits. */
-  readonly isFromJob?: boolean | undefined;
+  /** The job that has sent the request, and keeps its resources while it waits. */
+  readonly job?: string | undefined;
   /** The request's time in the queues of other pools. */
   readonly waitedMs?: number;
   /** The model's pools on other coordinators, which are asked in turn if this one has no replica available. */

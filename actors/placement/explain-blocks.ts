@@ -7,6 +7,7 @@ import type { Blocks, BlocksQuestion } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 import { RoomFinder } from './sharing/find-room.ts';
 import { comesFirst } from './sharing/line.ts';
+import { callersInTheWay } from './sharing/model-callers.ts';
 
 /** Counts the connected devices by the reason that keeps each from a shard. Null if this coordinator is not placing the job. */
 export function explainBlocks(placement: PlacementState, question: BlocksQuestion, at: number): Blocks | null {
@@ -47,6 +48,7 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
   const ahead = waiting.filter((other) => placement.shares.compete(other, job) && comesFirst(placement.shares, other, job));
   ahead.sort((a, b) => (comesFirst(placement.shares, a, b) ? -1 : 1));
   const models = busyNodes.flatMap((node) => modelsInTheWay(node, large ?? job.demand));
+  const callers = busyNodes.flatMap((node) => callersInTheWay(placement, job.demand, node));
   const holders = placement.held.countByJob(busy);
   for (const node of busyNodes)
     for (const { job: other } of placement.held.displaced.get(node) ?? []) holders.set(other, (holders.get(other) ?? 1) - 1);
@@ -59,6 +61,7 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     holders,
     ahead: ahead.map((other) => other.job),
     obstacles: new RoomFinder(placement).obstacles({ job, demand: large ?? job.demand, since: 0 }, busyNodes),
+    ...(callers.length > 0 && { callers }),
     ...(models.length > 0 && { models }),
     ...(idleSystems.size > 0 && { idleSystems }),
   };

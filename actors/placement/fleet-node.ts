@@ -236,6 +236,9 @@ export function readVitals(node: FleetNode, vitals: Vitals): void {
   node.tooHot = isTooHot(vitals, node.tooHot);
 }
 
+/** Sums of fractional cores are inexact. */
+export const CORES_TOLERANCE = 1e-6;
+
 export function freeCores(node: FleetNode, demand?: Demand): number {
   return Math.min(node.cores, node.ceilings.cores) - takenCores(node.ledger, demand && sideOn(node, demand));
 }

@@ -15,6 +15,7 @@ function sumByKey<K>(maps: readonly (ReadonlyMap<K, number> | undefined)[]): Map
 function mergeBlocks(answers: readonly (Blocks | null)[]): Blocks | null {
   const all = answers.filter((blocks) => blocks !== null);
   if (all.length === 0) return null;
+  const callers = all.flatMap((blocks) => blocks.callers ?? []);
   const obstacles = all.map((blocks) => blocks.obstacles).filter((list) => list !== undefined);
   return {
     reasons: sumByKey(all.map(({ reasons }) => reasons)),
@@ -25,6 +26,7 @@ function mergeBlocks(answers: readonly (Blocks | null)[]): Blocks | null {
     connected: all.flatMap(({ connected }) => connected),
     overQuota: all.some(({ overQuota }) => overQuota),
     ahead: [...new Set(all.flatMap(({ ahead = [] }) => ahead))],
+    ...(callers.length > 0 && { callers }),
     ...(obstacles.length > 0 && { obstacles: obstacles.some(({ length }) => length === 0) ? [] : [...new Set(obstacles.flat())] }),
   };
 }

@@ -74,6 +74,8 @@ export interface Blocks {
   readonly ahead?: readonly string[];
   /** Why no running work makes room. Empty if some will, and absent if no machine that could run the job is busy. */
   readonly obstacles?: readonly Obstacle[] | undefined;
+  /** For a model server: the jobs behind the obstacle `callers`. */
+  readonly callers?: readonly string[];
 }
 
 /** The attempts of a job. The `displaced` ones keep their `gpus`, but no `cores`. */

@@ -61,7 +61,7 @@ async function isAvailable(
     work: { request },
     usage: { tenant: by.tenant, apiKey: by.keyId },
     pools: by.pools,
-    isFromJob: by.job !== undefined,
+    job: by.job,
     deviceLimits: by.deviceLimits,
     ...waitingAs(tier),
     sink: { started() {}, text() {}, ended: () => resolve(true), failed: () => resolve(false), refused: () => resolve(false) },

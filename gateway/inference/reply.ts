@@ -185,7 +185,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
         usage: { tenant: by.tenant, apiKey: by.keyId },
         pools: by.pools,
-        isFromJob: by.job !== undefined,
+        job: by.job,
         modelScopes: by.models,
         deviceLimits: by.deviceLimits,
         sharesPrompt: choice > 0 || options.isPromptCharged === true,

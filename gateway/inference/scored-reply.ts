@@ -30,7 +30,7 @@ export function startScoredReply(args: Pick<GatewayArgs, 'generate' | 'randomId'
       work: { task: taskOf(request, scoring) },
       usage: { tenant: by.tenant, apiKey: by.keyId },
       pools: by.pools,
-      isFromJob: by.job !== undefined,
+      job: by.job,
       modelScopes: by.models,
       ...waitingAs(options.tier),
       sink: { ...tasks.sinkOf(index), values: ({ likelihoods = [] }) => void scored[index]?.push(...likelihoods) },

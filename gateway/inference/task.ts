@@ -51,7 +51,7 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
     work: { task: task.task },
     usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
     pools: call.by.pools,
-    isFromJob: call.by.job !== undefined,
+    job: call.by.job,
     modelScopes: call.by.models,
     deviceLimits: call.by.deviceLimits,
     lastResorts,

@@ -34,7 +34,7 @@ interface QuotaUser extends Pick<Resources, 'uses'> {
   /** 0 for an environment build, which is exempt from the person's limit because colleagues may wait for the same one. */
   readonly cores: number;
   readonly gpus: number;
-  /** A model server and its build are no running attempts of their tenant, whose shards may wait for them. */
+  /** A model server and its build do not count as running attempts of their tenant, whose shards may wait for them. */
   readonly servesModel?: boolean;
 }
 

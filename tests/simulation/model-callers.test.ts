@@ -27,6 +27,50 @@ describe('a model server', () => {
     expect([await grid.ends(calling), grid.running(server), grid.suspensions()]).toEqual([{ voted: 4, leased: 2 }, 1, 0]);
   });
 
+  it('starts beside its callers although a large job has reserved their machine', async () => {
+    const grid = await team({ slots: 4 });
+    await grid.run('ann', 4, HOUR, CALLS);
+    await grid.run('bob@sales', 1, HOUR, cores(2));
+    await grid.pass(MINUTE);
+    expect(grid.running(await grid.run('admin', 1, HOUR, serverFor('batch')))).toBe(1);
+  });
+
+  it('shares its cores with further callers while a suspended shard waits for them', async () => {
+    const grid = await team({ slots: 2 });
+    await grid.run('bob', 1, HOUR);
+    const calling = await grid.run('ann', 5, MINUTE, CALLS);
+    const server = await grid.run('admin', 1, HOUR, { ...SERVER, ...cores(2) });
+    await grid.pass(10 * MINUTE);
+    expect([await grid.ends(calling), grid.running(server)]).toEqual([{ voted: 5 }, 1]);
+  });
+
+  it('gets room although its tenant is above a lowered quota', async () => {
+    const grid = await team({ slots: 3 });
+    await grid.run('ann', 2, 9 * HOUR, CALLS);
+    await grid.run('bob@sales', 1, 9 * HOUR);
+    await grid.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxRunning: 1 }, 0);
+    await grid.pass(2 * HOUR);
+    const server = await grid.run('admin', 1, HOUR, { ...SERVER, ...cores(3) });
+    await grid.pass(MINUTE);
+    expect(grid.running(server)).toBe(1);
+  });
+
+  it('takes the GPU of one of two jobs with a single shard', async () => {
+    const grid = await team({ slots: 1, gpus: 1 }, { slots: 1, gpus: 1 });
+    for (const person of ['ann', 'bob']) await grid.run(person, 1, HOUR, { ...CALLS, ...GPU });
+    const server = await grid.run('admin', 1, HOUR, { ...SERVER, ...GPU });
+    await grid.pass(MINUTE);
+    expect(grid.running(server)).toBe(1);
+  });
+
+  it('does not blame a caller without a GPU for the lack of one', async () => {
+    const grid = await team({ slots: 2, gpus: 1 });
+    await grid.run('ann', 1, HOUR, CALLS);
+    const holder = await grid.run('bob', 1, HOUR, { ...CALLS, ...GPU });
+    const server = await grid.run('admin', 1, HOUR, { ...SERVER, ...GPU });
+    expect((await grid.blocks(server))?.callers).toEqual([holder]);
+  });
+
   it('leaves a quota of one shard to its caller', async () => {
     const grid = await team({ slots: 4 });
     await grid.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxRunning: 1 }, 0);
@@ -49,10 +93,10 @@ describe('a model server', () => {
 
   it.for([
     ['one machine', [{ slots: 2, gpus: 2 }]],
-    ['two machines', Array(2).fill({ slots: 1, gpus: 1 })],
+    ['two machines', Array.from({ length: 2 }, () => ({ slots: 1, gpus: 1 }))],
   ] as const)('takes the GPU of one of two callers on %s', async ([, machines]) => {
     const grid = await team(...machines);
-    const calling = await grid.run('ann', 2, 10 * MINUTE, { ...CALLS, ...GPU, ...RETRIES });
+    const calling = await grid.run('ann', 2, 10 * MINUTE, { ...CALLS, ...GPU });
     const server = await grid.run('admin', 1, 9 * HOUR, { ...SERVER, ...GPU });
     await grid.finish(calling, MINUTE);
     expect([await grid.ends(calling), grid.running(server)]).toEqual([{ released: 1, voted: 2 }, 1]);

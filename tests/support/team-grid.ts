@@ -72,10 +72,13 @@ export async function team(...servers: Server[]) {
       const byState = Map.groupBy(await office.store.attemptsOf(job, null), ({ state }) => state);
       return Object.fromEntries(Array.from(byState, ([state, { length }]) => [state, length]));
     },
-    async obstacles(job: string) {
+    async blocks(job: string) {
       const blocks = office.refs.placement.blocks({ job, shard: null, barred: new Map(), machineClass: null }, { timeoutMs: SECOND });
       await office.pass(1);
-      return (await blocks)?.obstacles;
+      return blocks;
+    },
+    async obstacles(job: string) {
+      return (await this.blocks(job))?.obstacles;
     },
   };
 }

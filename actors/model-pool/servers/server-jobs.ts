@@ -1,4 +1,6 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ReplicaPurpose, ServerFailure, ServerJob } from '#contract/inference/model-server.ts';
@@ -26,18 +28,20 @@ export interface OpenJob {
 export interface JobWait extends Required<Pick<ServerJob, 'reason'>> {
   readonly hasNoMachine: boolean;
   readonly isOverQuota?: boolean;
-  /** On how many of the busy machines the attempts that call models are in its way. */
-  readonly heldByCallers?: 'some' | 'all' | undefined;
+  /** Present if jobs that call models are in its way. It lists them if no machine can get room without their end. */
+  readonly callers?: readonly string[];
 }
 
 /** Submits, reads and cancels the jobs of model servers. The store has them, so all coordinators see the same, also after a restart. */
 export class ServerJobs {
   readonly #store: Services['store'];
   readonly #jobs: JobService;
+  readonly #placement: GridPlacement;
 
-  constructor(store: Services['store'], jobs: JobService) {
+  constructor(store: Services['store'], jobs: JobService, placement: GridPlacement) {
     this.#store = store;
     this.#jobs = jobs;
+    this.#placement = placement;
   }
 
   /** Each model counts as a person of its own, so that the limits of its admin do not apply. */
@@ -73,7 +77,8 @@ export class ServerJobs {
     const hasNoMachine = phase === 'waiting' ? !hasMachine : lacks !== undefined;
     const callers = queue?.obstacles.find(({ reason }) => reason === 'callers');
     if (callers === undefined) return { reason: text, hasNoMachine, isOverQuota: hold === 'quota' };
-    return { reason: callers.text, hasNoMachine, heldByCallers: queue?.obstacles.length === 1 ? 'all' : 'some' };
+    const blocks = await this.#placement.blocks({ job: id, shard: null, barred: new Map(), machineClass: null }, SLOW_ASK);
+    return { reason: callers.text, hasNoMachine, callers: (blocks?.obstacles?.length === 1 && blocks.callers) || [] };
   }
 
   /** Undefined unless the job has failed. */

@@ -35,7 +35,7 @@ const SETTLE_MS = 3_000;
 const REQUEST_WAIT_MS = 290_000;
 /** A job without a machine stays for `kept`, so that one can be woken or started for it. Requests wait only for `awaited`. */
 const NO_MACHINE_MS = { awaited: 15_000, kept: 300_000 };
-/** A job's request waits only this long for room that the job itself may hold. Running work would have made room by then. */
+/** A job's request waits only this long for room that the job itself holds. Running work would have made room by then. */
 const CALLER_WAIT_MS = 30_000;
 /** Coordinators that start a replica within one such period choose the same job id. */
 const ID_PERIOD_MS = 10_000;
@@ -144,7 +144,7 @@ export class ServerReplicas {
     const wish = { claimant: claimantOf(request), scope: request.scope };
     const job = this.#jobFor(wish);
     if (job?.hasNoMachine === true) return request.isProbe !== true && this.#now - job.submittedAt < NO_MACHINE_MS.awaited;
-    if (job?.heldByCallers === 'all' && request.isFromJob === true) return this.#now - job.submittedAt < CALLER_WAIT_MS;
+    if (job?.callers?.includes(request.job ?? '') === true) return context.clock.now() - request.since < CALLER_WAIT_MS;
     if (job === undefined) this.start(wish);
     return job !== undefined || !this.#isPaused;
   }
@@ -198,7 +198,7 @@ export class ServerReplicas {
     const { hosts } = this.#args;
     const job = this.#jobFor({ claimant: 'batch', scope });
     const refusal = `model ${hosts.model.name} cannot be served now`;
-    if (job?.heldByCallers !== undefined)
+    if (job?.callers !== undefined)
       return new GridError('UNREACHABLE', `${refusal}: ${HELD_BY_CALLERS.cause}`, { fix: HELD_BY_CALLERS.fix });
     const hasFailed = job === undefined && this.#isPaused;
     const machine = ['no connected machine', hosts.insideText(scope) ?? [], `can ${job?.phase === 'queued' ? 'build' : 'run'} its server`]

@@ -1,16 +1,16 @@
 import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 import type { Obstacle } from '#contract/jobs/why-pending.ts';
 
-import { slotsOf } from '../demand.ts';
-import { type FleetNode, without, withoutModels } from '../fleet-node.ts';
+import { type FleetNode, withoutModels } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
+import { callersInTheWay, isLastCaller } from './model-callers.ts';
 import { fits } from './reservations.ts';
-import { interruptionBar, isForModel, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack } from './rights.ts';
+import { interruptionBar, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack, type RoomUse, roomUseOf } from './rights.ts';
 import { borrowersToSuspend } from './sessions.ts';
-import { addUsage, jobParty, NO_USAGE, partyOf, personOf, type ShareUsage } from './shares.ts';
+import { addUsage, NO_USAGE, partyOf, personOf, type ShareUsage } from './shares.ts';
 
 /** The attempts that make room on one machine. */
 export interface RoomPlan {
@@ -40,7 +40,7 @@ interface Interruptible {
 /** Finds the attempts that should make room. A `Lender` is the work that waits for it. Changes nothing, and serves one review. */
 export class RoomFinder {
   readonly #fleet: Fleet;
-  readonly #machines = new Map<FleetNode, Partial<Record<'forModel' | 'forJob', Interruptible>>>();
+  readonly #machines = new Map<FleetNode, Partial<Record<RoomUse, Interruptible>>>();
   /** Kept for the further shards of a job, which ask with the same list of machines. */
   readonly #holders = new WeakMap<readonly FleetNode[], Partial<Record<Means, Holders>>>();
 
@@ -86,11 +86,12 @@ export class RoomFinder {
       const { node, jobInfo } = lease;
       if (!this.#mayInterrupt(waiter, 'release', lease, []))
         return jobInfo.tenant === job.tenant && jobInfo.priority > job.priority ? 'priority' : 'share';
-      const keepsProgress = !this.#mayRelease(lease) && !fits(this.#interruptibleOn(node, isForModel(waiter)).emptiest, waiter);
-      return interruptionBar(node, jobInfo.demand, isForModel(waiter)) ?? (keepsProgress ? 'progress' : 'share');
+      const keepsProgress =
+        !this.#mayRelease(lease, roomUseOf(waiter)) && !fits(this.#interruptibleOn(node, roomUseOf(waiter)).emptiest, waiter);
+      return interruptionBar(node, jobInfo.demand, roomUseOf(waiter)) ?? (keepsProgress ? 'progress' : 'share');
     };
     const obstaclesOn = (node: FleetNode): Obstacle[] =>
-      this.#areCallersInTheWay(waiter, node) ? ['callers'] : held.on(node).map(obstacleOf);
+      callersInTheWay(this.#fleet, waiter.demand, node).length > 0 ? ['callers'] : held.on(node).map(obstacleOf);
     const obstacles = new Set(nodes.flatMap(obstaclesOn));
     return obstacles.size === 0 ? undefined : [...obstacles];
   }
@@ -102,10 +103,10 @@ export class RoomFinder {
     isEnough: (suspended: readonly ChargedLease[], released: readonly ChargedLease[]) => boolean,
     waiter?: Lender,
   ): RoomPlan | undefined {
-    const isReleasable = (lease: ChargedLease): boolean => by === 'release' && this.#mayRelease(lease);
+    const isReleasable = (lease: ChargedLease): boolean => by === 'release' && this.#mayRelease(lease, roomUseOf(waiter));
     const isEnoughWith = (interrupted: readonly ChargedLease[], released: readonly ChargedLease[]): boolean =>
       isEnough(except(interrupted, released), released);
-    const { leases } = this.#interruptibleOn(node, isForModel(waiter));
+    const { leases } = this.#interruptibleOn(node, roomUseOf(waiter));
     const candidates = leases.filter((lease) => lease.displaced === undefined || isReleasable(lease));
     candidates.sort(
       (a, b) => Number(isReleasable(b)) - Number(isReleasable(a)) || this.#interruptionOrder(a.jobInfo, b.jobInfo, waiter?.job),
@@ -129,7 +130,7 @@ export class RoomFinder {
   /** The attempts with which a plan may begin, on the machines where these means could be enough. */
   #holdersOn(nodes: readonly FleetNode[], waiter: Lender, by: Means): Holders {
     const leasesOn = (node: FleetNode): readonly ChargedLease[] => {
-      const { leases, releasable, allSuspended, emptiest } = this.#interruptibleOn(node, isForModel(waiter));
+      const { leases, releasable, allSuspended, emptiest } = this.#interruptibleOn(node, roomUseOf(waiter));
       if (by === 'release') return releasable.length > 0 && fits(emptiest, waiter) ? releasable : [];
       return fits(allSuspended, waiter) ? leases : [];
     };
@@ -164,7 +165,7 @@ export class RoomFinder {
     function isEnough(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): boolean {
       const { slots } = freed([...suspended, ...released]);
       if (job.demand.isSession === true && !hasCoresWithout([...suspended, ...released])) return false;
-      const hasQuota = !needsQuota || shares.allows(tenant, slotsOf(job.demand) - slots, waiter.demand.gpus - freed(released).gpus);
+      const hasQuota = !needsQuota || shares.allows(job, 1 - slots, waiter.demand.gpus - freed(released).gpus);
       return hasQuota && fits(viewWithout(base, suspended, released), waiter);
     }
     return this.planOn(node, by, isEnough, waiter);
@@ -173,34 +174,11 @@ export class RoomFinder {
   #mayInterrupt(waiter: Lender, by: Means, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
     const { shares, reservations } = this.#fleet;
     const { job } = waiter;
-    if (job.demand.server !== undefined && this.#isLastCaller(lease, chosen)) return false;
+    if (job.demand.server !== undefined && isLastCaller(this.#fleet, lease, chosen)) return false;
     const lost = sumOf([lease, ...chosen.filter(({ jobInfo }) => partyOf(jobInfo, job) === partyOf(lease.jobInfo, job))]);
     const lender = waiter.lease === undefined ? reservations.collecting.get(lease.node) : waiter;
     if (lender?.job === job && mustGiveBack(shares, lender, lease, lost)) return true;
     return this.#mayTakeFrom(job, by, lease.jobInfo, lost) && (by !== 'loan' || (chosen.length === 0 && this.#isLoanDue(job, lease)));
-  }
-
-  /**
-   * Whether the attempt calls models, and none like it would keep running: of its job, or of at least its size on its machine. It might then
-   * never fit beside the server that takes its room, and the two would replace each other without end.
-   */
-  #isLastCaller(lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
-    const { node, job, jobInfo } = lease;
-    if (jobInfo.demand.callsModels !== true) return false;
-    const leaving = [lease, ...chosen];
-    if (this.#fleet.shares.usedBy(jobParty(job)).slots > sumOf(leaving.filter((other) => other.job === job)).slots) return false;
-    const { gpus, memoryMiB } = jobInfo.demand;
-    const staying = except(this.#interruptibleOn(node, true).leases, leaving).filter(({ displaced }) => displaced === undefined);
-    return !staying.some(({ jobInfo: { demand } }) => demand.callsModels === true && demand.gpus >= gpus && demand.memoryMiB >= memoryMiB);
-  }
-
-  /** Whether a model server gets room on the machine only once an attempt has ended that may be waiting for that server. */
-  #areCallersInTheWay(waiter: Lender, node: FleetNode): boolean {
-    if (!isForModel(waiter)) return false;
-    const leases = this.#fleet.held.on(node);
-    const others = leases.filter(({ claim }) => claim.side !== 'caller');
-    const base = without(node, node.ledger.models);
-    return fits(viewWithout(base, [], leases), waiter) && !fits(viewWithout(base, [], others), waiter);
   }
 
   #mayTakeFrom(job: PlaceableJob, by: Means, holder: PlaceableJob, lost: ShareUsage): boolean {
@@ -230,24 +208,24 @@ export class RoomFinder {
     return excessOf(a) - excessOf(b) || precedence(this.#fleet.shares, b, a);
   }
 
-  #mayRelease(lease: ChargedLease): boolean {
-    return mayRelease(lease, this.#fleet.now(), this.#fleet.times.young);
+  #mayRelease(lease: ChargedLease, use: RoomUse): boolean {
+    return mayRelease(lease, this.#fleet.now(), this.#fleet.times.young, use);
   }
 
-  #interruptibleOn(node: FleetNode, forModel = false): Interruptible {
+  #interruptibleOn(node: FleetNode, use: RoomUse = 'job'): Interruptible {
     const known = this.#machines.get(node) ?? {};
     this.#machines.set(node, known);
-    return (known[forModel ? 'forModel' : 'forJob'] ??= this.#findInterruptible(node, forModel));
+    return (known[use] ??= this.#findInterruptible(node, use));
   }
 
-  #findInterruptible(node: FleetNode, forModel: boolean): Interruptible {
+  #findInterruptible(node: FleetNode, use: RoomUse): Interruptible {
     const all = this.#fleet.held.on(node);
     // The room of an earlier plan is not free yet. An attempt with a queue behind it is about to end.
     const isLeaving = all.some((lease) => lease.isLeaving);
     const leases = all.filter(
-      ({ jobInfo, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, jobInfo.demand, forModel) === null,
+      ({ jobInfo, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, jobInfo.demand, use) === null,
     );
-    const releasable = leases.filter((lease) => this.#mayRelease(lease));
+    const releasable = leases.filter((lease) => this.#mayRelease(lease, use));
     const allSuspended = viewWithout(withoutModels(node), leases);
     const emptiest = releasable.length === 0 ? allSuspended : viewWithout(withoutModels(node), except(leases, releasable), releasable);
     return { leases: leases.sort(newestFirst), releasable, allSuspended, emptiest };

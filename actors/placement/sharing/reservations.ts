@@ -1,7 +1,16 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import { type Demand, slotsOf } from '../demand.ts';
-import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reservedOn, withoutModels } from '../fleet-node.ts';
+import {
+  awaitedLoad,
+  CORES_TOLERANCE,
+  fitsGpu,
+  type FleetNode,
+  freeCores,
+  freeMemoryMiB,
+  reservedOn,
+  withoutModels,
+} from '../fleet-node.ts';
 import { roomBlock } from '../hard-filters.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import type { LeaseTable } from '../lease-table.ts';
@@ -149,7 +158,7 @@ export class Reservations {
     if (lender.lease !== undefined && !this.#shares.mayResume(lender.job)) return false;
     if (endsLoanTo(lender, job)) return true;
     if (lendsTo(lender, job) || this.#comesBefore(node, lender, job)) return false;
-    if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job.tenant)) return false;
+    if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job)) return false;
     if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
     return fits(viewWithout(withoutModels(node), [], this.#runningOn(node)), lender);
   }
@@ -203,7 +212,9 @@ export function endsLoanTo({ lease }: Lender, job: PlaceableJob): boolean {
 export function leavesRoom(node: FleetNode, demand: Demand, lenders: readonly Lender[]): boolean {
   const all = [demand, ...lenders.map((lender) => lender.demand)];
   const sum = (amountOf: (one: Demand) => number): number => all.reduce((total, one) => total + amountOf(one), 0);
-  if ((slotsOf(demand) > 0 && node.freeSlots < sum(slotsOf)) || freeCores(node) < sum(({ cores }) => cores)) return false;
+  if (slotsOf(demand) > 0 && node.freeSlots < sum(slotsOf)) return false;
+  const sharedCores = freeCores(node, demand) - freeCores(node);
+  if (sharedCores < demand.cores - CORES_TOLERANCE && freeCores(node, demand) < sum(({ cores }) => cores)) return false;
   if (freeMemoryMiB(node) < sum((one) => reservedOn(node, one))) return false;
   return (
     demand.gpus === 0 ||

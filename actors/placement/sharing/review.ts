@@ -1,4 +1,3 @@
-import { slotsOf } from '../demand.ts';
 import { awaitedLoad, type FleetNode } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
@@ -133,7 +132,7 @@ export class SharingReview {
     if (request === wait.found.last) item.able = able;
     item.served += 1;
 
-    const hasQuota = fleet.shares.allows(job.tenant, slotsOf(demand), demand.gpus) && (!isFirst || fleet.shares.allowsCores(job));
+    const hasQuota = fleet.shares.allows(job, 1, demand.gpus) && (!isFirst || fleet.shares.allowsCores(job));
     const free = hasQuota ? able.find((node) => this.#hasOrAwaitsRoom(node, waiter)) : undefined;
     const plan = free !== undefined || able.some((node) => isBlockedByModels(node, demand)) ? undefined : this.#findRoom(waiter, able);
     if (plan !== undefined && !(confirmed.has(wait) && this.#mayApply(plan, job))) {
@@ -168,10 +167,10 @@ export class SharingReview {
     if (!isLoanOver && !this.#isPast(displaced.until)) return;
     displaced.isOverdue = isLoanOver;
     // Other attempts may have taken its part of a quota meanwhile.
-    if (!shares.allows(job.tenant) || !shares.mayResume(job)) displaced.cause ??= 'quota';
+    if (!shares.allows(job) || !shares.mayResume(job)) displaced.cause ??= 'quota';
     // Two coordinators must not use the same free cores of a person.
     if (shares.maxCores(job) < Infinity && !(shares.mayResume(job) && this.#options.mayTake(job))) return;
-    const hasQuota = displaced.cause !== 'quota' || shares.allows(job.tenant);
+    const hasQuota = displaced.cause !== 'quota' || shares.allows(job);
     const needsRoom = !hasQuota || !fits(node, waiter);
     if (needsRoom) {
       // Three parties that compete for different machines could take room in a circle, so the wait grows with each resumption.
@@ -219,7 +218,7 @@ export class SharingReview {
   #apply({ node, suspended, released, by }: RoomPlan, job?: PlaceableJob): void {
     const { held, shares } = this.#fleet;
     let cause: Displacement['cause'];
-    if (job !== undefined && !shares.allows(job.tenant, slotsOf(job.demand))) cause = 'quota';
+    if (job !== undefined && !shares.allows(job)) cause = 'quota';
     if (by === 'loan') cause = 'loan';
     for (const lease of suspended) held.displace(lease, { cause, roomKeptFor: job?.demand.isAwaited === true ? job : undefined });
     for (const lease of released) held.release(lease);

@@ -12,25 +12,28 @@ import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 /** Who may take room from whom (decision 0096). `holder` is the job that has the room, and `lost` is all that its party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
-export function interruptionBar(node: FleetNode, demand: Demand, forModel = false): Obstacle | null {
+export function interruptionBar(node: FleetNode, demand: Demand, use: RoomUse = 'job'): Obstacle | null {
   const { mayInterrupt, yieldsToModels, isSession, server } = demand;
   if (server !== undefined) return 'server';
   if (isSession === true) return 'session';
   if (!makesRoom(node.membership)) return 'pool';
   if (!node.displaces) return 'agentVersion';
-  return mayInterrupt || (forModel && yieldsToModels === true) ? null : 'effects';
+  return mayInterrupt || (use !== 'job' && yieldsToModels === true) ? null : 'effects';
 }
 
-/** Whether a model may wait for this work: its own load, which has no `waiter`, its server, or the build of that. */
-export function isForModel(waiter: Lender | undefined): boolean {
-  return waiter === undefined || waiter.job.demand.servesModel === true;
+/** What room is made for. `model` is a model's load, which has no `waiter`, or the build of its server. */
+export type RoomUse = 'job' | 'model' | 'server';
+
+export function roomUseOf(waiter: Lender | undefined): RoomUse {
+  if (waiter?.job.demand.server !== undefined) return 'server';
+  return waiter === undefined || waiter.job.demand.servesModel === true ? 'model' : 'job';
 }
 
 /** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */
-export function mayRelease(lease: ChargedLease, now: number, youngMs: number): boolean {
+export function mayRelease(lease: ChargedLease, now: number, youngMs: number, use: RoomUse): boolean {
   const { jobInfo, savedAt, displaced } = lease;
-  // A release would end the request for which the model is started, and the repeated shard would evict the model again.
-  if (!jobInfo.demand.mayInterrupt) return false;
+  // A caller without retries is repeated only for a server, for which no memory or GPU was kept free.
+  if (!jobInfo.demand.mayInterrupt && use !== 'server') return false;
   if (jobInfo.priority < 0 || ranMsOf(lease, now) < youngMs) return true;
   return savedAt !== undefined && (displaced?.since ?? now) - savedAt < youngMs + jobInfo.demand.checkpointMs;
 }

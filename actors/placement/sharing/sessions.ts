@@ -1,14 +1,11 @@
 import { makesRoom } from '#contract/pools/pool-rules.ts';
 
-import { type FleetNode, freeCores } from '../fleet-node.ts';
+import { CORES_TOLERANCE, type FleetNode, freeCores } from '../fleet-node.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
 import { personOf, type Shares } from './shares.ts';
 
 /** How placement treats interactive sessions (decision 0105). What a machine decides alone is in agent/interactive/policy/. */
-
-/** Sums of fractional cores are inexact. */
-const TOLERANCE = 1e-6;
 
 /** Whether the job is a session whose owner has none running. */
 export function isFirstSession(shares: Shares, job: PlaceableJob): boolean {
@@ -32,7 +29,7 @@ export function sessionClaim({ node, fence, jobInfo: { demand }, memory, usedMiB
 
 /** Whether more runs on the machine than it has room for, as when a session has ended its loan. */
 export function isOverbooked(node: FleetNode): boolean {
-  return node.freeSlots < 0 || freeCores(node) < -TOLERANCE;
+  return node.freeSlots < 0 || freeCores(node) < -CORES_TOLERANCE;
 }
 
 /** The attempts to suspend on an overbooked machine: the first `candidates` that are enough, or else all of them. */

@@ -187,12 +187,13 @@ export class Shares {
     return this.usedBy(sessionsParty(job)).cores + this.#coresToResume(job) <= this.maxCores(job);
   }
 
-  /** Whether the tenant's quotas allow this many more running attempts and GPUs. Queued attempts do not count here, unlike in the store. */
-  allows(tenant: string, slots = 1, gpus = 0): boolean {
+  /** Whether its tenant's quotas allow the job this many more running attempts and GPUs. Unlike in the store, queued ones do not count. */
+  allows({ tenant, demand }: PlaceableJob, slots = 1, gpus = 0): boolean {
     const { maxRunning = null, maxGpus = null } = this.#policies.get(tenant) ?? {};
     if (maxRunning === null && maxGpus === null) return true;
     const used = this.usedBy(tenant);
-    return used.slots + slots <= (maxRunning ?? Infinity) && (gpus <= 0 || used.gpus + gpus <= (maxGpus ?? Infinity));
+    const hasSlots = demand.servesModel === true || used.slots + slots <= (maxRunning ?? Infinity);
+    return hasSlots && (gpus <= 0 || used.gpus + gpus <= (maxGpus ?? Infinity));
   }
 
   /** Whether some machines are open to both jobs. */

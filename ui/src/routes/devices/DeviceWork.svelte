@@ -2,6 +2,7 @@
   import type { DeviceActivity } from '#contract/api/history.ts';
   import type { DeviceSummary } from '#contract/api/live.ts';
   import { layersText } from '#contract/inference/split-plan.ts';
+  import { isServerJob } from '#contract/jobs/private-job.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { jobHref, modelHref } from '../../app/links.ts';
@@ -16,8 +17,10 @@
 
   const MAX_LISTED = 32;
   const nameOf = (job: string): string => jobs.current.rows.find(({ id }) => id === job)?.name ?? job;
+  const servers = $derived(activity.attempts.filter(({ job }) => isServerJob(job)));
+  const inSlots = $derived(activity.attempts.filter(({ job }) => !isServerJob(job)));
   /** Short shards are leased ahead. The oldest leases have the slots, and the others wait for them. */
-  const running = $derived(activity.attempts.slice(0, device.slots ?? undefined));
+  const running = $derived([...servers, ...inSlots.slice(0, device.slots ?? undefined)]);
   const queued = $derived(activity.attempts.length - running.length);
   const models = $derived(device.models.filter(({ state }) => state !== 'offered'));
   const completions = $derived(device.completions ?? 0);
