@@ -54,6 +54,16 @@ def test_each_existing_file_is_reported_once(tmp_path: Path, recwarn: pytest.War
     assert texts(recwarn)[2:] == ['a call found no c.db on its worker. To send your files, add Executor(files=["c.db"]).']
 
 
+def test_a_file_is_missed_although_another_was_sent_from_above_the_project(tmp_path: Path, recwarn: pytest.WarningsRecorder) -> None:
+    project = Project(tmp_path, "a.txt", "../rates.txt", ".mypy_cache/b")
+    inputs = Inputs(project.folder, ["../rates.txt"], ())
+    inputs.place({})
+    project.missed = MissedFiles(lambda: project.record, inputs.origin, project.outputs, Options(cwd=project.folder))
+    cwd = f"{record.MIRROR}/project"
+    project.observe(made=[cwd], missing=[f"{cwd}/a.txt", f"{cwd}/.mypy_cache/b"])
+    assert [text.partition("files=")[2] for text in texts(recwarn)] == ['["a.txt"]).']
+
+
 def test_delivered_and_later_files_are_not_missed(tmp_path: Path, recwarn: pytest.WarningsRecorder) -> None:
     project = Project(tmp_path, "out/1.txt", "later.txt")
     project.outputs.written[project.folder / "out/1.txt"] = b""

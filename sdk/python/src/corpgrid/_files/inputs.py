@@ -13,10 +13,8 @@ from .._errors import NotReproducibleWarning, warn
 from .._program.secrets import is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import literal_start
-from .record import Origin
+from .record import MIRROR, Origin
 
-_MIRROR = ".corpgrid-files"
-"""Holds the files unless they and the user's modules are all below the client's working directory, which is then the worker's."""
 _MAX_FOLDERS = 1000
 _MAX_OUTPUT_BYTES = 64 * 2**20
 
@@ -78,7 +76,7 @@ class Inputs:
         named = list(self._named(False))
         folders = [cwd, *([script] if any(path.is_relative_to(script) for path in named) else [])]
         base = Path(os.path.commonpath([*folders, *(path if path.is_dir() else path.parent for path in named)]))
-        top = Path() if {base, *code} == {cwd} else Path(_MIRROR)
+        top = Path() if {base, *code} == {cwd} else Path(MIRROR)
         self.origin = _origin_of(cwd, base, [*code, base.parent] if top.name else [cwd], [*files, *own_files.values()])
 
         def place_of(path: Path) -> str:
@@ -112,7 +110,7 @@ class Inputs:
 
 def _origin_of(cwd: Path, mirrored: Path, tops: list[Path], sent: Iterable[Path]) -> Origin:
     """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
-    places = [(f"{_MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
+    places = [(f"{MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
     return Origin(cwd, places, set(sent))
 
 

@@ -21,6 +21,8 @@ from .._program.imports import loaded_sources
 from .._scan_cache import read_scans, write_scans
 from .local_disk import LocalDisk
 
+MIRROR = ".corpgrid-files"
+"""Holds the files unless they and the user's modules are all below the client's working directory, which is then the worker's."""
 _GIT = re.compile(r"(^|/)\.git(/|$)")
 _PROGRAM_OR_SETTING = re.compile(r"/(usr/(local/)?)?s?bin/[^/]+$|/etc/")
 _SYSTEM = re.compile(r"/(usr|s?bin|lib\w*|etc|var|proc|sys|dev|run)/|/[^/]*$")
@@ -61,7 +63,8 @@ class MissFinder:
         """Examines each observation once. A file that is newer than `sent_at` would have been missing locally too."""
         present = {each["subject"] for each in record["observations"] if each["kind"] == "present"}
         uses_git = any(each["kind"] == "started" and each["subject"].rpartition("/")[2] == "git" for each in record["observations"])
-        made = tuple(f"{each['subject']}/" for each in record["observations"] if each["kind"] == "made")
+        folders = [each["subject"] for each in record["observations"] if each["kind"] == "made"]
+        made = tuple(f"{folder}/" for folder in folders if not self._holds_project(folder))
         misses: list[Miss] = []
         for each in record["observations"]:
             kind = each["kind"]
@@ -77,6 +80,10 @@ class MissFinder:
                     if min(status.st_mtime, status.st_ctime) <= sent_at and self._may_matter(miss):
                         misses.append(miss._replace(is_private=self._disk.is_private(miss.path)))
         return misses
+
+    def _holds_project(self, subject: str) -> bool:
+        """The worker itself makes its working directory if no file was sent there."""
+        return any(self._origin.project.is_relative_to(miss.path) for miss in self._candidates(subject))
 
     def _candidates(self, subject: str) -> Iterator[Miss]:
         # The home of a sandbox is also its /tmp.
@@ -94,7 +101,8 @@ class MissFinder:
     def _existing(self, subject: str) -> list[Miss]:
         if re.search(r"//|(^|/)\.\.(/|$)", subject) or (os.name == "nt" and re.search(r"[\\:]", subject)):
             return []
-        if subject.endswith("pyvenv.cfg") or shared_pattern("toolCache").search(subject) or shared_pattern("machineState").search(subject):
+        is_cache = shared_pattern("toolCache").search(f"{subject}/".removeprefix(f"{MIRROR}/"))
+        if subject.endswith("pyvenv.cfg") or is_cache or shared_pattern("machineState").search(subject):
             return []
         return [miss for miss in self._candidates(subject) if self._disk.find(miss.path)][:1]
 
