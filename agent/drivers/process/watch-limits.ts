@@ -55,6 +55,8 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
   const untilFullMs = (bytes: number): number => within(((memory?.limitBytes ?? limits.memoryMiB * MIB) - bytes) / GROWTH_BYTES_PER_MS);
   let peakBytes = 0;
   let lastBytes = 0;
+  /** The container's time until it is full at the start of the last sample; 0 if that sample was quick. */
+  let beforeSlowSampleMs = 0;
 
   async function checkProcesses(): Promise<number> {
     const since = clock.now();
@@ -72,13 +74,14 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
   /**
    * Returns the delay until the next check: at most a quarter of the time in which the agent's container could run out of memory.
    * A sample of many processes that allocate waits for the memory lock of each, long enough for them to fill the container. They are then
-   * suspended for the rest of the sample.
+   * suspended for the rest of the sample, and from the start of the next, whose synchronous reads would delay the suspension.
    */
   async function checkWithinContainer(): Promise<number> {
     if (groupKill === null) return checkProcesses();
     const firstMs = groupKill.untilFullMs();
     let containerMs = firstMs;
-    let release: (() => void) | undefined;
+    const since = clock.now();
+    let release = firstMs < beforeSlowSampleMs * (1 - MAX_FILLED_SHARE) ? hold() : undefined;
     const holdIfFilling = async (): Promise<number> => {
       containerMs = groupKill.untilFullMs();
       if (containerMs < firstMs * (1 - MAX_FILLED_SHARE)) release ??= hold();
@@ -87,6 +90,7 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
     const guard = repeat(scheduler, MIN_INTERVAL_MS, holdIfFilling, failed);
     try {
       const ownMs = await checkProcesses();
+      beforeSlowSampleMs = clock.now() - since > MIN_INTERVAL_MS ? firstMs : 0;
       return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 4));
     } finally {
       await guard.stop();

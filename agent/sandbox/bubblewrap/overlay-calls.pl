@@ -42,6 +42,8 @@ sub serve_overlay {
       answer_call(0);
       next;
     }
+    # A later signal would continue a process that the rebuilder has stopped.
+    kill 'CONT', reverse splice @continuing;
     $rebuilder = fork;
     setpriority 0, $rebuilder, 19 if $rebuilder && $HAS_GROUP_KILL;
     if (!defined $rebuilder) { answer_call(0 + $!) }

@@ -257,7 +257,7 @@ sub run {
   until ($is_empty || $grace <= 0) {
     my @sources = (\*STDIN, $child_events, $rest ? () : values %pipes);
     my @entered_outputs = map { values %{ $_->{outputs} } } grep { $_->{may_report} > 0 } values %entered;
-    my $timeout = $rest || ($is_stopped || defined $status || $has_system_v ? $TICK_SECONDS : undef);
+    my $timeout = (@continuing && $CONTINUE_SECONDS) || $rest || ($is_stopped || defined $status || $has_system_v ? $TICK_SECONDS : undef);
     $rest = my $must_drain = 0;
     for my $source (readable($timeout, @sources, @entered_outputs)) {
       next if grep { $_ == $source } @entered_outputs;
@@ -265,13 +265,14 @@ sub run {
       if ($source != \*STDIN) { report($read_output->($source)); next }
       my ($command, @fields) = receive();
       if ($command eq 'signal') { kill $fields[0], @fields[1 .. $#fields] }
-      elsif ($command eq 'stop') { $is_stopped = 1; kill 'STOP', -1 }
-      elsif ($command eq 'continue') { $is_stopped = 0; kill 'CONT', -1 }
+      elsif ($command eq 'stop') { $is_stopped = 1; @continuing = (); kill 'STOP', -1 }
+      elsif ($command eq 'continue') { $is_stopped = 0; @continuing = (-1, $HAS_GROUP_KILL ? other_processes() : ()) }
       elsif ($command eq 'drain') { $must_drain = 1 }
       elsif ($command eq 'kill') { $grace = 0 }
       elsif ($command eq 'enter') { enter(\@environment, $folder, $file_limit, @fields); $reap->($WNOHANG) }
       else { tell_entered($command, @fields) }
     }
+    kill 'CONT', pop @continuing if @continuing && $grace > 0;
     serve_entered();
     serve_overlay() unless $is_empty;
     report(system_v_report($TICK_SECONDS)) if $has_system_v;
@@ -290,6 +291,7 @@ sub run {
     $grace -= $elapsed < $TICK_SECONDS ? $elapsed : $TICK_SECONDS unless $is_stopped;
   }
 
+  @continuing = ();
   my $leftovers = $is_empty ? 0 : grep { !is_entered($_) } other_processes();
   end_entered($_) for keys %entered;
   unless ($is_empty) { kill 'KILL', -1; $reap->(0) }

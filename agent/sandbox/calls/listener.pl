@@ -44,6 +44,11 @@ sub confine {
   call('close', $created);
 }
 
+# Under a group kill, a suspended command continues one process at a time, the last of this list first. If all woke together, each would
+# get a time slice before the agent, despite its low priority.
+my @continuing;
+my $CONTINUE_SECONDS = 0.002;
+
 sub accept_listener {
   my $control = "\0" x 24;
   call('recvmsg', fileno $from_commands, pack('x32 P Q x8', $control, length $control), $MSG_CMSG_CLOEXEC);

@@ -116,7 +116,8 @@ report('s', '');
 my ($grace, $is_stopped) = ($GRACE_SECONDS, 0);
 while (reap() && $grace > 0) {
   my $before = now();
-  my @ready = serve_until($is_stopped || defined $status ? $TICK_SECONDS : undef, [\*STDIN, $child_events]);
+  my $timeout = (@continuing && $CONTINUE_SECONDS) || ($is_stopped || defined $status ? $TICK_SECONDS : undef);
+  my @ready = serve_until($timeout, [\*STDIN, $child_events]);
   $grace -= now() - $before if defined $status && !$is_stopped;
   sysread $child_events, my $event, 128 if grep { $_ == $child_events } @ready;
   my ($command) = grep({ $_ == \*STDIN } @ready) ? receive() : '';
@@ -126,7 +127,9 @@ while (reap() && $grace > 0) {
   # Repeated, because a process that has not stopped yet can continue another one.
   descendants('STOP') if $is_stopped;
   # Listed first, because the list is exact only while no process runs.
-  kill 'CONT', reverse descendants() if $command eq 'continue';
+  @continuing = descendants() if $command eq 'continue';
+  @continuing = () if $is_stopped;
+  kill 'CONT', reverse splice @continuing, $HAS_GROUP_KILL ? -1 : 0 if @continuing;
 }
 my $leftovers = descendants();
 kill_all();

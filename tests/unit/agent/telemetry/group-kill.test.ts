@@ -69,3 +69,29 @@ it.each([
   await watch.stop();
   expect(events).toEqual(expected);
 });
+
+it.each([
+  [100, 0.9, ['sample', 'hold', 'sample']],
+  [100, 1, ['sample', 'sample']],
+  [1, 0.9, ['sample', 'sample']],
+])('after a sample of %i ms that leaves %f of the free memory, the steps are %j', async (sampleMs, left, expected) => {
+  const events: string[] = [];
+  let [now, freeMs] = [0, 100];
+  async function sample() {
+    events.push('sample');
+    now += sampleMs;
+    freeMs *= left;
+    return { memoryBytes: 0, exceeded: null };
+  }
+  const watched = {
+    tree: { sample },
+    limits: programLimits({ memoryMiB: 4096, timeoutSeconds: 60, outputMiB: 1 }),
+    scratch: { check: async () => null },
+    output: { resultBytes: () => 0 },
+    hold: () => void events.push('hold'),
+  } as unknown as Watched;
+  const { clock, scheduler } = realHost();
+  const watch = watchLimits({ clock: { ...clock, now: () => now }, scheduler }, watched, { marginBytes: 0, untilFullMs: () => freeMs });
+  await expect.poll(() => events.slice(0, expected.length)).toEqual(expected);
+  await watch.stop();
+});
