@@ -272,7 +272,7 @@ sub run {
       elsif ($command eq 'enter') { enter(\@environment, $folder, $file_limit, @fields); $reap->($WNOHANG) }
       else { tell_entered($command, @fields) }
     }
-    kill 'CONT', pop @continuing if @continuing && $grace > 0;
+    continue_due() if $grace > 0;
     serve_entered();
     serve_overlay() unless $is_empty;
     report(system_v_report($TICK_SECONDS)) if $has_system_v;

@@ -48,6 +48,13 @@ sub confine {
 # get a time slice before the agent, despite its low priority.
 my @continuing;
 my $CONTINUE_SECONDS = 0.002;
+my $continue_at = 0;
+
+sub continue_due {
+  return if !@continuing || $HAS_GROUP_KILL && now() < $continue_at;
+  $continue_at = now() + $CONTINUE_SECONDS;
+  kill 'CONT', reverse splice @continuing, $HAS_GROUP_KILL ? -1 : 0;
+}
 
 sub accept_listener {
   my $control = "\0" x 24;
@@ -95,7 +102,7 @@ sub serve_until {
   for my $round (1 .. $MAX_BURST) {
     my $ready = syscall $PPOLL, $polled, $count, $time, 0, 8;
     # The usual case is that only the main command's listener is ready. Its events are in byte 6.
-    last if $ready != 1 || !@listeners || vec($polled, 6, 8) != $POLLIN || $round == $MAX_BURST;
+    last if $ready != 1 || !@listeners || vec($polled, 6, 8) != $POLLIN || $round == $MAX_BURST || @continuing;
     $start //= now($CLOCK_PROCESS_CPUTIME);
     serve_call($listeners[0]);
     return if $is_held;

@@ -129,7 +129,7 @@ while (reap() && $grace > 0) {
   # Listed first, because the list is exact only while no process runs.
   @continuing = descendants() if $command eq 'continue';
   @continuing = () if $is_stopped;
-  kill 'CONT', reverse splice @continuing, $HAS_GROUP_KILL ? -1 : 0 if @continuing;
+  continue_due();
 }
 my $leftovers = descendants();
 kill_all();
