@@ -116,7 +116,7 @@ export interface Demand {
    * interrupted only if it allows retries.
    */
   readonly mayInterrupt: boolean;
-  /** The job's attempts may be suspended for a model, even without `mayInterrupt`. */
+  /** The job's attempts make room for a model, even without `mayInterrupt`. */
   readonly yieldsToModels?: boolean;
   /** The time between the job's checkpoints; 0 without any. */
   readonly checkpointMs: number;

@@ -32,6 +32,8 @@ export class Fleet {
   readonly aside = new SetAside();
   /** For jobs with persistent workers: the machines that got an attempt, or with `followsWorker` the one that voted last. */
   readonly workers = new WeakMap<PlaceableJob, WeakSet<FleetNode>>();
+  /** The indexes of each job's shards that have made room for a model server. */
+  readonly yieldedToServer = new WeakMap<PlaceableJob, Set<number>>();
   /** A moving average of the cores that GPU attempts request per GPU. */
   coresPerGpu = 8;
   /** The leases that this coordinator's machines hold. */

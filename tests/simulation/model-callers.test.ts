@@ -63,11 +63,23 @@ describe('a model server', () => {
     expect(grid.running(server)).toBe(1);
   });
 
-  it('does not blame a caller without a GPU for the lack of one', async () => {
-    const grid = await team({ slots: 2, gpus: 1 });
+  it('takes a caller’s GPU only once, although another job keeps running', async () => {
+    const grid = await team({ slots: 1, gpus: 1 }, { slots: 1, gpus: 1 });
+    await grid.run('ann', 1, 9 * HOUR, { ...CALLS, ...GPU });
+    await grid.pass(HOUR);
+    const calling = await grid.run('bob', 1, HOUR, { ...CALLS, ...GPU });
+    await grid.finish(await grid.run('admin', 1, MINUTE, { ...SERVER, ...GPU }), 10 * SECOND);
+    await grid.pass(5 * SECOND);
+    const server = await grid.run('admin', 1, MINUTE, { ...SERVER, ...GPU });
+    await grid.pass(MINUTE);
+    expect([await grid.ends(calling), await grid.obstacles(server)]).toEqual([{ released: 1, leased: 1 }, ['callers']]);
+  });
+
+  it.for([GPU, memory(10_000)])('does not blame a small caller for the lack of %j', async (needs) => {
+    const grid = await team({ slots: 2, gpus: 1, memoryMiB: 16_384 });
     await grid.run('ann', 1, HOUR, CALLS);
-    const holder = await grid.run('bob', 1, HOUR, { ...CALLS, ...GPU });
-    const server = await grid.run('admin', 1, HOUR, { ...SERVER, ...GPU });
+    const holder = await grid.run('bob', 1, HOUR, { ...CALLS, ...needs });
+    const server = await grid.run('admin', 1, HOUR, { ...SERVER, ...needs });
     expect((await grid.blocks(server))?.callers).toEqual([holder]);
   });
 

@@ -6,7 +6,7 @@ import type { Fleet } from '../fleet.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
-import { callersInTheWay, isLastCaller } from './model-callers.ts';
+import { callersInTheWay, isProtectedCaller } from './model-callers.ts';
 import { fits } from './reservations.ts';
 import { interruptionBar, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack, type RoomUse, roomUseOf } from './rights.ts';
 import { borrowersToSuspend } from './sessions.ts';
@@ -174,7 +174,7 @@ export class RoomFinder {
   #mayInterrupt(waiter: Lender, by: Means, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
     const { shares, reservations } = this.#fleet;
     const { job } = waiter;
-    if (job.demand.server !== undefined && isLastCaller(this.#fleet, lease, chosen)) return false;
+    if (job.demand.server !== undefined && isProtectedCaller(this.#fleet, lease, chosen)) return false;
     const lost = sumOf([lease, ...chosen.filter(({ jobInfo }) => partyOf(jobInfo, job) === partyOf(lease.jobInfo, job))]);
     const lender = waiter.lease === undefined ? reservations.collecting.get(lease.node) : waiter;
     if (lender?.job === job && mustGiveBack(shares, lender, lease, lost)) return true;

@@ -9,12 +9,13 @@ import { jobParty } from './shares.ts';
 /** A model server may need the GPU or memory of the attempts that call it. Jobs do not name their models, so any caller may be one. */
 
 /**
- * Whether the attempt calls models, and no shard of at least its size would keep doing so once it and `chosen` have made room. It might then
- * never fit beside the server, and the two would replace each other without end.
+ * Whether the attempt calls models and might never fit beside the server, so that the two would replace each other without end: its shard has
+ * made room before, or no caller of at least its size would keep running once it and `chosen` have made room.
  */
-export function isLastCaller({ jobs, shares }: Fleet, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
+export function isProtectedCaller({ jobs, shares, yieldedToServer }: Fleet, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
   const { callsModels, gpus, memoryMiB } = lease.jobInfo.demand;
   if (callsModels !== true) return false;
+  if (yieldedToServer.get(lease.jobInfo)?.has(lease.index) === true) return true;
   const leaving = [lease, ...chosen].filter(({ shareEntry }) => shareEntry?.usage.slots === 1);
   const isAsLarge = ({ demand }: PlaceableJob): boolean =>
     demand.callsModels === true &&
@@ -35,5 +36,8 @@ export function callersInTheWay({ held }: Fleet, demand: Demand, node: FleetNode
   const withCallers = viewWithout(without(node, node.ledger.models), [], others);
   const lack = roomBlock(withCallers, demand);
   if (lack === null || roomBlock(viewWithout(withCallers, [], callers), demand) !== null) return [];
-  return callers.flatMap(({ job, claim }) => (lack !== 'vram' || claim.gpus.length > 0 ? job : []));
+  const holders = [...new Set(callers.flatMap(({ job, claim }) => (lack !== 'vram' || claim.gpus.length > 0 ? job : [])))];
+  const ofOthers = (id: string): ChargedLease[] => callers.filter(({ job }) => job !== id);
+  const blockingAlone = holders.filter((id) => roomBlock(viewWithout(withCallers, [], ofOthers(id)), demand) !== null);
+  return blockingAlone.length > 0 ? blockingAlone : holders;
 }

@@ -216,12 +216,14 @@ export class SharingReview {
 
   /** `job` is absent for a model, and for a session that ends its loan. */
   #apply({ node, suspended, released, by }: RoomPlan, job?: PlaceableJob): void {
-    const { held, shares } = this.#fleet;
+    const { held, shares, yieldedToServer } = this.#fleet;
     let cause: Displacement['cause'];
     if (job !== undefined && !shares.allows(job)) cause = 'quota';
     if (by === 'loan') cause = 'loan';
     for (const lease of suspended) held.displace(lease, { cause, roomKeptFor: job?.demand.isAwaited === true ? job : undefined });
     for (const lease of released) held.release(lease);
+    for (const { jobInfo, index } of job?.demand.server === undefined ? [] : [...suspended, ...released])
+      yieldedToServer.set(jobInfo, (yieldedToServer.get(jobInfo) ?? new Set<number>()).add(index));
     this.#markChanged(node);
   }
 

@@ -35,7 +35,7 @@ export function allowsRepetition(spec: JobSpec): boolean {
   return !isInteractive(spec) && (!hasEffects(spec) || spec.maxFailures > 1);
 }
 
-/** Whether the job's only side effects are calls of the grid's models. Its shards are then suspended for the models that they wait for. */
+/** Whether the job's only side effects are calls of the grid's models. Its shards then make room for the models that they wait for. */
 export function yieldsToModels(spec: JobSpec): boolean {
   return spec.network?.grid === true && allowsRepetition({ ...spec, network: { ...spec.network, grid: false } });
 }
