@@ -97,39 +97,42 @@ koffi.load(ggml.registry, { global: true }).func('void ggml_backend_load_all_fro
 const library = koffi.load(path.join(PREFIX, 'lib/libwhisper.so'));
 // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller states the type of a C function
 const bind = <F>(prototype: string): F => library.func(prototype) as F;
-type Run = (model: Pointer, params: Params, samples: Float32Array, count: number) => Promise<number>;
+type Run = (model: Pointer, state: Pointer, params: Params, samples: Float32Array, count: number) => Promise<number>;
 type OfModel<T> = (model: Pointer) => T;
-type OfSegment<T> = (model: Pointer, segment: number) => T;
+type OfState<T> = (state: Pointer) => T;
+type OfSegment<T> = (state: Pointer, segment: number) => T;
 
 export const whisper = {
+  newState: bind<OfModel<Pointer | null>>('void *whisper_init_state(void *)'),
+  freeState: bind<OfState<void>>('void whisper_free_state(void *)'),
   defaults: bind<(strategy: number) => Params>('whisper_full_params whisper_full_default_params(int)'),
   /** The engine's own threads call the filter of the logits, and wait for the JavaScript thread, which must therefore not be blocked. */
-  run: promisify(library.func('int whisper_full(void *, whisper_full_params, const float *, int)').async) as Run,
-  decode: bind<(model: Pointer, tokens: Int32Array, count: number, past: number, threads: number) => number>(
-    'int whisper_decode(void *, const int32_t *, int, int, int)',
+  run: promisify(library.func('int whisper_full_with_state(void *, void *, whisper_full_params, const float *, int)').async) as Run,
+  decode: bind<(model: Pointer, state: Pointer, tokens: Int32Array, count: number, past: number, threads: number) => number>(
+    'int whisper_decode_with_state(void *, void *, const int32_t *, int, int, int)',
   ),
   isMultilingual: bind<OfModel<number>>('int whisper_is_multilingual(void *)'),
   startToken: bind<OfModel<number>>('int whisper_token_sot(void *)'),
   endToken: bind<OfModel<number>>('int whisper_token_eot(void *)'),
   firstTimeToken: bind<OfModel<number>>('int whisper_token_beg(void *)'),
   noSpeechToken: bind<OfModel<number>>('int whisper_token_nosp(void *)'),
-  language: bind<OfModel<number>>('int whisper_full_lang_id(void *)'),
+  language: bind<OfState<number>>('int whisper_full_lang_id_from_state(void *)'),
   languageCode: bind<(language: number) => string>('const char *whisper_lang_str(int)'),
-  segments: bind<OfModel<number>>('int whisper_full_n_segments(void *)'),
-  segmentStart: bind<OfSegment<number>>('int64_t whisper_full_get_segment_t0(void *, int)'),
-  segmentEnd: bind<OfSegment<number>>('int64_t whisper_full_get_segment_t1(void *, int)'),
-  tokens: bind<OfSegment<number>>('int whisper_full_n_tokens(void *, int)'),
-  token: bind<(model: Pointer, segment: number, token: number) => TokenData>(
-    'whisper_token_data whisper_full_get_token_data(void *, int, int)',
+  segments: bind<OfState<number>>('int whisper_full_n_segments_from_state(void *)'),
+  segmentStart: bind<OfSegment<number>>('int64_t whisper_full_get_segment_t0_from_state(void *, int)'),
+  segmentEnd: bind<OfSegment<number>>('int64_t whisper_full_get_segment_t1_from_state(void *, int)'),
+  tokens: bind<OfSegment<number>>('int whisper_full_n_tokens_from_state(void *, int)'),
+  token: bind<(state: Pointer, segment: number, token: number) => TokenData>(
+    'whisper_token_data whisper_full_get_token_data_from_state(void *, int, int)',
   ),
 };
 
 const vocabularySize = bind<OfModel<number>>('int whisper_n_vocab(void *)');
-const logits = bind<OfModel<Pointer>>('void *whisper_get_logits(void *)');
+const logits = bind<OfState<Pointer>>('void *whisper_get_logits_from_state(void *)');
 
 /** Valid until the next call of the engine. */
-export function logitsOf(model: Pointer): Float32Array {
-  return new Float32Array(koffi.view(logits(model), 4 * vocabularySize(model)));
+export function logitsOf(model: Pointer, state: Pointer): Float32Array {
+  return new Float32Array(koffi.view(logits(state), 4 * vocabularySize(model)));
 }
 
 export interface Callbacks {
@@ -177,7 +180,7 @@ export function loadModel(file: WhisperFile): Pointer {
   };
   const params = { ...bind<() => Params>('whisper_context_params whisper_context_default_params()')(), use_gpu: false };
   const init = bind<(from: Params, params: Params) => Pointer | null>(
-    'void *whisper_init_with_params(whisper_model_loader *, whisper_context_params)',
+    'void *whisper_init_with_params_no_state(whisper_model_loader *, whisper_context_params)',
   );
   const model = init(loader, params);
   if (model === null) throw new Error(`whisper.cpp cannot load the model: ${firstError.trim()}`);

@@ -36,6 +36,8 @@ export class SpeechModel {
   readonly #model: Pointer;
   readonly #tokens: readonly Uint8Array[];
   readonly #threads: number;
+  /** The engine's state while a piece is transcribed. */
+  #state: Pointer = 0n;
   #hasSkippedSpeech = false;
 
   constructor(path: string, threads: number) {
@@ -47,8 +49,16 @@ export class SpeechModel {
 
   async transcribe(audio: Int16Array, settings: PieceSettings): Promise<PieceReply> {
     this.#hasSkippedSpeech = false;
-    const reply = await this.#transcribe(audio, settings, false);
-    return this.#hasSkippedSpeech ? this.#transcribe(audio, settings, true) : reply;
+    // Beam search draws from a generator that only a new state seeds, so the text would otherwise depend on the worker's earlier pieces.
+    const state = whisper.newState(this.#model);
+    if (state === null) throw new Error('whisper.cpp cannot allocate the memory for a piece of audio');
+    this.#state = state;
+    try {
+      const reply = await this.#transcribe(audio, settings, false);
+      return this.#hasSkippedSpeech ? await this.#transcribe(audio, settings, true) : reply;
+    } finally {
+      whisper.freeState(state);
+    }
   }
 
   /** @param needsWords forbids annotations. The model then invents words for music. */
@@ -62,14 +72,14 @@ export class SpeechModel {
     let read = 0;
     let windows = 0;
     const endWindow = (): void => {
-      const count = whisper.segments(this.#model);
+      const count = whisper.segments(this.#state);
       if (count > read) segments.push(...this.#segmentsOfWindow(read, count, audio, sound, hasWords));
       read = count;
     };
     const mayBegin = (): boolean => {
       if (++windows === 1) return true;
       endWindow();
-      const reached = read === 0 ? 0 : whisper.segmentEnd(this.#model, read - 1) / TICKS_PER_SECOND;
+      const reached = read === 0 ? 0 : whisper.segmentEnd(this.#state, read - 1) / TICKS_PER_SECOND;
       return countSound(sound, frameAt(reached)) >= MIN_REST_FRAMES;
     };
     // The model leaves out a segment near the end of its window, which might be cut off, and writes only its start. No piece ends
@@ -92,25 +102,25 @@ export class SpeechModel {
   }
 
   async #run(audio: Int16Array, settings: Parameters<typeof whisper.run>[1]): Promise<void> {
-    // The engine's own test for no speech is off, because it reads logits that an earlier piece has left.
+    // The engine's own test for no speech is off, because it reads logits that an earlier step has left.
     const fixed = { n_threads: this.#threads, best_of: 5, print_progress: false, no_speech_thold: 2 };
     const params = { ...whisper.defaults(BEAM_SEARCH), ...fixed, ...settings };
     const samples = new Float32Array(audio).map((sample) => sample / 32_768);
-    const code = await whisper.run(this.#model, params, samples, samples.length);
+    const code = await whisper.run(this.#model, this.#state, params, samples, samples.length);
     if (code !== 0) throw new Error(`whisper.cpp failed with the code ${code} on ${samples.length / SAMPLE_RATE} s of audio`);
   }
 
   #language(): string {
-    return whisper.isMultilingual(this.#model) === 0 ? 'en' : whisper.languageCode(whisper.language(this.#model));
+    return whisper.isMultilingual(this.#model) === 0 ? 'en' : whisper.languageCode(whisper.language(this.#state));
   }
 
   /** The segments of the window that the engine has encoded last. */
   #segmentsOfWindow(from: number, to: number, audio: Int16Array, sound: Uint8Array, hasWords: boolean): PieceSegment[] {
-    const model = this.#model;
+    const state = this.#state;
     const found = Array.from({ length: to - from }, (_, n) => ({
-      start: whisper.segmentStart(model, from + n) / TICKS_PER_SECOND,
-      end: Math.min(whisper.segmentEnd(model, from + n) / TICKS_PER_SECOND, sound.length / FRAMES_PER_SECOND),
-      tokens: Array.from({ length: whisper.tokens(model, from + n) }, (_, i) => whisper.token(model, from + n, i)).flatMap((token) => {
+      start: whisper.segmentStart(state, from + n) / TICKS_PER_SECOND,
+      end: Math.min(whisper.segmentEnd(state, from + n) / TICKS_PER_SECOND, sound.length / FRAMES_PER_SECOND),
+      tokens: Array.from({ length: whisper.tokens(state, from + n) }, (_, i) => whisper.token(state, from + n, i)).flatMap((token) => {
         const bytes = this.#tokens[token.id];
         return bytes === undefined ? [] : { ...token, bytes, start: token.t0 / TICKS_PER_SECOND, end: token.t1 / TICKS_PER_SECOND };
       }),
@@ -135,8 +145,8 @@ export class SpeechModel {
   /** The model predicts this probability after the start token. */
   #noSpeechProbability(): number {
     const model = this.#model;
-    if (whisper.decode(model, Int32Array.of(whisper.startToken(model)), 1, 0, this.#threads) !== 0) return 0;
-    const logits = logitsOf(model);
+    if (whisper.decode(model, this.#state, Int32Array.of(whisper.startToken(model)), 1, 0, this.#threads) !== 0) return 0;
+    const logits = logitsOf(model, this.#state);
     const own = logits[whisper.noSpeechToken(model)] ?? -Infinity;
     return 1 / logits.reduce((sum, logit) => sum + Math.exp(logit - own), 0);
   }

@@ -87,6 +87,12 @@ describe('OpenAI’s client', () => {
     expect(await (await fetch(`${proxy.url}/api/tags`)).json()).toEqual({ models: [] });
   });
 
+  it('gets the same text for the same file, whatever the worker has heard before', async () => {
+    const sample = () => transcribe(short.file, { temperature: 1, response_format: 'verbose_json' });
+    const first = await sample();
+    for (let n = 0; n < 3; n++) expect(await sample()).toEqual(first);
+  });
+
   it('gets every format', async () => {
     const plain = await transcribe(short.file, { language: undefined });
     expect(plain).toEqual({ text: short.text, usage: { type: 'duration', seconds: Math.ceil(short.seconds) } });
