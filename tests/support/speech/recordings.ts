@@ -27,6 +27,8 @@ export const SILENT_WAV = Buffer.concat([WAV_HEADER, Buffer.alloc(2 ** 20)]);
 
 const PIPER = 'piper-tts==1.8.0';
 const VOICE = 'rhasspy/piper-voices/resolve/main/en/en_US/ljspeech/medium/en_US-ljspeech-medium.onnx';
+/** Piper's noise has no seed, so with it each machine would test another recording. */
+const NO_NOISE = ['--noise-scale', '0', '--noise-w-scale', '0'];
 const VOICE_RATE = 22_050;
 const run = promisify(execFile);
 
@@ -71,7 +73,7 @@ export async function speak(file: string, text: string, language: string): Promi
 
 /** The samples of each text, at the voice's rate. */
 async function synthesize(texts: readonly string[]): Promise<Buffer[]> {
-  const fileOf = (text: string): string => path.join(SPEECH_FOLDER, 'sentences', `${shortHash([VOICE, text])}.wav`);
+  const fileOf = (text: string): string => path.join(SPEECH_FOLDER, 'sentences', `${shortHash([VOICE, NO_NOISE, text])}.wav`);
   const missing = [...new Set(texts)].filter((text) => !existsSync(fileOf(text)));
   if (missing.length > 0) {
     const piper = await madeOnce('piper', installPiper);
@@ -79,7 +81,7 @@ async function synthesize(texts: readonly string[]): Promise<Buffer[]> {
     await rm(draft, { recursive: true, force: true });
     await mkdir(path.dirname(fileOf('')), { recursive: true });
     await writeFile(input, missing.join('\n'));
-    await run(path.join(piper, '.venv/bin/piper'), ['-m', path.join(piper, 'voice.onnx'), '-i', input, '-d', draft]);
+    await run(path.join(piper, '.venv/bin/piper'), ['-m', path.join(piper, 'voice.onnx'), '-i', input, '-d', draft, ...NO_NOISE]);
     // Piper names each line's file by a monotonic clock.
     const made = readdirSync(draft).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
     if (made.length !== missing.length) throw new Error(`piper made ${made.length} files of ${missing.length} lines`);
