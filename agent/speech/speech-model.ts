@@ -2,6 +2,7 @@ import { type PieceReply, type PieceSegment, type PieceSettings, SAMPLE_RATE } f
 
 import { countSound, FRAMES_PER_SECOND, levelsOf, soundOf } from './find-pieces.ts';
 import { BEAM_SEARCH, loadModel, logitsOf, type Pointer, whisper, withCallbacks } from './libwhisper.ts';
+import { withoutRepetitions } from './repetitions.ts';
 import { hasPitch } from './voice.ts';
 import { openWhisperFile } from './whisper-file.ts';
 import { wordsOf } from './words.ts';
@@ -27,6 +28,8 @@ const ANNOTATION = new RegExp(
 );
 /** Matches notes that stand for untranscribed speech, such as `(speaking in foreign language)`. */
 const SKIPPED_SPEECH = /speak|language|english|audible|indistinct|crosstalk/i;
+/** The model may write only this for a single spoken word. Tones and music get other annotations. */
+const BLANK = ' [BLANK_AUDIO]';
 
 const TICKS_PER_SECOND = 100;
 const frameAt = (seconds: number): number => Math.round(seconds * FRAMES_PER_SECOND);
@@ -98,7 +101,7 @@ export class SpeechModel {
       this.#run(audio, { ...params, initial_prompt: prompt === '' ? null : ` ${prompt}`, ...callbacks }),
     );
     endWindow();
-    return { language: language ?? this.#language(), segments };
+    return { language: language ?? this.#language(), segments: withoutRepetitions(segments) };
   }
 
   async #run(audio: Int16Array, settings: Parameters<typeof whisper.run>[1]): Promise<void> {
@@ -130,6 +133,8 @@ export class SpeechModel {
     const noSpeechProbability = this.#noSpeechProbability();
     if (noSpeechProbability > NO_SPEECH.minProbability && averageLogprob < NO_SPEECH.maxLogprob) return [];
     if (noSpeechProbability > MIN_PROBABILITY_WITHOUT_PITCH && !hasPitch(audio)) return [];
+    const isBlank = from === 0 && Buffer.concat(all.map(({ bytes }) => bytes)).toString() === BLANK;
+    this.#hasSkippedSpeech ||= isBlank && noSpeechProbability <= NO_SPEECH.minProbability;
     return found.flatMap(({ start, end, tokens: written }) => {
       const { tokens, annotations } = withoutAnnotations(written);
       this.#hasSkippedSpeech ||= annotations.some((annotation) => SKIPPED_SPEECH.test(annotation));

@@ -57,9 +57,9 @@ async function remains(): Promise<string[]> {
 }
 const untilErased = () => expect.poll(() => remains().catch(String), { timeout: 120_000, interval: 500 }).toEqual([]);
 
-/** Starts the long recording, and returns when its first piece has arrived. */
+/** Starts the long recording, and returns when its first piece has arrived. Without a language, the others start only then. */
 async function startLong(client = openai) {
-  const stream = await client.audio.transcriptions.create({ ...upload(long.file), stream: true });
+  const stream = await client.audio.transcriptions.create({ ...upload(long.file), language: undefined, stream: true });
   const events = stream[Symbol.asyncIterator]();
   const first = await events.next();
   return { stream, first: first.value, rest: { [Symbol.asyncIterator]: () => events } };
