@@ -339,8 +339,11 @@ describe('a transcription', () => {
       route.startsWith('/api/jobs/{id}') && 'get' in methods ? route : [],
     );
     expect(routes.length).toBeGreaterThan(15);
-    for (const route of routes)
-      await expect(grid.client.get(route.replace('{id}', id).replace('{index}', '0')), route).rejects.toMatchObject({ code: 'NOT_FOUND' });
+    for (const route of routes) {
+      const query = route.endsWith('{id}/input') ? `?sha256=${'0'.repeat(64)}` : '';
+      const unknownJob = { code: 'NOT_FOUND', message: expect.not.stringContaining('has no uploaded input') };
+      await expect(grid.client.get(route.replace('{id}', id).replace('{index}', '0') + query), route).rejects.toMatchObject(unknownJob);
+    }
     await expect(grid.client.post(`/api/jobs/${id}/results`, {})).rejects.toMatchObject({ code: 'NOT_FOUND' });
     const reader = { id: crypto.randomUUID(), spec: { version: 1, name: 'reader', run: ['cat'], shards: { count: 1 }, from: [id] } };
     await expect(grid.client.post('/api/jobs', reader)).rejects.toMatchObject({ code: 'NOT_FOUND' });
