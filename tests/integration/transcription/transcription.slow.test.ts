@@ -340,7 +340,7 @@ describe('a transcription', () => {
     );
     expect(routes.length).toBeGreaterThan(15);
     for (const route of routes) {
-      const query = route.endsWith('{id}/input') ? `?sha256=${'0'.repeat(64)}` : '';
+      const query = { '/api/jobs/{id}/input': `?sha256=${'0'.repeat(64)}`, '/api/jobs/{id}/output-batch': '?shards=0' }[route] ?? '';
       const unknownJob = { code: 'NOT_FOUND', message: expect.not.stringContaining('has no uploaded input') };
       await expect(grid.client.get(route.replace('{id}', id).replace('{index}', '0') + query), route).rejects.toMatchObject(unknownJob);
     }
