@@ -104,7 +104,7 @@ export class SpeechModel {
     return { language: language ?? this.#language(), segments: withoutRepetitions(segments) };
   }
 
-  async #run(audio: Int16Array, settings: Parameters<typeof whisper.run>[1]): Promise<void> {
+  async #run(audio: Int16Array, settings: Parameters<typeof whisper.run>[2]): Promise<void> {
     // The engine's own test for no speech is off, because it reads logits that an earlier step has left.
     const fixed = { n_threads: this.#threads, best_of: 5, print_progress: false, no_speech_thold: 2 };
     const params = { ...whisper.defaults(BEAM_SEARCH), ...fixed, ...settings };
