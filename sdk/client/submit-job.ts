@@ -35,6 +35,8 @@ export interface Uploaded {
 }
 
 export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnreachable' | 'signal'> {
+  /** Called for each job that the grid has accepted. It stays there even if a later one is not accepted. */
+  readonly onAccepted?: (job: JobSummary) => void;
   /** Called only if the jobs exist while the inputs of the first are still being uploaded. */
   readonly onStarted?: (jobs: JobSummary[]) => void;
   /** Called once, after the last upload. */
@@ -62,7 +64,11 @@ export async function submitPacked(
     const uploadRest = await uploadEarly(client, jobs, late, listener);
     const seconds = (performance.now() - startedAt) / 1_000;
     const upload = late.length > 0 || seconds >= NOTABLE_UPLOAD_SECONDS ? { seconds, continues: late.length > 0 } : undefined;
-    for (const job of jobs) submitted.push(await submitOne(client, job, listener, job === jobs[0] ? upload : undefined, uploadRest));
+    for (const job of jobs) {
+      const summary = await submitOne(client, job, listener, job === jobs[0] ? upload : undefined, uploadRest);
+      submitted.push(summary);
+      listener.onAccepted?.(summary);
+    }
     const [job] = jobs;
     if (job === undefined || reportUpload === undefined || !submitted.some(lacksInputs)) {
       await uploadRest();

@@ -160,6 +160,15 @@ describe('submit --out', () => {
     expect(await submit()).toMatchObject({ code: 2, stderr: expect.stringMatching(/jobs\.second\.from\[1\]: no job/) });
     expect(await grid.client.jobs()).toEqual(before);
   });
+
+  it('names the jobs that stay on the grid after a failed submission, and how to cancel them', async () => {
+    const { submit, corpgrid } = await project({ kept: { run: 'sleep 600' }, refused: { run: 'true', secrets: ['MISSING'] } });
+    const { code, stderr } = await submit();
+    expect([code, stderr]).toEqual([2, expect.stringMatching(/accepted 1 of the 2 jobs before the error: .*kept\n/)]);
+    const [, id = ''] = /run: corpgrid cancel (.*)/.exec(stderr) ?? [];
+    succeeded(await corpgrid('cancel', id));
+    expect(await grid.client.job(id)).toMatchObject({ state: 'cancelled' });
+  });
 });
 
 describe('the receipts of a pipeline', () => {

@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
-import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
+import { type SubmitListener, submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
 
 type Line = Pick<Progress, 'update' | 'end'>;
 
@@ -20,12 +20,13 @@ export class BackgroundUpload {
   #line: Line | undefined;
   #parts: Uploaded['parts'] = [];
 
-  constructor(client: GridClient, jobs: readonly PackedJob[]) {
+  constructor(client: GridClient, jobs: readonly PackedJob[], onAccepted?: SubmitListener['onAccepted']) {
     this.done = submitPacked(client, jobs, {
       signal: this.#stopped.signal,
       onBytes: (done, total) => this.#line?.update(`uploading ${sizeText(done)} of ${sizeText(total)}`),
       onUnreachable: () => this.#line?.update('the grid does not answer, trying again ...'),
       onWarning: (text) => note(`warning: ${text}`),
+      onAccepted,
       onStarted: (submitted) => this.#onStarted?.(submitted),
       onUploaded: ({ parts }) => {
         this.#parts = parts;

@@ -6,7 +6,7 @@ import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
 import { withMissed } from '#bin/terminal/missed-lines.ts';
-import { note, printJson } from '#bin/terminal/print.ts';
+import { note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -80,8 +80,11 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
   if (out !== undefined && options.wait) checkWritable({ out }, true);
   const jobs = await packFile(file, options, prefix, out);
   const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined || spec.when !== undefined);
-  const { submitted, upload } = await showSubmission(client, jobs, options.wait).catch(async (error: unknown) => {
+  const accepted: JobSummary[] = [];
+  const submission = showSubmission(client, jobs, options.wait, (job) => accepted.push(job));
+  const { submitted, upload } = await submission.catch(async (error: unknown) => {
     if (isPipeline && error instanceof GridError && error.status < 500) await withdraw(client, jobs);
+    else if (accepted.length > 0 && accepted.length < jobs.length) noteAccepted(accepted, jobs.length);
     throw error;
   });
   if (submitted.length === 1 && submitted[0]?.session !== undefined) return finishRun(client, submitted[0], options);
@@ -112,6 +115,13 @@ export async function followJobs(
   }
   noteFields(summaries.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
   for (const summary of summaries) exitFor(summary);
+}
+
+/** These jobs stay on the grid, so a second submission of the file would run them twice. */
+function noteAccepted(accepted: readonly JobSummary[], total: number): void {
+  const names = onOneLine(accepted.map(({ name }) => name).join(', '));
+  note(`the grid accepted ${accepted.length} of the ${total} jobs before the error: ${names}`);
+  note(`before you submit the file again, run: corpgrid cancel ${accepted.map(({ id }) => id).join(' ')}`);
 }
 
 /** Deletes the accepted steps of a pipeline after the grid has refused one. A failed step stays, so that its error can be read. */

@@ -10,7 +10,7 @@ import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { leftOutLines } from '#sdk/client/pack/packing.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { fieldsOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
-import { uploadJobs } from '#sdk/client/submit-job.ts';
+import { type SubmitListener, uploadJobs } from '#sdk/client/submit-job.ts';
 
 import { BackgroundUpload, noteParts, whileUploading } from './background-upload.ts';
 import { interruptible } from '../interruptible.ts';
@@ -76,10 +76,11 @@ export async function showSubmission(
   client: GridClient,
   packed: readonly PackedJob[],
   wait: boolean,
+  onAccepted?: SubmitListener['onAccepted'],
 ): Promise<{ readonly submitted: JobSummary[]; readonly upload?: BackgroundUpload }> {
   const jobs: PackedJob[] = [];
   for (const job of packed) jobs.push(job.spec.publish ? await (await import('./run/offer-continue.ts')).offerContinue(client, job) : job);
-  const upload = new BackgroundUpload(client, jobs);
+  const upload = new BackgroundUpload(client, jobs, onAccepted);
   const submitted = await step((update, end) => upload.untilSubmitted({ update, end }));
   for (const [n, { id, module }] of submitted.entries()) await protectInputs(jobs[n]?.locations ?? [], [id, module]);
   for (const { id, origin } of jobs) rememberOrigin(id, origin);
