@@ -55,6 +55,21 @@ sub names {
   return grep { $_ ne '.' && $_ ne '..' } readdir $folder;
 }
 
+# Lists parents before their children, whatever their ids. It signals each process before it lists its children, so that it cannot start
+# more meanwhile.
+sub descendants {
+  my ($signal, @found) = (shift, $$);
+  for (my $at = 0; $at < @found; $at++) {
+    kill $signal, $found[$at] if $signal && $at > 0;
+    for my $thread (names("/proc/$found[$at]/task")) {
+      open my $children, '<', "/proc/$found[$at]/task/$thread/children" or next;
+      push @found, split ' ', <$children>;
+    }
+  }
+  shift @found;
+  return @found;
+}
+
 sub contents {
   open my $file, '<', $_[0] or return '';
   sysread $file, my $text, 4096;

@@ -45,7 +45,7 @@ sub confine {
 }
 
 # Under a group kill, a suspended command continues one process at a time, the last of this list first. If all woke together, each would
-# get a time slice before the agent, despite its low priority.
+# get a time slice before the agent, despite its low priority. Children go first, so that a shell does not find its job stopped.
 my @continuing;
 my $CONTINUE_SECONDS = 0.002;
 my $continue_at = 0;

@@ -13,20 +13,11 @@ my @OUTPUTS = (20, 21);
 my ($supervisor, $main, $status, $made_link) = $$;
 my ($max_resident, $tasks) = (0, 0);
 
-# Signals each process before it lists its children, so that it cannot start more meanwhile.
-sub descendants {
-  my ($signal, @found) = (shift, $$);
+sub signal_all {
+  my ($signal) = @_;
   # One call signals the main process's group. It is skipped once that process is reaped, because the id may be reused.
-  kill $signal, -$main if $signal && $main && !defined $status;
-  for (my $at = 0; $at < @found; $at++) {
-    kill $signal, $found[$at] if $signal && $at > 0;
-    for my $thread (names("/proc/$found[$at]/task")) {
-      open my $children, '<', "/proc/$found[$at]/task/$thread/children" or next;
-      push @found, split ' ', <$children>;
-    }
-  }
-  shift @found;
-  return @found;
+  kill $signal, -$main if $main && !defined $status;
+  descendants($signal);
 }
 
 sub other_processes { descendants() }
@@ -45,7 +36,7 @@ sub reap {
   }
 }
 
-sub kill_all { while (reap()) { descendants('KILL'); select undef, undef, undef, 0.002 } }
+sub kill_all { while (reap()) { signal_all('KILL'); select undef, undef, undef, 0.002 } }
 
 END { if ($$ == $supervisor) { kill_all(); unlink $made_link if $made_link } }
 
@@ -125,7 +116,7 @@ while (reap() && $grace > 0) {
   if ($command eq 'drain') { report(take_record(), 'd', '') }
   elsif ($command) { $is_stopped = $command eq 'stop' }
   # Repeated, because a process that has not stopped yet can continue another one.
-  descendants('STOP') if $is_stopped;
+  signal_all('STOP') if $is_stopped;
   # Listed first, because the list is exact only while no process runs.
   @continuing = descendants() if $command eq 'continue';
   @continuing = () if $is_stopped;
