@@ -20,6 +20,8 @@ export interface TokenData {
 }
 
 export const BEAM_SEARCH = 1;
+/** `whisper.run` returns this if it cannot enlarge its cache, and has then freed the state itself. */
+export const NO_MEMORY_STATE_FREED = -7;
 const LOG_ERROR = 4;
 
 /** Calls run on a stack that koffi allocates, and the engine splits a prompt with a recursive regular expression. */

@@ -1,7 +1,7 @@
 import { type PieceReply, type PieceSegment, type PieceSettings, SAMPLE_RATE } from '#contract/speech/speech-shards.ts';
 
 import { countSound, FRAMES_PER_SECOND, levelsOf, soundOf } from './find-pieces.ts';
-import { BEAM_SEARCH, loadModel, logitsOf, type Pointer, whisper, withCallbacks } from './libwhisper.ts';
+import { BEAM_SEARCH, loadModel, logitsOf, NO_MEMORY_STATE_FREED, type Pointer, whisper, withCallbacks } from './libwhisper.ts';
 import { withoutRepetitions } from './repetitions.ts';
 import { hasPitch } from './voice.ts';
 import { openWhisperFile } from './whisper-file.ts';
@@ -60,7 +60,7 @@ export class SpeechModel {
       const reply = await this.#transcribe(audio, settings, false);
       return this.#hasSkippedSpeech ? await this.#transcribe(audio, settings, true) : reply;
     } finally {
-      whisper.freeState(state);
+      whisper.freeState(this.#state);
     }
   }
 
@@ -110,6 +110,8 @@ export class SpeechModel {
     const params = { ...whisper.defaults(BEAM_SEARCH), ...fixed, ...settings };
     const samples = new Float32Array(audio).map((sample) => sample / 32_768);
     const code = await whisper.run(this.#model, this.#state, params, samples, samples.length);
+    // Freeing a null state does nothing.
+    if (code === NO_MEMORY_STATE_FREED) this.#state = 0n;
     if (code !== 0) throw new Error(`whisper.cpp failed with the code ${code} on ${samples.length / SAMPLE_RATE} s of audio`);
   }
 

@@ -244,6 +244,7 @@ describe('files', () => {
     ['music', `${MELODY}:d=20`],
     ['hum', 'sine=frequency=50:duration=45'],
     ['bursts of noise', "anoisesrc=duration=10:amplitude=0.2:seed=1,volume='lt(mod(t,2),0.6)':eval=frame"],
+    ['a breath', 'anoisesrc=duration=0.8:amplitude=0.05:seed=900,bandpass=f=900:w=1,afade=t=in:d=0.4,afade=t=out:st=0.4:d=0.4'],
   ])('invents no text for %s', async (_name, source) => {
     await ffmpeg('-f', 'lavfi', '-i', source, at('quiet.wav'));
     expect(await transcribe(at('quiet.wav'))).toMatchObject({ text: '', warnings: [expect.stringContaining('No speech was found')] });
