@@ -2,7 +2,7 @@ import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts'
 import { startProxy } from '#tests/support/proxy.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from './benchmark.ts';
-import { compareCalls, measureOwnCalls } from './functions/calls.ts';
+import { compareCalls } from './functions/calls.ts';
 import { type Contender, CORES, startOnGrid, startPeer } from './functions/contender.ts';
 import { firstCall } from './functions/first-call.ts';
 import { usageOf } from './support/process-usage.ts';
@@ -68,13 +68,13 @@ async function measureGrid(sizes: Sizes, options: BenchmarkOptions) {
     const agent = await grid.startAgent('machine-0', { slots: CORES, dedicated: true });
     await grid.client.put(`/api/builders/${agent.device}`, {});
     const onOneMachine = async () => {
-      const calls = await measureOwnCalls(grid, options);
+      const compared = await compareCalls(grid, options);
       await using ours = startOnGrid(grid);
       await ours.step('workers', CORES);
       note('GridSearchCV');
       const search = await measureSearch(ours, sizes);
       note(`${sizes.streamed} calls`);
-      return { calls, search, ...(await measureMemory(ours, grid, agent, sizes)) };
+      return { compared, search, ...(await measureMemory(ours, grid, agent, sizes)) };
     };
     const measured = await onOneMachine();
     await agent.stop();
@@ -88,8 +88,7 @@ async function measureGrid(sizes: Sizes, options: BenchmarkOptions) {
 async function run(options: BenchmarkOptions): Promise<Findings> {
   const first = await firstCall.run(options);
   const sizes = options.quick ? QUICK : FULL;
-  const { calls, search, early, late, copies } = await measureGrid(sizes, options);
-  const compared = await compareCalls(calls, options);
+  const { compared, search, early, late, copies } = await measureGrid(sizes, options);
   const figures: Record<string, number> = {
     ...first.figures,
     ...compared.figures,
