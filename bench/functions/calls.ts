@@ -18,7 +18,7 @@ interface Speed {
   readonly roundTripMs: number;
 }
 
-type Round = Partial<Record<Name, Speed>>;
+type Round = Partial<Record<Name, Speed | undefined>>;
 
 async function measureCalls(contender: Contender, calls: number): Promise<Speed> {
   // These start every worker, and warm up the path of a single call.

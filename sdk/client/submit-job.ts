@@ -36,7 +36,7 @@ export interface Uploaded {
 
 export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnreachable' | 'signal'> {
   /** Called for each job that the grid has accepted. It stays there even if a later one is not accepted. */
-  readonly onAccepted?: (job: JobSummary) => void;
+  readonly onAccepted?: ((job: JobSummary) => void) | undefined;
   /** Called only if the jobs exist while the inputs of the first are still being uploaded. */
   readonly onStarted?: (jobs: JobSummary[]) => void;
   /** Called once, after the last upload. */
