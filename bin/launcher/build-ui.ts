@@ -134,8 +134,11 @@ export async function ensureUiBuilt(tell: (line: string) => void = () => {}, roo
   return true;
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
+async function main(): Promise<void> {
   const started = performance.now();
   await buildUi();
   process.stdout.write(`Built ${OUTPUT} in ${((performance.now() - started) / 1000).toFixed(1)} s\n`);
 }
+
+// The bundle of `up` contains this module, and cannot have a top-level `await`.
+if (process.argv[1] === fileURLToPath(import.meta.url)) void main();

@@ -87,9 +87,8 @@ async function unpack(compressed: Buffer, folder: string): Promise<string[]> {
   return files;
 }
 
-// `node open-package PACKAGE KEY FOLDER` unpacks the package and prints the path of its CLI, relative to the folder.
-if (import.meta.main) {
-  const [file = '', publicKey = '', folder = ''] = process.argv.slice(2);
+/** `node open-package PACKAGE KEY FOLDER` unpacks the package and prints the path of its CLI, relative to the folder. */
+async function main([file = '', publicKey = '', folder = '']: string[]): Promise<void> {
   try {
     const verified = verifyPackage(await readFile(file), publicKey);
     await verified.unpack(folder);
@@ -99,3 +98,6 @@ if (import.meta.main) {
     process.exitCode = 1;
   }
 }
+
+// The bundles of the servers contain this module, and cannot have a top-level `await`.
+if (import.meta.main) void main(process.argv.slice(2));

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
-import { BUNDLED_COMMANDS } from '#bin/launcher/run-bundle.js';
+import { BUNDLED_COMMANDS, findBundle, SERVER_COMMANDS } from '#bin/launcher/run-bundle.js';
 import { createProgram } from '#bin/program.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { newInstallation } from '#tests/support/new-installation.ts';
@@ -23,7 +23,19 @@ const BUNDLE = '.programs/cli/bundle.js';
 
 beforeAll(async () => {
   user = ordinaryUser();
-  await newInstallation(at(''), ['actors', 'agent', 'bin', 'contract', 'gateway', 'runtime', 'scripts', 'sdk', 'store', 'tsconfig.json']);
+  await newInstallation(at(''), [
+    'actors',
+    'agent',
+    'bin',
+    'contract',
+    'coordinator',
+    'gateway',
+    'runtime',
+    'scripts',
+    'sdk',
+    'store',
+    'tsconfig.json',
+  ]);
   cpSync(path.join(ROOT, 'package-lock.json'), at('package-lock.json'));
   // The real launcher could reinstall the packages, which this clone shares.
   writeFileSync(at('bin/launcher/with-node.js'), "console.log('launcher'); process.argv.splice(2, 1); await import('../corpgrid.ts');");
@@ -51,6 +63,38 @@ it('follows every edit, also with two starts at once and with the compile cache 
   expect((await Promise.all([start(), start()])).map(({ printed }) => printed.at(-1))).toEqual(['b', 'b']);
   cpSync(at('caches'), at('.programs/cli'), { recursive: true });
   expect(await start()).toMatchObject({ printed: 'b', processes: 0, usedCache: false });
+});
+
+it.each(SERVER_COMMANDS)(
+  'starts `%s` from a bundle that follows every edit, and from the sources with a preloaded module',
+  async (server) => {
+    const file = at(server === 'up' ? 'bin/commands/coordinator/run-up.ts' : 'bin/commands/agent/run-agent.ts');
+    const source = readFileSync(file, 'utf8');
+    /** Returns the edit's mark, and the file that it ran from. */
+    async function run(mark: string | undefined, env = {}): Promise<string[] | undefined> {
+      if (mark !== undefined) {
+        writeFileSync(file, `${source}console.log(new Error('${mark}').stack); process.exit();`);
+        utimesSync(file, 1, 1);
+      }
+      const { stdout } = await runCorpgrid([server], env, undefined, at('bin/corpgrid.ts'));
+      return /^Error: (\w)\n.*\/([\w.-]+):\d+:\d+/.exec(stdout)?.slice(1);
+    }
+    expect([await run('a'), await run(undefined), await run('b')]).toEqual(['a', 'a', 'b'].map((mark) => [mark, 'bundle.js']));
+    expect(await run(undefined, START_PROBE)).toEqual(['b', path.basename(file)]);
+  },
+);
+
+it.each(SERVER_COMMANDS)('can evaluate each chunk of the bundle of `%s` on its own, as a lazy import does', (server) => {
+  const code = findBundle(server, true)?.code ?? expect.unreachable('the bundle could not be built');
+  const script = `const [chunks, { pathToFileURL }] = [eval(fs.readFileSync(0, 'latin1')), require('node:url')];
+    const metaOf = (name) => ({ url: pathToFileURL(name).href, filename: path.resolve(name), dirname: path.resolve(name, '..') });
+    for (const first of Object.keys(chunks).filter((name) => !name.includes('optional-peer-dep'))) {
+      const loaded = new Map();
+      const load = (name) => (!loaded.has(name) && chunks[name]?.(loaded.set(name, {}).get(name), load, metaOf), loaded.get(name) ?? require(name));
+      load(first);
+    }
+    console.log(Object.keys(chunks).length);`;
+  expect(Number(execFileSync(process.execPath, ['-e', script], { cwd: ROOT, input: code, encoding: 'utf8' }))).toBeGreaterThan(5);
 });
 
 it('builds again after a killed build, and after the bundle was cut off', async () => {
