@@ -1,8 +1,10 @@
+import path from 'node:path';
 import { inspect, parseArgs } from 'node:util';
 
 import { GridError } from '#runtime/errors.ts';
 
 import { actors } from './actors.ts';
+import { runAgainst } from './against.ts';
 import { agents } from './agents.ts';
 import { array } from './array.ts';
 import { audit } from './audit.ts';
@@ -113,7 +115,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
 };
 
 const USAGE =
-  'usage: npm run bench -- NAME [--save] [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
+  'usage: npm run bench -- NAME [--save | --against CHECKOUT] [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
 
 function listing(): string {
   const width = Math.max(...Object.keys(BENCHMARKS).map((name) => name.length));
@@ -142,6 +144,7 @@ async function main(): Promise<number> {
       list: { type: 'boolean', default: false },
       quick: { type: 'boolean', default: false },
       save: { type: 'boolean', default: false },
+      against: { type: 'string' },
       part: { type: 'string' },
       machines: { type: 'string' },
       trace: { type: 'string' },
@@ -157,7 +160,11 @@ async function main(): Promise<number> {
     process.stderr.write(`${USAGE}\nThere are:\n${listing()}`);
     return 2;
   }
-  const { quick, part, trace, machines } = values;
+  const { quick, part, trace, machines, against } = values;
+  if (against !== undefined && values.save) {
+    process.stderr.write(`--save stores one run of one commit, so it cannot be used with --against\n${USAGE}`);
+    return 2;
+  }
   if (trace !== undefined && benchmark.readsTrace === undefined) {
     process.stderr.write(`${name} reads no trace\n${USAGE}`);
     return 2;
@@ -172,7 +179,14 @@ async function main(): Promise<number> {
     return 2;
   }
   const context = values.save ? describeRun(name, { quick: quick || undefined, part, trace, machines }) : undefined;
-  const findings = await benchmark.run({ quick, share, trace, machines, note: (text) => void process.stderr.write(`${text}\n`) });
+  const note = (text: string): void => void process.stderr.write(`${text}\n`);
+  const repeated = Object.entries({ part, machines, trace: trace && path.resolve(trace) }).flatMap(([option, value]) =>
+    value ? `--${option}=${value}` : [],
+  );
+  const findings =
+    against === undefined
+      ? await benchmark.run({ quick, share, trace, machines, note })
+      : runAgainst(against, [name, ...(quick ? ['--quick'] : []), ...repeated], note);
   const { figures, ratios, targets } = findings;
   const missed = missedOf(findings);
   process.stdout.write(table(findings));
