@@ -31,6 +31,7 @@ const RELEASES = [
   { commit: 'ea80240e', format: 4 },
   { commit: '1eaf9045', format: 5 },
   { commit: '87641a5f', format: 6 },
+  { commit: 'a21b99013', format: 7 },
 ];
 const countFiles = (folder: string) => ['run', '--no-workdir', '--cache', '--input', folder, '--', 'sh', '-c', 'find . -type f | wc -l'];
 const FAILS_ON_LINKS = 'find . -type f | wc -l; test {index} = 1 -o -z "$(find . -type l)"';
