@@ -7,6 +7,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 import { simulationFlags } from './bin/launcher/node-flags.js';
 import { secondsOf } from './scripts/testing/durations.ts';
+import { filesRunAlone } from './scripts/testing/groups.ts';
 
 // docs/internals/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much
 // slower machine.
@@ -30,13 +31,16 @@ const shared = { ...common, isolate: false };
 // Tests of servers and grids often wait, so one more worker keeps the cores busy.
 const waiting = { ...shared, maxWorkers: availableParallelism() + 1, sequence: { groupOrder: 1 } };
 const computing = { ...shared, maxWorkers: availableParallelism(), execArgv: simulationFlags(), sequence: { groupOrder: 2 } };
-const setUp = { setupFiles: ['tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
+const setUp = { setupFiles: ['tests/support/cpu-time.ts', 'tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
 const withGrids = { ...setUp, testTimeout: 600_000, hookTimeout: 600_000 };
 const GRID_SUITES = 'tests/{integration,conformance,faults,e2e,architecture}';
+const named = (glob: string): string[] => globSync(glob, { cwd: import.meta.dirname }).map((file) => file.replaceAll(path.sep, '/'));
 // In a shared worker, a module's mock would reach later files, and would miss the modules that earlier files have imported.
-const MOCKING = globSync('tests/**/*.test.ts', { cwd: import.meta.dirname })
-  .filter((file) => readFileSync(path.join(import.meta.dirname, file), 'utf8').includes('vi.mock('))
-  .map((file) => file.replaceAll(path.sep, '/'));
+const MOCKING = named('tests/**/*.test.ts').filter((file) =>
+  readFileSync(path.join(import.meta.dirname, file), 'utf8').includes('vi.mock('),
+);
+const SLOW_GRIDS = named(`${GRID_SUITES}/**/*.slow.test.ts`);
+const ALONE = filesRunAlone(SLOW_GRIDS);
 const withoutMocking = (...globs: string[]): string[] => [...globs, ...MOCKING.map((file) => `!${file}`)];
 
 /** Starts the longest files of each project first, so that no core idles at the end. Vitest knows no durations in a fresh clone. */
@@ -83,16 +87,18 @@ export default defineConfig({
         },
       },
       { test: { ...computing, ...withGrids, name: 'mocking', include: MOCKING, isolate: true } },
-      // These measure or inject faults under load, and their links and leases time out when another grid takes the cores.
+      // With more than two grids on two cores, links and leases time out.
       {
         test: {
           ...common,
           ...withGrids,
-          name: 'serial',
-          include: withoutMocking(`${GRID_SUITES}/**/*.slow.test.ts`),
-          fileParallelism: false,
+          name: 'paired',
+          include: withoutMocking(...SLOW_GRIDS.filter((file) => !ALONE.includes(file))),
+          maxWorkers: Math.min(2, availableParallelism()),
+          sequence: { groupOrder: 3 },
         },
       },
+      { test: { ...common, ...withGrids, name: 'serial', include: withoutMocking(...ALONE), fileParallelism: false } },
     ],
   },
 });

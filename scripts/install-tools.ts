@@ -5,7 +5,7 @@ import { installDebianPackages, installTool } from './testing/install.ts';
 import { orExit, select } from './testing/selection.ts';
 
 /**
- * `npm run tools -- NAME...` installs those tools of scripts/tools.ts. With `--full`, `--part K/N` or paths, it installs what
+ * `npm run tools -- NAME...` installs those tools of scripts/tools.ts. With paths, or options such as `--full`, it installs what
  * `npm test -- --ci` needs with the same arguments. `--list` only prints the names. It exits with 1 if a tool does not work afterwards.
  */
 

@@ -1,61 +1,48 @@
 import { spawn } from 'node:child_process';
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, globSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
+import { findBundle, SERVER_COMMANDS } from '#bin/launcher/run-bundle.js';
+import { ROOT } from '#runtime/programs/locations.js';
 import { installProgram } from '#runtime/programs/programs.js';
 import { reportWait } from '#runtime/programs/report-wait.js';
 
-import { type PytestResult, runPytest } from './python.ts';
-import { recordDurations } from './testing/durations.ts';
+import { runPytest } from './python.ts';
+import { checkOut, RUNS_FOLDER } from './testing/checkouts.ts';
+import { isSlow, recordDurations } from './testing/durations.ts';
 import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
 import { prepareCommands } from './testing/prepare-commands.ts';
 import { createScratch } from './testing/scratch.ts';
-import { orExit, select } from './testing/selection.ts';
+import { argumentsFor, orExit, select, takeOption, testFiles } from './testing/selection.ts';
+import { createRun, findRun, markEnd, store, triesOf } from './testing/stored-run.ts';
+import { lastResults, slowestFiles, summaryOf, total } from './testing/summary.ts';
 import type { Tool } from './testing/tool.ts';
 import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
 
 /**
- * `npm test`: without arguments the short tier, with `--ci` all quick files, and with `--full` the slow ones too (docs/internals/testing.md).
- * Other arguments go to Vitest. The Python client's quick tests run with `sdk/python`, and with `--ci` or `--full` alone.
- * The tests of commands always run, or fail. Tests that need another missing tool are counted as skipped, or as a failure if
- * CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
- * `--part K/N` runs one part of the files, and `--record` stores the durations by which they are divided.
+ * `npm test`: without arguments the short tier, with `--ci` all quick files, and with `--full` the slow ones too. docs/internals/testing.md
+ * describes the options; other arguments go to Vitest. The tests of commands always run, or fail. Tests that need another missing tool are
+ * counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  */
 
-interface VitestReport {
-  readonly numPassedTests: number;
-  readonly numFailedTests: number;
-  readonly numPendingTests: number;
-  readonly testResults: readonly {
-    readonly name: string;
-    readonly status: string;
-    readonly message: string;
-    readonly startTime: number;
-    readonly endTime: number;
-    readonly assertionResults: readonly { readonly status: string }[];
-  }[];
-}
-
-const ROOT = path.dirname(import.meta.dirname);
 const SLOW = 'tests/**/*.slow.test.ts';
-const SLOWEST_SHOWN = 10;
+const PYTHON_TESTS = 'sdk/python';
 const PROGRESS_MS = 30_000;
+/** The time that `--nightly` gives each test of repeated random faults. */
+const FAULT_SECONDS = '120';
 
-/** A file's time is from the start of its first test to the end of its last, so it lacks imports and the outermost hooks. */
-function printSlowest({ testResults }: VitestReport): void {
-  if (testResults.length <= SLOWEST_SHOWN) return;
-  const files = testResults.map(({ name, startTime, endTime }) => ({ name, ms: endTime - startTime })).sort((a, b) => b.ms - a.ms);
-  process.stdout.write('slowest files:\n');
-  for (const { name, ms } of files.slice(0, SLOWEST_SHOWN))
-    process.stdout.write(`${(ms / 1000).toFixed(1).padStart(7)} s  ${path.relative(ROOT, name)}\n`);
-}
+let isInterrupted = false;
 
-function record({ testResults }: VitestReport): void {
-  const whole = testResults.filter((file) => [file, ...file.assertionResults].every(({ status }) => status === 'passed'));
-  recordDurations(
-    Object.fromEntries(whole.map(({ name, startTime, endTime }) => [path.relative(ROOT, name), (endTime - startTime) / 1000])),
-  );
+/** Runs Node, and passes a signal on to it instead of exiting, so that the summary is still printed. */
+async function runNode(args: readonly string[], cwd: string, env: NodeJS.ProcessEnv): Promise<number> {
+  const child = spawn(process.execPath, args, { cwd, env, stdio: 'inherit' });
+  const interrupt = (): boolean => (isInterrupted = true) && child.kill('SIGINT');
+  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+  for (const signal of signals) process.on(signal, interrupt);
+  const code = await new Promise<number | null>((resolve) => child.once('exit', resolve));
+  for (const signal of signals) process.off(signal, interrupt);
+  return code ?? 1;
 }
 
 /** `files`: the selected files that are left out. `tests`: the tests of other files that skipped themselves. */
@@ -71,14 +58,28 @@ function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, test
   if (lines.length > 0) process.stdout.write(`Skipped (\`npm run tools -- NAME\` installs a tool):\n${lines.join('\n')}\n`);
 }
 
-const selection = orExit(() => select(process.argv.slice(2).filter((arg) => arg !== '--record')));
+const given = process.argv.slice(2);
+const revision = takeOption(given, '--commit').at(-1);
+if (revision !== undefined) {
+  const checkout = orExit(() => checkOut(revision));
+  process.stdout.write(`Testing the checkout ${checkout}\n`);
+  const variables = { ...process.env, TEST_RUNS: RUNS_FOLDER, NODE_COMPILE_CACHE: undefined };
+  process.exit(await runNode(['bin/launcher/with-node.js', 'scripts/test.ts', '--full', ...given], checkout, variables));
+}
+const asked = given.filter((arg) => !['--record', '--resume', '--full'].includes(arg));
+const resumed = given.includes('--resume') ? orExit(() => findRun(asked)) : undefined;
+const settings = resumed?.args ?? asked;
+const selection = orExit(() => select([...(resumed !== undefined || given.includes('--full') ? ['--full'] : []), ...settings]));
 const { isFull, files: selected, onlyInCi, hasPython, vitestArgs } = selection;
 const isShort = onlyInCi !== undefined;
+const isNightly = settings.includes('--nightly');
 const tools = [...new Set([...toolsFor(selected), ...orExit(() => toolsNamed(requiredTools()))])];
 for (const tool of tools) setVariable(tool);
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
-const reportFile = path.join(folder, 'report.json');
-const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
+process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+// Under root, the PostgreSQL of a fixture may run as another user.
+chmodSync(folder, 0o711);
+const run = resumed ?? orExit(() => createRun(settings, isFull ? undefined : folder));
 
 const obstacles = await prepareCommands(selected);
 for (const obstacle of obstacles) process.stdout.write(`${obstacle}\n`);
@@ -91,59 +92,87 @@ const missing = tools
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
 const leftOut = new Set(missing.flatMap(({ files }) => filesMatching(files, selected)));
 const excluded = [...leftOut, ...(onlyInCi ?? []), ...(isFull ? [] : [SLOW])];
+// Otherwise the first grids would all build them at once.
+if (isShort || selected.some(isSlow)) for (const server of SERVER_COMMANDS) findBundle(server, true);
 
-const args = [
-  vitest,
-  'run',
-  isShort ? '--reporter=minimal' : '--reporter=default',
-  '--reporter=json',
-  ...(isFull && selected.length > 1 ? ['--reporter=./scripts/testing/early-errors.ts'] : []),
-  `--outputFile.json=${reportFile}`,
-  ...excluded.map((pattern) => `--exclude=${pattern}`),
-  ...(vitestArgs ?? []),
-];
-const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', TEST_SCRATCH: isFull ? undefined : createScratch(), ...process.env };
+const env = {
+  CORPGRID_FRESH_SEEDS: isFull ? '1' : '0',
+  TEST_FAULT_SECONDS: isNightly ? FAULT_SECONDS : undefined,
+  TEST_SCRATCH: isFull ? undefined : createScratch(),
+  ...process.env,
+  TEST_SEED: String(run.seed),
+  TEST_FIXTURES: folder,
+  TEST_RUN_FILE: run.file,
+};
+
+async function runVitest(args: readonly string[] | null): Promise<number> {
+  if (args === null || isInterrupted) return 0;
+  const reporters = [`--reporter=${isShort ? 'minimal' : 'default'}`, '--reporter=./scripts/testing/result-reporter.ts'];
+  return runNode(
+    ['node_modules/vitest/vitest.mjs', 'run', ...reporters, ...excluded.map((each) => `--exclude=${each}`), ...args],
+    ROOT,
+    env,
+  );
+}
+
+async function testPython(): Promise<string> {
+  const began = performance.now();
+  const { output, ...counts } = await runPytest().catch((error: unknown) => ({
+    passed: 0,
+    failed: 1,
+    skipped: 0,
+    output: `${String(error)}\n`,
+  }));
+  if (!isInterrupted) store(run.file, { file: PYTHON_TESTS, ...counts, seconds: Math.round(performance.now() - began) / 1000 });
+  return output;
+}
+
+const earlier = triesOf(run);
+const isDue = (file: string): boolean => !leftOut.has(file) && (earlier.get(file)?.at(-1)?.isEdited ?? !earlier.has(file));
 const endReport = isShort ? reportWait(`running ${selected.length - leftOut.size} test files`, PROGRESS_MS) : undefined;
-const exited = new Promise<number>((resolve) => {
-  if (vitestArgs === null) resolve(0);
-  else spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).once('exit', (exit) => resolve(exit ?? 1));
-});
-const notRun = (output = ''): PytestResult => ({ passed: 0, failed: output === '' ? 0 : 1, skipped: 0, output });
+const exited = runVitest(resumed === undefined ? vitestArgs : argumentsFor(selected.filter(isDue), vitestArgs ?? []));
 // Beside Vitest, whose tests spend much of their time waiting.
-const pytest = hasPython ? await runPytest().catch((error: unknown) => notRun(`${String(error)}\n`)) : notRun();
+const pytestOutput = hasPython && isDue(PYTHON_TESTS) ? await testPython() : '';
 const code = await exited;
 endReport?.();
-if (pytest.output !== '') process.stdout.write(`pytest in sdk/python:\n${pytest.output}`);
-
-let passed = 0;
-let failed = unmet.length + obstacles.length;
-let skipped = 0;
-if (existsSync(reportFile)) {
-  const report = JSON.parse(readFileSync(reportFile, 'utf8')) as VitestReport;
-  if (!isShort) printSlowest(report);
-  if (process.argv.includes('--record')) record(report);
-  passed = report.numPassedTests;
-  skipped = report.numPendingTests;
-  // A file that failed to load has no tests to count, but is still a failure.
-  failed += report.numFailedTests + report.testResults.filter((f) => f.status === 'failed' && f.assertionResults.length === 0).length;
+const firstTries = triesOf(run);
+// Failed files explain an exit code of Vitest, unless it has also left files without a result.
+const isExplained = total(lastResults(firstTries), 'failed') > 0 && selected.every((file) => firstTries.has(file) || leftOut.has(file));
+const hasVitestFailed = code !== 0 && !isExplained;
+for (const [file, [first, second]] of isFull && selected.length > 1 ? firstTries : []) {
+  if (first?.failed === 0 || second !== undefined || !selected.includes(file) || isInterrupted) continue;
+  process.stdout.write(`Trying ${file} a second time, alone and with the same seed\n`);
+  await runVitest(argumentsFor([file], vitestArgs ?? []));
 }
-rmSync(folder, { recursive: true, force: true });
-if (code !== 0 && failed === 0) failed = 1;
-passed += pytest.passed;
-failed += pytest.failed;
-skipped += pytest.skipped;
-printSkipped(missing, leftOut, skipped);
+if (!isInterrupted) markEnd(run);
+
+const tries = triesOf(run);
+const results = lastResults(tries);
+if (pytestOutput !== '') process.stdout.write(`pytest in sdk/python:\n${pytestOutput}`);
+if (!isShort) process.stdout.write(slowestFiles(results));
+if (given.includes('--record')) {
+  const whole = results.filter(({ file, failed, skipped }) => failed + skipped === 0 && selected.includes(file));
+  recordDurations(Object.fromEntries(whole.map(({ file, seconds }) => [file, seconds])));
+}
+const passed = total(results, 'passed');
+const failed = total(results, 'failed') + unmet.length + obstacles.length + Number(hasVitestFailed || isInterrupted);
+const skipped = total(results, 'skipped') + leftOut.size;
+printSkipped(missing, leftOut, total(results, 'skipped'));
 if (isOwnGrade)
   process.stdout.write(
     'Commands ran in the grade "own", because this machine lacks the full sandbox. Skipped: bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands.\n',
   );
-skipped += leftOut.size;
 if (isShort)
   process.stdout.write(
     `${onlyInCi.length} longer test files and the Python client’s own tests did not run; \`npm test -- --ci\` adds them.\n`,
   );
-if (!isFull)
-  process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
+if (isFull) {
+  process.stdout.write(summaryOf(run, hasPython ? [...selected, PYTHON_TESTS] : selected, tries));
+  const others = testFiles().length - selected.length;
+  if (others > 0) process.stdout.write(`${others} other test files were not selected.\n`);
+} else process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
+if (isInterrupted)
+  process.stdout.write(`FAILED: the run was interrupted.${isFull ? ' The same command with --resume continues it.' : ''}\n`);
 for (const { name, check } of unmet)
   process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed; this check fails: ${check}\n`);
 for (const obstacle of obstacles) process.stdout.write(`FAILED: ${obstacle}\n`);

@@ -1,11 +1,13 @@
-# .ci/run on each push, and all tests each night. docs/reference/platforms.md has the status of this workflow.
+# .ci/run on each push. Each night, the nightly tests and the groups that the last day's commits call for; on Sundays, all tests.
+# docs/reference/platforms.md has the status of this workflow.
 name: test
 
 on:
   push:
   pull_request:
   schedule:
-    - cron: '17 1 * * *'
+    - cron: '17 1 * * 1-6'
+    - cron: '17 1 * * 0'
   workflow_dispatch:
 
 permissions:
@@ -27,10 +29,13 @@ jobs:
           persist-credentials: false
       - name: Allow the user namespaces of the sandbox
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Select the nightly tests
+        if: github.event.schedule == '17 1 * * 1-6'
+        run: echo "SELECTION=--nightly --changed-since $(git rev-list -1 --first-parent --before='36 hours ago' HEAD)" >> "$GITHUB_ENV"
       # The tests create namespaces and mount overlays, so the container is privileged and /tmp is a volume.
       - name: Run .ci/run on Debian 12
         env:
           FLAGS: ${{ matrix.part != 'quick' && format('--full --part {0}/{1}', matrix.part, strategy.job-total) || '' }}
         run: >-
           docker run --rm --init --privileged --shm-size 2g --env CI --volume /tmp --volume /var/tmp --volume "$PWD:/checkout:ro"
-          node:20.20.2-bookworm sh -c "cp -r /checkout /corpgrid && /corpgrid/.ci/run $FLAGS"
+          node:20.20.2-bookworm sh -c "cp -r /checkout /corpgrid && /corpgrid/.ci/run $FLAGS ${SELECTION:-}"

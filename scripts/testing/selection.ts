@@ -4,7 +4,9 @@ import path from 'node:path';
 import { messageOf } from '#runtime/errors.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
+import { changedSince } from './checkouts.ts';
 import { isShort, isSlow, secondsOf } from './durations.ts';
+import { filesOf, groupNamed, groupsCalledFor, nightlyFiles } from './groups.ts';
 
 /** What the arguments of `npm test` select. */
 export interface Selection {
@@ -42,31 +44,47 @@ export function divide(files: readonly string[], count: number, seconds = second
   return parts.map((part) => part.files);
 }
 
-/** @throws if `--part` is not followed by a valid K/N */
+/** Removes `NAME VALUE` and `NAME=VALUE` from the arguments, and returns the values. */
+export function takeOption(args: string[], name: string): string[] {
+  const at = args.findIndex((arg) => arg === name || arg.startsWith(`${name}=`));
+  if (at < 0) return [];
+  const value = args[at] === name ? args.splice(at, 2)[1] : args.splice(at, 1)[0]?.slice(name.length + 1);
+  return [value ?? '', ...takeOption(args, name)];
+}
+
+/** Vitest selects the files whose paths contain an argument, other than an option and its value. */
+const isFilter = (arg: string, at: number, args: readonly string[]): boolean =>
+  !arg.startsWith('-') && (arg.includes('/') || !/^-[^=]*$/.test(args[at - 1] ?? ''));
+
+/** Vitest's arguments for exactly these files, with the options of the given arguments. */
+export function argumentsFor(files: readonly string[], args: readonly string[]): string[] | null {
+  return files.length === 0 ? null : [...files, ...args.filter((arg, at) => !isFilter(arg, at, args))];
+}
+
+/** @throws for an unknown group or commit, and if `--part` is not followed by a valid K/N */
 export function select(args: readonly string[]): Selection {
-  const isFull = args.includes('--full');
-  const given = args
-    .filter((arg) => arg !== '--full' && arg !== '--ci')
-    .flatMap((arg) => (arg.startsWith('--part=') ? arg.split('=') : arg));
-  const part = given.includes('--part') ? (given.splice(given.indexOf('--part'), 2)[1] ?? '') : undefined;
-  // Vitest selects the files whose paths contain an argument, other than an option and its value.
-  const isFilter = (arg: string, at: number): boolean =>
-    !arg.startsWith('-') && (arg.includes('/') || !/^-[^=]*$/.test(given[at - 1] ?? ''));
+  const given = args.filter((arg) => !['--full', '--ci', '--nightly'].includes(arg));
+  const part = takeOption(given, '--part').at(-1);
+  const [named, bases] = [takeOption(given, '--group'), takeOption(given, '--changed-since')];
+  const isNightly = args.includes('--nightly');
+  const isByGroup = isNightly || named.length + bases.length > 0;
+  const isFull = args.includes('--full') || isByGroup;
+  const groups = [...named.map(groupNamed), ...groupsCalledFor(bases.flatMap(changedSince))];
+  const all = testFiles().filter((file) => isFull || !isSlow(file));
+  const scheduled = new Set(isByGroup ? [...(isNightly ? nightlyFiles(all) : []), ...groups.flatMap((group) => filesOf(group, all))] : all);
   const filters = given.filter(isFilter).map((arg) => path.relative(ROOT, arg).replaceAll(path.sep, '/').replace(/:\d+$/, ''));
-  const files = testFiles().filter(
-    (file) => (isFull || !isSlow(file)) && (filters.length === 0 || filters.some((filter) => file.includes(filter))),
-  );
+  const files = all.filter((file) => scheduled.has(file) && (filters.length === 0 || filters.some((filter) => file.includes(filter))));
   if (args.length === 0)
     return { isFull, files: files.filter(isShort), onlyInCi: files.filter((file) => !isShort(file)), hasPython: false, vitestArgs: [] };
   const others = given.filter((arg) => !/^sdk\/python\/?$/.test(arg));
-  const hasPython = given.length === 0 || others.length < given.length;
+  const hasPython = (given.length === 0 && (isNightly || !isByGroup)) || others.length < given.length;
+  if (part === undefined && isByGroup) return { isFull, files, hasPython, vitestArgs: argumentsFor(files, others) };
   if (part === undefined) return { isFull, files, hasPython, vitestArgs: given.length > 0 && others.length === 0 ? null : others };
 
   const [, index = 0, count = 0] = (/^(\d+)\/(\d+)$/.exec(part) ?? []).map(Number);
   const own = count <= files.length && count > 0 ? divide(files, count)[index - 1] : undefined;
   if (own === undefined) throw new Error(`--part takes K/N with 1 <= K <= N <= ${files.length}, such as 2/8, but got "${part}".`);
-  const options = given.filter((arg, at) => !isFilter(arg, at));
-  return { isFull, files: own, hasPython: hasPython && index === count, vitestArgs: own.length === 0 ? null : [...own, ...options] };
+  return { isFull, files: own, hasPython: hasPython && index === count, vitestArgs: argumentsFor(own, others) };
 }
 
 /** Ends the script with the message of an error in its arguments. */

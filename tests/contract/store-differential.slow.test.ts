@@ -1,5 +1,7 @@
 import { describe, it } from 'vitest';
 
+import { RUN_SEED } from '#tests/support/run-seed.ts';
+
 import { compare, usePostgres } from './store-comparison.ts';
 
 usePostgres();
@@ -7,7 +9,7 @@ usePostgres();
 /** The number of fixed seeds, and of random ones per run. DIFFERENTIAL_FROM=seed sets the first random one. */
 const SLICE = Number(process.env['DIFFERENTIAL_COUNT'] ?? 5);
 const given = process.env['DIFFERENTIAL_FROM'];
-const fresh = given === undefined ? 1_000_000 + Math.floor(Math.random() * 1_000_000_000) : Number(given);
+const fresh = Number(given ?? RUN_SEED);
 
 describe('the memory store and PostgreSQL', () => {
   it(`agree on the histories 1..${SLICE}, including concurrent calls`, { timeout: 180_000 }, async () => {

@@ -17,6 +17,7 @@ import { Account, type AccountState, auditAccounts, OPENING_BALANCE } from '#tes
 import { writeTree } from '#tests/support/environments.ts';
 import type { AgentProcess, Grid, GridProcess } from '#tests/support/grid.ts';
 import { laptop } from '#tests/support/laptop.ts';
+import { FAULT_BUDGET_MS, RUN_SEED, withinBudget } from '#tests/support/run-seed.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -25,7 +26,7 @@ import { startTestGrid, untilPresent } from './grid-under-test.ts';
 /** The accounts of the simulation's scenario `bank`, on real grids. */
 
 const FAULTS = Number(process.env['CORPGRID_BANK_FAULTS'] ?? 100);
-const SEED = Number(process.env['CORPGRID_BANK_SEED'] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env['CORPGRID_BANK_SEED'] ?? RUN_SEED);
 const ACCOUNTS = ['a', 'b', 'c', 'd', 'e', 'f'];
 /** Each fault strikes during a burst of operations, which the clients send one after another. */
 const [CLIENTS, BURST] = [4, 32];
@@ -161,7 +162,7 @@ async function startCluster() {
 }
 
 it(
-  `the bank keeps its total and applies each acknowledged call once through ${FAULTS} kills and freezes (seed ${SEED})`,
+  `the bank keeps its total and applies each acknowledged call once through ${FAULT_BUDGET_MS === undefined ? '' : 'up to '}${FAULTS} kills and freezes (seed ${SEED})`,
   { timeout: 120_000 + FAULTS * 60_000 },
   async () => {
     const random = seededRandom(SEED);
@@ -184,7 +185,9 @@ it(
       }
     }
 
-    for (let fault = 0; fault < FAULTS; fault++) {
+    let faults = 0;
+    for (const fault of withinBudget(Array.from({ length: FAULTS }).keys())) {
+      faults += 1;
       const role = pick(['agent', 'coordinator'] as const);
       // A short freeze may end before or after the takeover. A long one lasts until the others have done the rest of the burst.
       const how = pick(['kill', 'kill', 'short freeze', 'long freeze'] as const);
@@ -218,7 +221,7 @@ it(
       });
     }
     await audit(bank, done);
-    console.log(`${done.length} operations were applied, and ${FAULTS * BURST - done.length} refused`, struck);
-    expect(done.length).toBeGreaterThan((FAULTS * BURST) / 2);
+    console.log(`${done.length} operations were applied, and ${faults * BURST - done.length} refused`, struck);
+    expect(done.length).toBeGreaterThan((faults * BURST) / 2);
   },
 );

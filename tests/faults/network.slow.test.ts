@@ -2,9 +2,10 @@ import { loadavg } from 'node:os';
 
 import { beforeAll, describe, expect, it } from 'vitest';
 
-import { selectedFaults } from '#tests/support/network/faults.ts';
+import { sampledFaults, selectedFaults } from '#tests/support/network/faults.ts';
 import { withStaleRead } from '#tests/support/network/porcupine.ts';
 import { type Rig, startRig } from '#tests/support/network/rig.ts';
+import { FAULT_BUDGET_MS, RUN_SEED } from '#tests/support/run-seed.ts';
 
 describe('the grid of docs/operate/production.md', () => {
   let rig: Rig;
@@ -21,12 +22,23 @@ describe('the grid of docs/operate/production.md', () => {
     for (const text of [cluster, doctor]) expect(text).toContain('https://three.example.com:7070 (name resolution fails)');
   });
 
-  it.for(selectedFaults())('stays linearizable, and finishes a job and a stream: %s', async (fault) => {
+  async function expectSurvived(fault: string): Promise<void> {
     const { history, hasResumed, longestWaitMs, problems, logs } = await rig.runFault(fault);
     // The times are reported, as by `npm run bench -- partitions`, and not asserted.
     const waits = Object.entries(longestWaitMs).map(([client, ms]) => `${client} ${(ms / 1_000).toFixed(1)} s`);
     process.stdout.write(`${fault}: ${history.length} calls; longest waits: ${waits.join(', ')}; load ${loadavg()[0]}\n`);
-    expect({ verdict: rig.check(history), hasResumed, problems }, logs).toEqual({ verdict: 'Ok', hasResumed: true, problems: [] });
+    expect({ fault, verdict: rig.check(history), hasResumed, problems }, logs).toEqual({
+      fault,
+      verdict: 'Ok',
+      hasResumed: true,
+      problems: [],
+    });
     expect(rig.check(withStaleRead(history))).toBe('Illegal');
-  });
+  }
+
+  if (FAULT_BUDGET_MS === undefined) it.for(selectedFaults())('stays linearizable, and finishes a job and a stream: %s', expectSurvived);
+  else
+    it(`stays linearizable under the faults of seed ${RUN_SEED}`, { timeout: FAULT_BUDGET_MS + 600_000 }, async () => {
+      for (const fault of sampledFaults()) await expectSurvived(fault);
+    });
 });

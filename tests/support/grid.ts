@@ -1,4 +1,4 @@
-import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
+import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -6,6 +6,7 @@ import path from 'node:path';
 import { nodeFlags } from '#bin/launcher/node-flags.js';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
+import { addMigratedDatabase, copy } from './fixtures.ts';
 import { pidOf } from './process-list.ts';
 import { CORPGRID, type Ended, runCorpgrid } from './run-corpgrid.ts';
 import { SCRATCH } from './scratch.ts';
@@ -184,13 +185,14 @@ export interface GridOptions {
 
 export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-'));
-  // Unlike Node's copy, this one keeps the owner of the database's files.
-  if (options.copyOf !== undefined) execFileSync('cp', ['-a', options.copyOf.data, path.join(folder, 'data')]);
+  if (options.copyOf !== undefined) await copy(options.copyOf.data, path.join(folder, 'data'));
   const scratch = path.join(SCRATCH, path.basename(folder));
   if (options.copyOf === undefined && process.env['TEST_SCRATCH'] !== undefined) {
     await mkdir(scratch, { mode: 0o700 });
     await symlink(scratch, path.join(folder, 'data'));
   }
+  const isPlain = (options.copyOf ?? options.program ?? options.wrapper ?? options.environment?.['DATABASE_URL']) === undefined;
+  if (isPlain) await addMigratedDatabase(path.join(folder, 'data'));
   async function removeFiles(): Promise<void> {
     for (const each of [folder, scratch]) await rm(each, { recursive: true, force: true });
   }

@@ -9,12 +9,11 @@ import type { AgentStatus } from '#agent/control/agent-status.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { addCompiledModules } from '#tests/support/fixtures.ts';
 import { type Guest, HOST_ADDRESS, startGuest } from '#tests/support/debian-guest.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { mustRun } from '#tests/support/split-grid.ts';
 import { createToken } from '#tests/support/test-machine.ts';
-
-import { compileModules } from '../../../scripts/package/compile.ts';
 
 /** One Debian machine with real systemd and logind. The tests continue from each other's state. */
 
@@ -289,7 +288,7 @@ describe('the user service of the join line', () => {
 
 describe('the system service of the coordinator', () => {
   it('gives its local agent the grade strong and the GPU settings, survives a job that runs out of memory, and restarts', async () => {
-    compileModules(at('installed/dist'));
+    await addCompiledModules(at('installed/dist'));
     symlinkSync(shared['packages'] ?? '', at('installed/node_modules'));
     for (const [tag, folder] of Object.entries(shared)) {
       await guest.must(`mkdir -p '${folder}'; mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000 ${tag} '${folder}'`);

@@ -7,12 +7,11 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 import { startTestGrid } from '#tests/faults/grid-under-test.ts';
+import { addCompiledModules } from '#tests/support/fixtures.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { mustRun, untilServing } from '#tests/support/split-grid.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
-
-import { compileModules } from '../../../scripts/package/compile.ts';
 
 const PACKAGES = path.join(ROOT, 'node_modules');
 const RECITED = ' one two three four';
@@ -39,15 +38,15 @@ const COMPLETE = `
   await model.unload();`;
 
 /** Lays out the npm package in a folder, and returns its `dist`. */
-function install(folder: string): string {
+async function install(folder: string): Promise<string> {
   const installed = path.join(folder, 'node_modules', 'corpgrid');
-  compileModules(path.join(installed, 'dist'));
+  await addCompiledModules(path.join(installed, 'dist'));
   symlinkSync(PACKAGES, path.join(installed, 'node_modules'));
   return path.join(installed, 'dist');
 }
 
 it('a coordinator that runs from the compiled npm package serves agents that run a command and a split model', async () => {
-  const program = path.join(install(await temporaryFolder('installed')), 'bin', 'corpgrid.js');
+  const program = path.join(await install(await temporaryFolder('installed')), 'bin', 'corpgrid.js');
   const grid = await startTestGrid({ program, environment: { CORPGRID_TLS: 'auto', CORPGRID_CACHE_DIR: CACHE_FOLDER } });
   const names = ['first', 'second'];
   for (const name of names) {
@@ -70,7 +69,7 @@ it('a coordinator that runs from the compiled npm package serves agents that run
 
 it('a stage of the npm package finds its dependencies, which are outside dist/', async () => {
   const folder = await temporaryFolder('stage-package');
-  const [model, script] = [path.join(folder, 'tiny.gguf'), path.join(install(folder), 'complete.js')];
+  const [model, script] = [path.join(folder, 'tiny.gguf'), path.join(await install(folder), 'complete.js')];
   writeTinyLlama(model, { layers: 2 });
   writeFileSync(script, COMPLETE);
 

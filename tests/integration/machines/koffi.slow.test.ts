@@ -10,9 +10,10 @@ import { ROOT } from '#runtime/programs/locations.js';
 import { allKoffiBinaries, KOFFI_BINARIES } from '#runtime/release/koffi-binaries.ts';
 import { verifyPackage } from '#runtime/release/open-package.ts';
 import { packAgent } from '#runtime/release/pack-agent.ts';
+import { addCompiledModules } from '#tests/support/fixtures.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-import { addKoffiBinaries, compileModules } from '../../../scripts/package/compile.ts';
+import { addKoffiBinaries } from '../../../scripts/package/compile.ts';
 
 /** Needs the npm registry once, for the binaries of other platforms. */
 
@@ -46,7 +47,7 @@ it('an agent package has koffi for every system within 15 MB, and loads it only 
 it('the npm package packs koffi for every system without npm, and its own binary with a warning if the others are missing', async () => {
   const installed = await temporaryFolder('installed');
   const dist = path.join(installed, 'dist');
-  compileModules(dist);
+  await addCompiledModules(dist);
   await addKoffiBinaries(dist);
   symlinkSync(path.join(ROOT, 'node_modules'), path.join(installed, 'node_modules'));
   const code = `const { agentPackageContents } = await import('./runtime/release/package-files.js');

@@ -15,7 +15,7 @@ import type { Grid } from '#tests/support/grid.ts';
 import { hubModel } from '#tests/support/hub-models.ts';
 import { startProxyProcess } from '#tests/support/model-proxy.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
-import { ffmpeg, madeOnce, record, type Recording, speak, WHISPER_TINY } from '#tests/support/speech/recordings.ts';
+import { ffmpeg, madeOnceForSpeech, record, type Recording, speak, WHISPER_TINY } from '#tests/support/speech/recordings.ts';
 import { wordErrorRate } from '#tests/support/speech/sentences.ts';
 import { MODEL, speechWorkersOf, startSpeechGrid } from '#tests/support/speech/speech-grid.ts';
 
@@ -112,7 +112,7 @@ describe('OpenAI’s client', () => {
   });
 
   it('works in Python too', async () => {
-    const folder = await madeOnce(PYTHON_CLIENT, async (draft) => (await createVenv(draft)).install(PYTHON_CLIENT));
+    const folder = await madeOnceForSpeech(PYTHON_CLIENT, async (draft) => (await createVenv(draft)).install(PYTHON_CLIENT));
     const script = `
 import json, sys, openai
 audio, given = openai.OpenAI(max_retries=0).audio, lambda: dict(model=sys.argv[1], file=open(sys.argv[2], "rb"))

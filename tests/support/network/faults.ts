@@ -1,6 +1,7 @@
 import type { ClientName } from './clients.ts';
 import { blockPort, delay, dropFrom, filter, forgetIdleFlows, type HostName, lose, move, type Repair, unplug } from './hosts.ts';
 import type { Production } from './production.ts';
+import { RUN_SEED, withinBudget } from '../run-seed.ts';
 
 /**
  * `owner` is the coordinator of the deployment and of the stream, and `oldest` the one that has served longer. `agent` is the machine that
@@ -89,3 +90,10 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 /** The faults that CORPGRID_FAULTS, a regular expression, selects; all without it. */
 export const selectedFaults = (): string[] =>
   Object.keys(FAULTS).filter((name) => new RegExp(process.env['CORPGRID_FAULTS'] ?? '').test(name));
+
+/** The selected faults in their order, from one that the seed chooses, while the budget lasts. The promotion is always the last. */
+export function* sampledFaults(): Generator<string> {
+  const { last = [], others = [] } = Object.groupBy(selectedFaults(), (name) => (name === 'database-promoted' ? 'last' : 'others'));
+  yield* withinBudget([...others.splice(RUN_SEED % others.length), ...others]);
+  yield* last;
+}

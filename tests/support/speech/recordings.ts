@@ -12,6 +12,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { CACHE_FOLDER } from '#runtime/programs/locations.js';
 import { findConda } from '#runtime/programs/programs.js';
 import { hubModel } from '#tests/support/hub-models.ts';
+import { madeOnce } from '#tests/support/made-once.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
 
 import { sentences } from './sentences.ts';
@@ -34,22 +35,14 @@ const run = promisify(execFile);
 
 export const shortHash = (value: unknown): string => sha256Hex(Buffer.from(JSON.stringify(value))).slice(0, 8);
 
-/** Returns a folder that `make` has filled. It is made in place, because installed programs know their path. */
-export async function madeOnce(name: string, make: (folder: string) => Promise<unknown>): Promise<string> {
-  const folder = path.join(SPEECH_FOLDER, name);
-  if (existsSync(`${folder}.complete`)) return folder;
-  await rm(folder, { recursive: true, force: true });
-  await mkdir(SPEECH_FOLDER, { recursive: true });
-  await make(folder);
-  await writeFile(`${folder}.complete`, '');
-  return folder;
-}
+export const madeOnceForSpeech = (name: string, make: (folder: string) => Promise<unknown>): Promise<string> =>
+  madeOnce(path.join(SPEECH_FOLDER, name), make);
 
 /** A program of the packages that the grid's workers have. */
 async function tool(name: 'ffmpeg' | 'whisper-cli'): Promise<string> {
   const install = (folder: string) =>
     run(findConda() ?? 'micromamba', ['create', '-y', '-q', '-p', folder, '--override-channels', '-c', 'conda-forge', ...SPEECH_ENVIRONMENT.conda]); // prettier-ignore
-  return path.join(await madeOnce(`tools-${shortHash(SPEECH_ENVIRONMENT.conda)}`, install), 'bin', name);
+  return path.join(await madeOnceForSpeech(`tools-${shortHash(SPEECH_ENVIRONMENT.conda)}`, install), 'bin', name);
 }
 
 export async function ffmpeg(...args: string[]): Promise<void> {
@@ -76,7 +69,7 @@ async function synthesize(texts: readonly string[]): Promise<Buffer[]> {
   const fileOf = (text: string): string => path.join(SPEECH_FOLDER, 'sentences', `${shortHash([VOICE, NO_NOISE, text])}.wav`);
   const missing = [...new Set(texts)].filter((text) => !existsSync(fileOf(text)));
   if (missing.length > 0) {
-    const piper = await madeOnce('piper', installPiper);
+    const piper = await madeOnceForSpeech('piper', installPiper);
     const [input, draft] = [path.join(piper, 'input.txt'), path.join(piper, 'draft')];
     await rm(draft, { recursive: true, force: true });
     await mkdir(path.dirname(fileOf('')), { recursive: true });
@@ -122,7 +115,7 @@ export async function record(
 
 async function workersGgml(): Promise<ReturnType<typeof ggmlLibraries>> {
   const { manifest } = SPEECH_ENVIRONMENT.npm;
-  const root = await madeOnce(`ggml-${shortHash(manifest)}`, async (cwd) => {
+  const root = await madeOnceForSpeech(`ggml-${shortHash(manifest)}`, async (cwd) => {
     await mkdir(cwd);
     await writeFile(path.join(cwd, 'package.json'), JSON.stringify(manifest));
     await run('npm', ['install', '--ignore-scripts'], { cwd });

@@ -9,7 +9,7 @@ import { SPEECH_ENVIRONMENT } from '#gateway/transcription/speech-job.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { type Grid, type GridOptions, startGrid } from '#tests/support/grid.ts';
 
-import { madeOnce, record, shortHash, WHISPER_TINY } from './recordings.ts';
+import { madeOnceForSpeech, record, shortHash, WHISPER_TINY } from './recordings.ts';
 
 export const MODEL = 'whisper-tiny';
 
@@ -40,7 +40,7 @@ async function firstUse(folder: string): Promise<void> {
 /** A grid without agents that has whisper-tiny and the environment. The build takes minutes, so its data folder is kept and copied. */
 export async function startSpeechGrid(options: GridOptions = {}): Promise<Grid> {
   const converter = await readFile(path.join(ROOT, 'sdk/safetensors/whisper.ts'), 'utf8');
-  const folder = await madeOnce(`grid-${shortHash([SPEECH_ENVIRONMENT, converter.replaceAll(/\s/g, '')])}`, firstUse);
+  const folder = await madeOnceForSpeech(`grid-${shortHash([SPEECH_ENVIRONMENT, converter.replaceAll(/\s/g, '')])}`, firstUse);
   return startGrid({ ...options, copyOf: { data: path.join(folder, 'data'), adminKey: await readFile(path.join(folder, 'key'), 'utf8') } });
 }
 

@@ -1,0 +1,134 @@
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { appendFileSync, cpSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { text } from 'node:stream/consumers';
+
+import { beforeEach, expect, it } from 'vitest';
+
+import { ROOT } from '#runtime/programs/locations.js';
+import { writeTree } from '#tests/support/environments.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+/** `npm run test:full` in a repository that has this one's sources, and a few tests that note their starts. */
+
+const SOURCES = ['actors', 'agent', 'bin', 'contract', 'runtime', 'scripts', 'sdk', 'store', 'package.json', '.gitignore'];
+const SUPPORT = ['tests/support', 'tests/durations.json'];
+const CONFIG = `export default { test: { setupFiles: ['tests/support/cpu-time.ts'], fileParallelism: false, testTimeout: 0, sequence: { sequencer:
+  class { shard(files) { return files; } sort(files) { return files.sort((a, b) => a.moduleId.localeCompare(b.moduleId)); } } } } };`;
+
+let folder: string;
+let commit: string;
+const at = (name: string): string => path.join(folder, name);
+const git = (...args: string[]): string =>
+  execFileSync('git', ['-c', 'user.name=Test', '-c', 'user.email=test@example.com', ...args], { cwd: at('clone'), encoding: 'utf8' });
+const starts = (): string[] => (existsSync(at('starts')) ? readFileSync(at('starts'), 'utf8').trim().split('\n') : []);
+
+function commitTests(bodies: Record<string, string>): void {
+  const file = ([name, body]: [string, string]) => [
+    `tests/sample/${name}.test.ts`,
+    `import fs from 'node:fs'; import { expect, it } from 'vitest';
+    const starts = ${JSON.stringify(at('starts'))}, hold = ${JSON.stringify(at('hold'))};
+    fs.appendFileSync(starts, '${name}\\n');
+    const isFirstTry = fs.readFileSync(starts, 'utf8').split('${name}').length === 2;
+    it('works', async () => { ${body} });`,
+  ];
+  writeTree(at('clone'), Object.fromEntries(Object.entries(bodies).map(file)));
+  git('add', '.');
+  git('commit', '--quiet', '--message=Tests');
+  commit = git('rev-parse', 'HEAD').slice(0, 9);
+}
+
+function start(...args: string[]) {
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(TEST_|VITEST|CORPGRID_REQUIRE)/.test(name)));
+  const child = spawn(process.execPath, ['scripts/test.ts', '--full', ...args], { cwd: at('clone'), env, detached: true });
+  const ended = Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')]);
+  return { pid: child.pid, ended: ended.then(([stdout, stderr, [code]]) => ({ code, output: stderr + stdout })) };
+}
+
+const HOLD = 'await expect.poll(() => fs.existsSync(hold), { timeout: 600_000 }).toBe(false);';
+
+beforeEach(async () => {
+  folder = await temporaryFolder('runs');
+  const filter = (file: string): boolean => path.basename(file) !== 'node_modules';
+  for (const name of [...SOURCES, ...SUPPORT]) cpSync(path.join(ROOT, name), at(`clone/${name}`), { recursive: true, filter });
+  mkdirSync(at('clone/.programs'));
+  // Every checkout below the folder finds these packages, and this launcher does not install any.
+  symlinkSync(path.join(ROOT, 'node_modules'), at('node_modules'));
+  symlinkSync(path.join(ROOT, 'node_modules'), at('clone/node_modules'));
+  writeFileSync(at('clone/bin/launcher/with-node.js'), 'await import(`../../${process.argv.splice(2, 1)}`);');
+  writeFileSync(at('clone/vitest.config.ts'), CONFIG);
+  git('init', '--quiet');
+  git('add', '--force', 'node_modules');
+});
+
+it('names the commit and the outcome of each file, and tries a failed file again with the same seed', async () => {
+  commitTests({
+    broken: "fs.appendFileSync(hold, process.env.TEST_SEED + ' '); expect(1).toBe(2);",
+    flaky: 'expect(isFirstTry).toBe(false);',
+    good: '',
+    leaking: "void Promise.reject(new Error('left behind')); await new Promise(setImmediate);",
+  });
+  const { code, output } = await start('tests/sample').ended;
+  const [seed, again] = readFileSync(at('hold'), 'utf8').split(' ');
+  expect(output).toContain(`Test files of commit ${commit}, with TEST_SEED=${seed}:
+  passed: 1
+  passed only on a second try: 1
+    tests/sample/flaky.test.ts
+  failed: 2
+    tests/sample/broken.test.ts
+    tests/sample/leaking.test.ts
+  did not run: 0\n`);
+  expect([code, again, output.split('\n').at(-2)]).toEqual([1, seed, '3 passed, 2 failed']);
+  const [stored = ''] = globSync(at(`clone/.test-runs/${commit}/*.jsonl`));
+  const good =
+    readFileSync(stored, 'utf8')
+      .split('\n')
+      .find((line) => line.includes('good')) ?? '';
+  expect(JSON.parse(good)).toMatchObject({ passed: 1, failed: 0, seconds: expect.any(Number), cpuSeconds: expect.any(Number) });
+});
+
+it.each(['SIGINT', 'SIGKILL'] as const)('continues after %s with the files that have no result, also after another run', async (signal) => {
+  commitTests({ first: '', second: HOLD, third: '' });
+  writeFileSync(at('hold'), '');
+  const run = start('tests/sample');
+  await waitUntil('the second file runs', () => starts().includes('second'));
+  process.kill(-run.pid, signal);
+  const interrupted = await run.ended;
+  expect(interrupted.code).not.toBe(0);
+  expect(interrupted.output.includes('  failed: 0\n  did not run: 2\n')).toBe(signal === 'SIGINT');
+  rmSync(at('hold'));
+  appendFileSync(globSync(at(`clone/.test-runs/${commit}/*.jsonl`))[0], '\n{"file":"tests/sample/sec');
+
+  await start('tests/sample/third').ended;
+  const { code, output } = await start('--resume').ended;
+  expect([code, starts()], output).toEqual([0, ['first', 'second', 'third', 'second', 'third']]);
+  expect(output).toContain('  passed: 3\n  passed only on a second try: 0\n');
+});
+
+it('does not count the results of edited sources for the commit', async () => {
+  commitTests({ first: "if (isFirstTry) fs.writeFileSync('edit', '');", second: '' });
+  expect((await start('tests/sample').ended).output).toContain('The sources changed during the run, so 2 results are not of this commit');
+  expect(await start('--resume').ended).toEqual({
+    code: 2,
+    output: expect.stringContaining(`No run is stored for commit ${commit} with uncommitted`),
+  });
+  rmSync(at('clone/edit'));
+  const { output } = await start('--resume').ended;
+  expect([starts().length, output.includes('  passed: 2\n'), output.includes('changed')]).toEqual([4, true, false]);
+});
+
+it('tests a fixed commit in a checkout of its own, while the clone changes', async () => {
+  commitTests({ first: HOLD, second: '' });
+  const tested = commit;
+  writeFileSync(at('hold'), '');
+  const run = start('--commit', 'HEAD', 'tests/sample');
+  await waitUntil('the first file runs', () => starts().includes('first'));
+  commitTests({ second: 'expect(1).toBe(2);' });
+  rmSync(at('hold'));
+  const passed = { code: 0, output: expect.stringMatching(`commit ${tested}, .*\n  passed: 2\n`) };
+  expect(await run.ended).toEqual(passed);
+  expect(await start('--commit', tested, '--resume').ended).toEqual(passed);
+  expect(starts()).toEqual(['first', 'second']);
+});
