@@ -29,15 +29,18 @@ import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
 const SLOW = 'tests/**/*.slow.test.ts';
 const PYTHON_TESTS = 'sdk/python';
 const PROGRESS_MS = 30_000;
-/** The time that `--nightly` gives each test of repeated random faults. */
-const FAULT_SECONDS = '120';
+/** For tests/support/run-seed.ts and timers.ts. */
+const NIGHTLY = { TEST_FAULT_SECONDS: '120', TEST_SHORT_TIMERS: '1' };
 
 let isInterrupted = false;
 
 /** Runs Node, and passes a signal on to it instead of exiting, so that the summary is still printed. */
 async function runNode(args: readonly string[], cwd: string, env: NodeJS.ProcessEnv): Promise<number> {
   const child = spawn(process.execPath, args, { cwd, env, stdio: 'inherit' });
-  const interrupt = (): boolean => (isInterrupted = true) && child.kill('SIGINT');
+  function interrupt(): void {
+    isInterrupted = true;
+    child.kill('SIGINT');
+  }
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   for (const signal of signals) process.on(signal, interrupt);
   const code = await new Promise<number | null>((resolve) => child.once('exit', resolve));
@@ -72,7 +75,6 @@ const settings = resumed?.args ?? asked;
 const selection = orExit(() => select([...(resumed !== undefined || given.includes('--full') ? ['--full'] : []), ...settings]));
 const { isFull, files: selected, onlyInCi, hasPython, vitestArgs } = selection;
 const isShort = onlyInCi !== undefined;
-const isNightly = settings.includes('--nightly');
 const tools = [...new Set([...toolsFor(selected), ...orExit(() => toolsNamed(requiredTools()))])];
 for (const tool of tools) setVariable(tool);
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
@@ -97,7 +99,7 @@ if (isShort || selected.some(isSlow)) for (const server of SERVER_COMMANDS) find
 
 const env = {
   CORPGRID_FRESH_SEEDS: isFull ? '1' : '0',
-  TEST_FAULT_SECONDS: isNightly ? FAULT_SECONDS : undefined,
+  ...(settings.includes('--nightly') && NIGHTLY),
   TEST_SCRATCH: isFull ? undefined : createScratch(),
   ...process.env,
   TEST_SEED: String(run.seed),

@@ -169,6 +169,10 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     NODE_COMPILE_CACHE: {
       meaning: 'Where Node keeps the compiled code of commands that are not bundled. Unset: in the cache, or in `node_modules` of a clone',
     },
+    NODE_OPTIONS: {
+      meaning:
+        'With `--import` or `--require`, as for tracing, a clone’s coordinator and agent start from their sources instead of a bundle',
+    },
     MAMBA_EXE: {
       meaning:
         'The program that installs Node, PostgreSQL and the tools of a builder from conda-forge. Unset: `micromamba`, `mamba` or `conda` on the `PATH`, or else CorpGrid’s own micromamba',

@@ -5,6 +5,7 @@ import { type Desktop, startDesktop } from '#tests/support/desktop.ts';
 import { runInside } from '#tests/support/entered-jobs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { startSession } from '#tests/support/running-session.ts';
+import { shortened } from '#tests/support/timers.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { endWithoutLeak } from './grid-under-test.ts';
@@ -26,7 +27,7 @@ async function untilRestarted(session) {
 }
 
 beforeAll(async () => {
-  grid = await startGrid();
+  grid = await startGrid({ environment: shortened('returnOfSession') });
   desk = await startDesktop(grid, 'desk');
 });
 afterAll(() => endWithoutLeak(grid));

@@ -8,6 +8,7 @@ import { beforeEach, expect, it } from 'vitest';
 
 import { ROOT } from '#runtime/programs/locations.js';
 import { writeTree } from '#tests/support/environments.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -44,7 +45,7 @@ function start(...args: string[]) {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(TEST_|VITEST|CORPGRID_REQUIRE)/.test(name)));
   const child = spawn(process.execPath, ['scripts/test.ts', '--full', ...args], { cwd: at('clone'), env, detached: true });
   const ended = Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')]);
-  return { pid: child.pid, ended: ended.then(([stdout, stderr, [code]]) => ({ code, output: stderr + stdout })) };
+  return { pid: pidOf(child), ended: ended.then(([stdout, stderr, [code]]) => ({ code, output: stderr + stdout })) };
 }
 
 const HOLD = 'await expect.poll(() => fs.existsSync(hold), { timeout: 600_000 }).toBe(false);';

@@ -1,17 +1,5 @@
-import { registerHooks } from 'node:module';
+import { replaceConstants } from './replace-constants.ts';
+import { COMPARED } from './table.ts';
 
-import { COMPARED, definitionOf } from './table.ts';
-
-/** With `--import`, replaces the thresholds by their lowered values while the modules load. The product has no setting for them. */
-registerHooks({
-  load(url, context, next) {
-    const loaded = next(url, context);
-    for (const [file, constant, , , lowered] of COMPARED) {
-      if (lowered !== undefined && url.endsWith(`/${file}`))
-        loaded.source = Buffer.from(loaded.source as string)
-          .toString()
-          .replace(definitionOf(constant), String(lowered));
-    }
-    return loaded;
-  },
-});
+/** With `--import`, replaces the thresholds by their lowered values. */
+replaceConstants(COMPARED.flatMap(([file, constant, , , lowered]) => (lowered === undefined ? [] : [[file, constant, lowered] as const])));
