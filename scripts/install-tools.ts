@@ -13,8 +13,8 @@ const args = process.argv.slice(2).filter((arg) => arg !== '--list');
 const areNames = args.length > 0 && args.every((arg) => /^\w[^/]*$/.test(arg));
 const tools = orExit(() => {
   if (areNames) return toolsNamed(args);
-  const { files } = select(['--ci', ...args]);
-  if (files.length === 0) throw new Error(`No test file matches ${args.join(' ')}. Slow files need --full.`);
+  const { files, isNothingDue } = select(['--ci', ...args]);
+  if (files.length === 0 && !isNothingDue) throw new Error(`No test file matches ${args.join(' ')}. Slow files need --full.`);
   return toolsFor(files);
 });
 

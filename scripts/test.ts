@@ -9,13 +9,14 @@ import { installProgram } from '#runtime/programs/programs.js';
 import { reportWait } from '#runtime/programs/report-wait.js';
 
 import { runPytest } from './python.ts';
-import { checkOut, RUNS_FOLDER } from './testing/checkouts.ts';
+import { checkOut, commitOf, nameOfSources, RUNS_FOLDER } from './testing/checkouts.ts';
 import { isSlow, recordDurations } from './testing/durations.ts';
 import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
+import { findsRareFaults } from './testing/groups.ts';
 import { prepareCommands } from './testing/prepare-commands.ts';
 import { createScratch } from './testing/scratch.ts';
 import { argumentsFor, orExit, select, takeOption, testFiles } from './testing/selection.ts';
-import { createRun, findRun, markEnd, store, triesOf } from './testing/stored-run.ts';
+import { createRun, findRun, markEnd, store, triesOf, UNHANDLED } from './testing/stored-run.ts';
 import { lastResults, slowestFiles, summaryOf, total } from './testing/summary.ts';
 import type { Tool } from './testing/tool.ts';
 import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
@@ -62,8 +63,13 @@ function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, test
 }
 
 const given = process.argv.slice(2);
+// A branch may move before the run is resumed, and a separate checkout does not have it.
+for (const base of takeOption(given, '--changed-since')) given.push(`--changed-since=${orExit(() => commitOf(base))}`);
 const revision = takeOption(given, '--commit').at(-1);
 if (revision !== undefined) {
+  orExit(() => {
+    if (given.includes('--record')) throw new Error('--record would change the separate checkout of --commit. Leave one of the two out.');
+  });
   const checkout = orExit(() => checkOut(revision));
   process.stdout.write(`Testing the checkout ${checkout}\n`);
   const variables = { ...process.env, TEST_RUNS: RUNS_FOLDER, NODE_COMPILE_CACHE: undefined };
@@ -74,6 +80,10 @@ const resumed = given.includes('--resume') ? orExit(() => findRun(asked)) : unde
 const settings = resumed?.args ?? asked;
 const selection = orExit(() => select([...(resumed !== undefined || given.includes('--full') ? ['--full'] : []), ...settings]));
 const { isFull, files: selected, onlyInCi, hasPython, vitestArgs } = selection;
+if (selection.isNothingDue) {
+  process.stdout.write('The changes call for no group.\n0 passed, 0 failed\n');
+  process.exit(0);
+}
 const isShort = onlyInCi !== undefined;
 const tools = [...new Set([...toolsFor(selected), ...orExit(() => toolsNamed(requiredTools()))])];
 for (const tool of tools) setVariable(tool);
@@ -131,6 +141,8 @@ async function testPython(): Promise<string> {
 
 const earlier = triesOf(run);
 const isDue = (file: string): boolean => !leftOut.has(file) && (earlier.get(file)?.at(-1)?.isEdited ?? !earlier.has(file));
+// Such an error has usually ended a file without a result, which now runs again.
+if (earlier.has(UNHANDLED) && selected.some(isDue)) store(run.file, { file: UNHANDLED, passed: 1, failed: 0, skipped: 0, seconds: 0 });
 const endReport = isShort ? reportWait(`running ${selected.length - leftOut.size} test files`, PROGRESS_MS) : undefined;
 const exited = runVitest(resumed === undefined ? vitestArgs : argumentsFor(selected.filter(isDue), vitestArgs ?? []));
 // Beside Vitest, whose tests spend much of their time waiting.
@@ -143,6 +155,7 @@ const isExplained = total(lastResults(firstTries), 'failed') > 0 && selected.eve
 const hasVitestFailed = code !== 0 && !isExplained;
 for (const [file, [first, second]] of isFull && selected.length > 1 ? firstTries : []) {
   if (first?.failed === 0 || second !== undefined || !selected.includes(file) || isInterrupted) continue;
+  if (findsRareFaults(file) || nameOfSources() !== run.sources) continue;
   process.stdout.write(`Trying ${file} a second time, alone and with the same seed\n`);
   await runVitest(argumentsFor([file], vitestArgs ?? []));
 }

@@ -50,14 +50,17 @@ function currentBundle(file) {
   return bytes.length - start === size && inputs.every(isUnchanged) ? { ...header, code: bytes.toString('latin1', start) } : undefined;
 }
 
-/** A failure is not reported: the command then runs from the sources, which show their own errors. */
+/** After a failure, the command runs from the sources, which show their own errors. */
 function buildBundle(server, { folder, own }) {
   fs.accessSync(path.join(ROOT, 'node_modules', 'vite'));
   fs.mkdirSync(folder, { recursive: true });
   fs.accessSync(folder, fs.constants.W_OK);
   const options = { cwd: ROOT, env: { ...process.env, NODE_OPTIONS: '' }, stdio: 'ignore' };
   getBuiltinModule('node:child_process').spawnSync(process.execPath, ['scripts/build-cli.ts', ...(server ? [server] : [])], options);
-  return currentBundle(own);
+  const built = ifPossible(() => currentBundle(own));
+  if (server && !built)
+    process.stderr.write(`note: starting from the sources, because \`node scripts/build-cli.ts ${server}\` has failed\n`);
+  return built;
 }
 
 export function findBundle(server, mayBuild, files = bundleFiles(server)) {

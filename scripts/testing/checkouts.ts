@@ -17,7 +17,8 @@ function git(...args: string[]): string {
   return stdout;
 }
 
-function commitOf(revision: string): string {
+/** @throws for an unknown revision */
+export function commitOf(revision: string): string {
   const commit = ifPossible(() => git('rev-parse', '--verify', '--end-of-options', `${revision}^{commit}`));
   if (commit === undefined) throw new Error(`This clone has no commit "${revision}". Give a hash, a branch or a tag.`);
   return commit.slice(0, 9);
@@ -53,7 +54,11 @@ export function checkOut(revision: string): string {
   }
   mkdirSync(path.join(folder, '.programs'), { recursive: true });
   // The bundles are made from the sources, and so are not shared.
-  for (const name of globSync(['.programs/!(cli|cli-*)', 'agent/engines/*/node_modules'], { cwd: ROOT }))
-    ifPossible(() => symlinkSync(path.join(ROOT, name), path.join(folder, name), 'junction'));
+  for (const name of globSync(['.programs/!(cli|cli-*)', 'agent/engines/*/node_modules'], { cwd: ROOT })) {
+    const [source, target] = [path.join(ROOT, name), path.join(folder, name)];
+    // Some tests mount the checkout into another system, where a symbolic link to this clone would lead nowhere.
+    if (!existsSync(target) && spawnSync('cp', ['-al', source, target]).status !== 0)
+      ifPossible(() => symlinkSync(source, target, 'junction'));
+  }
   return folder;
 }

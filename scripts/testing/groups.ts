@@ -22,7 +22,18 @@ export const GROUPS: readonly Group[] = [
       'faults/kernel-checkpoint',
     ],
     nightly: 'integration/platforms/wine',
-    sources: ['agent/drivers/kernel', 'agent/sandbox', 'agent/telemetry', 'bin/machine', 'bin/service', 'deploy', 'runtime/os'],
+    sources: [
+      'agent/builds',
+      'agent/drivers/kernel',
+      'agent/engines',
+      'agent/sandbox',
+      'agent/telemetry',
+      'bin/machine',
+      'bin/service',
+      'deploy',
+      'runtime/os',
+      'scripts/package',
+    ],
   },
   {
     name: 'installations',
@@ -35,6 +46,7 @@ export const GROUPS: readonly Group[] = [
     sources: [
       'agent/engines',
       'agent/machine',
+      'bin/conversion',
       'bin/launcher',
       'bin/machine',
       'contract/agent',
@@ -43,6 +55,7 @@ export const GROUPS: readonly Group[] = [
       'runtime/programs',
       'runtime/release',
       'scripts/package',
+      'sdk/python/pyproject.toml',
       'store/dump',
       'store/migrations',
     ],
@@ -56,7 +69,15 @@ export const GROUPS: readonly Group[] = [
       'integration/inference/{llama-converter,lm-eval,reference-*,trained-*,control/granite,drafts/audited-drafts,text/smollm3}',
     ],
     nightly: 'integration/inference/trained-model',
-    sources: ['agent/inference', 'agent/models', 'agent/speech', 'bin/conversion', 'gateway/transcription', 'sdk/safetensors'],
+    sources: [
+      'agent/engines',
+      'agent/inference',
+      'agent/models',
+      'agent/speech',
+      'bin/conversion',
+      'gateway/transcription',
+      'sdk/safetensors',
+    ],
   },
   {
     name: 'programs',
@@ -87,7 +108,13 @@ export const GROUPS: readonly Group[] = [
       'integration/python/environment',
     ],
     nightly: 'integration/builds/conda',
-    sources: ['actors/services/environments', 'agent/builds', 'agent/environments', 'runtime/environments'],
+    sources: [
+      'actors/services/environments',
+      'agent/builds',
+      'agent/environments',
+      'runtime/environments',
+      'sdk/python/src/corpgrid/_environment',
+    ],
   },
 ];
 
@@ -97,8 +124,11 @@ export const GROUPS: readonly Group[] = [
  */
 export const ALONE: readonly string[] = [
   'faults/desks',
-  'integration/{manual,production,database/retired-devices,gateway/failover-bench,inference/threads}',
+  'integration/{manual,production,database/retired-devices,gateway/failover-bench,gateway/openai,inference/threads}',
 ];
+
+/** These check invariants under random faults. A violation depends on timing, so a second try would hide it. */
+export const findsRareFaults = (file: string): boolean => /^tests\/faults\/(network|deployments)\./.test(file);
 
 const slowFiles = (globs: readonly string[], files: readonly string[]): string[] =>
   filesMatching(

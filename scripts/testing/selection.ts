@@ -16,6 +16,8 @@ export interface Selection {
   readonly onlyInCi?: readonly string[];
   /** Whether the Python client's quick tests run. */
   readonly hasPython: boolean;
+  /** Only `--changed-since` selects groups, and the changes call for none. */
+  readonly isNothingDue?: true;
   /** Null if Vitest has nothing to run. */
   readonly vitestArgs: readonly string[] | null;
 }
@@ -72,6 +74,7 @@ export function select(args: readonly string[]): Selection {
   const groups = [...named.map(groupNamed), ...groupsCalledFor(bases.flatMap(changedSince))];
   const all = testFiles().filter((file) => isFull || !isSlow(file));
   const scheduled = new Set(isByGroup ? [...(isNightly ? nightlyFiles(all) : []), ...groups.flatMap((group) => filesOf(group, all))] : all);
+  if (scheduled.size === 0) return { isFull, files: [], hasPython: false, vitestArgs: null, isNothingDue: true };
   const filters = given.filter(isFilter).map((arg) => path.relative(ROOT, arg).replaceAll(path.sep, '/').replace(/:\d+$/, ''));
   const files = all.filter((file) => scheduled.has(file) && (filters.length === 0 || filters.some((filter) => file.includes(filter))));
   if (args.length === 0)

@@ -120,6 +120,18 @@ it('does not count the results of edited sources for the commit', async () => {
   expect([starts().length, output.includes('  passed: 2\n'), output.includes('changed')]).toEqual([4, true, false]);
 });
 
+it('gives a failed file no second try after an edit', async () => {
+  commitTests({ first: 'expect(isFirstTry).toBe(false);', second: "fs.writeFileSync('edit', '');" });
+  expect([(await start('tests/sample').ended).code, starts()]).toEqual([1, ['first', 'second']]);
+});
+
+it('succeeds if the changes since a branch call for no group, also in a separate checkout', async () => {
+  commitTests({ first: '' });
+  git('branch', 'base');
+  const nothing = { code: 0, output: expect.stringContaining('The changes call for no group.\n0 passed, 0 failed\n') };
+  for (const more of [[], ['--commit', 'HEAD']]) expect(await start('--changed-since', 'base', ...more).ended).toEqual(nothing);
+});
+
 it('tests a fixed commit in a checkout of its own, while the clone changes', async () => {
   commitTests({ first: HOLD, second: '' });
   const tested = commit;

@@ -34,7 +34,7 @@ describe('the groups of slow tests', () => {
   });
 
   it.each([
-    ['agent/builds/pack-build.ts', ['environments']],
+    ['agent/builds/pack-build.ts', ['emulation', 'environments']],
     ['agent/builds-of-others.ts', []],
     ['package-lock.json', ['installations']],
     ['agent/sandbox/self-test.ts', ['emulation', 'programs']],
