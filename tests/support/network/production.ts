@@ -112,8 +112,11 @@ export class Production {
 
   /** Kills the primary, promotes its synchronous standby, and lets the name follow. */
   async promoteStandby(): Promise<void> {
-    // Its backends have process groups of their own.
-    await run('db', "kill -KILL $(ip netns pids db | xargs -n1 sh -c 'grep -qx postgres /proc/$0/comm && echo $0 || true')");
+    // Its backends have process groups of their own, and may exit by themselves once the first process is killed.
+    await run(
+      'db',
+      'for pid in $(ip netns pids db); do ! grep -qsx postgres /proc/$pid/comm || kill -KILL $pid || test ! -e /proc/$pid; done',
+    );
     this.#primary = 'standby';
     await this.sql('select pg_promote()');
     setNames({ db: addressOf('standby') });
