@@ -13,6 +13,7 @@ import { checkOut, commitOf, nameOfSources, RUNS_FOLDER } from './testing/checko
 import { isSlow, recordDurations } from './testing/durations.ts';
 import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
 import { findsRareFaults } from './testing/groups.ts';
+import { endLeftovers } from './testing/leftovers.ts';
 import { prepareCommands } from './testing/prepare-commands.ts';
 import { createScratch } from './testing/scratch.ts';
 import { argumentsFor, orExit, select, takeOption, testFiles } from './testing/selection.ts';
@@ -159,7 +160,8 @@ for (const [file, [first, second]] of isFull && selected.length > 1 ? firstTries
   process.stdout.write(`Trying ${file} a second time, alone and with the same seed\n`);
   await runVitest(argumentsFor([file], vitestArgs ?? []));
 }
-if (!isInterrupted) markEnd(run);
+if (isInterrupted) endLeftovers('TEST_FIXTURES', folder);
+else markEnd(run);
 
 const tries = triesOf(run);
 const results = lastResults(tries);

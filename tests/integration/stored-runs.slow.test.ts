@@ -108,6 +108,16 @@ it.each(['SIGINT', 'SIGKILL'] as const)('continues after %s with the files that 
   expect(output).toContain('  passed: 3\n  passed only on a second try: 0\n');
 });
 
+it('ends the processes that an interrupted file leaves', async () => {
+  const server = "(await import('node:child_process')).spawn('sleep', ['600'], { detached: true, stdio: 'ignore' })";
+  commitTests({ first: `fs.writeFileSync(hold, String(${server}.pid)); fs.appendFileSync(starts, 'server'); ${HOLD}` });
+  const run = start('tests/sample');
+  await waitUntil('the server runs', () => starts().includes('server'));
+  process.kill(run.pid, 'SIGTERM');
+  expect((await run.ended).code).toBe(1);
+  await waitUntil('the server has ended', () => !existsSync(`/proc/${readFileSync(at('hold'), 'utf8')}/cwd`));
+});
+
 it('does not count the results of edited sources for the commit', async () => {
   commitTests({ first: "if (isFirstTry) fs.writeFileSync('edit', '');", second: '' });
   expect((await start('tests/sample').ended).output).toContain('The sources changed during the run, so 2 results are not of this commit');
