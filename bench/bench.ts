@@ -4,7 +4,7 @@ import { inspect, parseArgs } from 'node:util';
 import { GridError } from '#runtime/errors.ts';
 
 import { actors } from './actors.ts';
-import { runAgainst } from './against.ts';
+import { runAgainst } from './support/against.ts';
 import { agents } from './agents.ts';
 import { array } from './array.ts';
 import { audit } from './audit.ts';

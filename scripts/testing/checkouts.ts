@@ -55,7 +55,8 @@ export function checkOut(revision: string): string {
   mkdirSync(path.join(folder, '.programs'), { recursive: true });
   // The bundles are made from the sources, and so are not shared.
   for (const name of globSync(['.programs/!(cli|cli-*)', 'agent/engines/*/node_modules'], { cwd: ROOT })) {
-    const [source, target] = [path.join(ROOT, name), path.join(folder, name)];
+    const source = path.join(ROOT, name);
+    const target = path.join(folder, name);
     // Some tests mount the checkout into another system, where a symbolic link to this clone would lead nowhere.
     if (!existsSync(target) && spawnSync('cp', ['-al', source, target]).status !== 0)
       ifPossible(() => symlinkSync(source, target, 'junction'));

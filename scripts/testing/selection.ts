@@ -67,7 +67,8 @@ export function argumentsFor(files: readonly string[], args: readonly string[]):
 export function select(args: readonly string[]): Selection {
   const given = args.filter((arg) => !['--full', '--ci', '--nightly'].includes(arg));
   const part = takeOption(given, '--part').at(-1);
-  const [named, bases] = [takeOption(given, '--group'), takeOption(given, '--changed-since')];
+  const named = takeOption(given, '--group');
+  const bases = takeOption(given, '--changed-since');
   const isNightly = args.includes('--nightly');
   const isByGroup = isNightly || named.length + bases.length > 0;
   const isFull = args.includes('--full') || isByGroup;

@@ -17,7 +17,7 @@ import { Account, type AccountState, auditAccounts, OPENING_BALANCE } from '#tes
 import { writeTree } from '#tests/support/environments.ts';
 import type { AgentProcess, Grid, GridProcess } from '#tests/support/grid.ts';
 import { laptop } from '#tests/support/laptop.ts';
-import { FAULT_BUDGET_MS, RUN_SEED, withinBudget } from '#tests/support/run-seed.ts';
+import { RUN_SEED, withinBudget } from '#tests/support/run-seed.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -162,7 +162,7 @@ async function startCluster() {
 }
 
 it(
-  `the bank keeps its total and applies each acknowledged call once through ${FAULT_BUDGET_MS === undefined ? '' : 'up to '}${FAULTS} kills and freezes (seed ${SEED})`,
+  `the bank keeps its total and applies each acknowledged call once through ${FAULTS} kills and freezes (seed ${SEED})`,
   { timeout: 120_000 + FAULTS * 60_000 },
   async () => {
     const random = seededRandom(SEED);

@@ -36,8 +36,8 @@ describe('the grid of docs/operate/production.md', () => {
     expect(rig.check(withStaleRead(history))).toBe('Illegal');
   }
 
-  if (FAULT_BUDGET_MS === undefined) it.for(selectedFaults())('stays linearizable, and finishes a job and a stream: %s', expectSurvived);
-  else
+  it.for(FAULT_BUDGET_MS === undefined ? selectedFaults() : [])('stays linearizable, and finishes a job and a stream: %s', expectSurvived);
+  if (FAULT_BUDGET_MS !== undefined)
     it(`stays linearizable under the faults of seed ${RUN_SEED}`, { timeout: FAULT_BUDGET_MS + 600_000 }, async () => {
       for (const fault of sampledFaults()) await expectSurvived(fault);
     });

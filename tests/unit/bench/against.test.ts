@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { compared, runAgainst } from '#bench/against.ts';
+import { compared, runAgainst } from '#bench/support/against.ts';
 import { missedOf } from '#bench/benchmark.ts';
 
 const run = (figures: Record<string, number>, missed: string[] = []) => ({

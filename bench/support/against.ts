@@ -5,7 +5,7 @@ import path from 'node:path';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
-import { type Findings, median, rounded } from './benchmark.ts';
+import { type Findings, median, rounded } from '../benchmark.ts';
 
 /** `--against CHECKOUT`. Each checkout runs its own benchmark, so only figures whose method has not changed are comparable. */
 
@@ -33,7 +33,8 @@ function medians(runs: readonly Printed[], kind: 'figures' | 'ratios'): Record<s
 
 /** This checkout's findings, and each figure over the other checkout's as the ratio `NAMEToOther`. */
 export function compared(own: readonly Printed[], other: readonly Printed[]): Findings {
-  const [figures, others] = [medians(own, 'figures'), medians(other, 'figures')];
+  const figures = medians(own, 'figures');
+  const others = medians(other, 'figures');
   const toOther = Object.entries(figures).flatMap(([name, value]) =>
     others[name] ? [[`${name}ToOther`, rounded(value / others[name])]] : [],
   );
