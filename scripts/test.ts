@@ -17,7 +17,7 @@ import { endLeftovers } from './testing/leftovers.ts';
 import { prepareCommands } from './testing/prepare-commands.ts';
 import { createScratch } from './testing/scratch.ts';
 import { argumentsFor, orExit, select, takeOption, testFiles } from './testing/selection.ts';
-import { createRun, findRun, markEnd, store, triesOf, UNHANDLED } from './testing/stored-run.ts';
+import { claimRun, createRun, findRun, markEnd, store, triesOf, UNHANDLED } from './testing/stored-run.ts';
 import { lastResults, slowestFiles, summaryOf, total } from './testing/summary.ts';
 import type { Tool } from './testing/tool.ts';
 import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
@@ -74,7 +74,13 @@ if (revision !== undefined) {
   const checkout = orExit(() => checkOut(revision));
   process.stdout.write(`Testing the checkout ${checkout}\n`);
   const variables = { ...process.env, TEST_RUNS: RUNS_FOLDER, NODE_COMPILE_CACHE: undefined };
-  process.exit(await runNode(['bin/launcher/with-node.js', 'scripts/test.ts', '--full', ...given], checkout, variables));
+  process.exit(
+    await runNode(
+      ['bin/launcher/with-node.js', 'scripts/test.ts', '--full', ...given.map((arg) => arg.replace(ROOT + path.sep, ''))],
+      checkout,
+      variables,
+    ),
+  );
 }
 const asked = given.filter((arg) => !['--record', '--resume', '--full'].includes(arg));
 const resumed = given.includes('--resume') ? orExit(() => findRun(asked)) : undefined;
@@ -92,7 +98,7 @@ const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
 process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
 // Under root, the PostgreSQL of a fixture may run as another user.
 chmodSync(folder, 0o711);
-const run = resumed ?? orExit(() => createRun(settings, isFull ? undefined : folder));
+const run = orExit(() => claimRun(resumed ?? createRun(settings, isFull ? undefined : folder)));
 
 const obstacles = await prepareCommands(selected);
 for (const obstacle of obstacles) process.stdout.write(`${obstacle}\n`);
@@ -171,8 +177,14 @@ if (given.includes('--record')) {
   const whole = results.filter(({ file, failed, skipped }) => failed + skipped === 0 && selected.includes(file));
   recordDurations(Object.fromEntries(whole.map(({ file, seconds }) => [file, seconds])));
 }
-const passed = total(results, 'passed');
-const failed = total(results, 'failed') + unmet.length + obstacles.length + Number(hasVitestFailed || isInterrupted);
+const passed = total(
+  results.filter(({ file }) => file !== UNHANDLED),
+  'passed',
+);
+/** The files of a full run that have no result for its sources. */
+const unproven =
+  isFull && !isInterrupted ? selected.filter((file) => !leftOut.has(file) && (tries.get(file)?.at(-1)?.isEdited ?? !tries.has(file))) : [];
+const failed = total(results, 'failed') + unmet.length + obstacles.length + Number(hasVitestFailed || isInterrupted || unproven.length > 0);
 const skipped = total(results, 'skipped') + leftOut.size;
 printSkipped(missing, leftOut, total(results, 'skipped'));
 if (isOwnGrade)
@@ -190,6 +202,7 @@ if (isFull) {
 } else process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
 if (isInterrupted)
   process.stdout.write(`FAILED: the run was interrupted.${isFull ? ' The same command with --resume continues it.' : ''}\n`);
+if (unproven.length > 0) process.stdout.write(`FAILED: ${unproven.length} of the selected files have no result for these sources.\n`);
 for (const { name, check } of unmet)
   process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed; this check fails: ${check}\n`);
 for (const obstacle of obstacles) process.stdout.write(`FAILED: ${obstacle}\n`);

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 
 import { ifPossible } from '#runtime/errors.ts';
@@ -41,17 +41,28 @@ export function nameOfSources(): string {
   return changes.length === 0 ? commit : `${commit}+${hash('sha256', JSON.stringify(changes)).slice(0, 8)}`;
 }
 
-/** Returns a checkout of that commit, which is created once. It installs its own packages, and uses the tools of this clone. */
+/** Returns a test of whether a present source file was written since this call, even if it has its old contents again. */
+export function watchSources(): () => boolean {
+  const files = ifPossible(() => git('ls-files', '-z', '--cached', '--others', '--exclude-standard').split('\0').filter(Boolean)) ?? [];
+  const times = (): string => files.map((file) => statSync(path.join(ROOT, file), { throwIfNoEntry: false })?.mtimeMs).join();
+  const atStart = times();
+  return () => times() !== atStart;
+}
+
+/** Returns a clean checkout of that commit, which is created once. It installs its own packages, and uses the tools of this clone. */
 export function checkOut(revision: string): string {
   const commit = commitOf(revision);
+  if (ifPossible(() => git('cat-file', '-e', `${commit}:scripts/testing/stored-run.ts`)) === undefined)
+    throw new Error(`Commit ${commit} is older than --commit. Test it in a clone of its own.`);
   const folder = path.join(RUNS_FOLDER, commit, 'checkout');
   if (!existsSync(folder)) {
     const draft = `${folder}.new`;
     rmSync(draft, { recursive: true, force: true });
     git('clone', '--quiet', '--no-checkout', ROOT, draft);
-    git('-C', draft, 'checkout', '--quiet', '--detach', commit);
     renameSync(draft, folder);
   }
+  git('-C', folder, 'checkout', '--quiet', '--force', '--detach', commit);
+  git('-C', folder, 'clean', '--quiet', '--force', '-d');
   mkdirSync(path.join(folder, '.programs'), { recursive: true });
   // The bundles are made from the sources, and so are not shared.
   for (const name of globSync(['.programs/!(cli|cli-*)', 'agent/engines/*/node_modules'], { cwd: ROOT })) {

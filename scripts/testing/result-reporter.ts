@@ -1,6 +1,6 @@
 import type { Reporter, SerializedError, TestModule, Vitest } from 'vitest/node';
 
-import { nameOfSources } from './checkouts.ts';
+import { nameOfSources, watchSources } from './checkouts.ts';
 import { isSlow } from './durations.ts';
 import { readRun, store, UNHANDLED } from './stored-run.ts';
 
@@ -11,6 +11,7 @@ const CHECK_SOURCES_MS = 5_000;
 export default class ResultReporter implements Reporter {
   readonly #run = readRun(process.env['TEST_RUN_FILE'] ?? '');
   readonly #stored = new Set<unknown>();
+  readonly #wasWritten = this.#run.sources === '' ? undefined : watchSources();
   #unhandled = (): unknown[] => [];
   #isInterrupted = false;
   #isEdited = false;
@@ -18,6 +19,8 @@ export default class ResultReporter implements Reporter {
 
   onInit(vitest: Vitest): void {
     this.#unhandled = () => vitest.state.getUnhandledErrors();
+    // After `--bail`, the remaining tests look skipped.
+    vitest.onCancel(() => void (this.#isInterrupted = true));
     // Ctrl-C also ends the processes of the running tests, whose failures then say nothing about the product.
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.prependOnceListener(signal, () => (this.#isInterrupted = true));
   }
@@ -30,6 +33,8 @@ export default class ResultReporter implements Reporter {
     for (const error of unhandled) this.#stored.add(error);
     const { duration, collectDuration } = module.diagnostic();
     const isKept = this.#run.sources !== '';
+    this.#isEdited ||= this.#wasWritten?.() === true;
+    // Only git knows of new files.
     if (isKept && !this.#isEdited && (isSlow(file) || performance.now() > this.#nextCheck)) {
       this.#isEdited = nameOfSources() !== this.#run.sources;
       this.#nextCheck = performance.now() + CHECK_SOURCES_MS;

@@ -63,7 +63,7 @@ export function argumentsFor(files: readonly string[], args: readonly string[]):
   return files.length === 0 ? null : [...files, ...args.filter((arg, at) => !isFilter(arg, at, args))];
 }
 
-/** @throws for an unknown group or commit, and if `--part` is not followed by a valid K/N */
+/** @throws for an unknown group or commit, for a path without a file in a full run, and if `--part` is not followed by a valid K/N */
 export function select(args: readonly string[]): Selection {
   const given = args.filter((arg) => !['--full', '--ci', '--nightly'].includes(arg));
   const part = takeOption(given, '--part').at(-1);
@@ -78,6 +78,8 @@ export function select(args: readonly string[]): Selection {
   if (scheduled.size === 0) return { isFull, files: [], hasPython: false, vitestArgs: null, isNothingDue: true };
   const filters = given.filter(isFilter).map((arg) => path.relative(ROOT, arg).replaceAll(path.sep, '/').replace(/:\d+$/, ''));
   const files = all.filter((file) => scheduled.has(file) && (filters.length === 0 || filters.some((filter) => file.includes(filter))));
+  const unmatched = filters.find((filter) => !/^sdk\/python$/.test(filter) && !files.some((file) => file.includes(filter)));
+  if (isFull && unmatched !== undefined) throw new Error(`No selected test file has "${unmatched}" in its path.`);
   if (args.length === 0)
     return { isFull, files: files.filter(isShort), onlyInCi: files.filter((file) => !isShort(file)), hasPython: false, vitestArgs: [] };
   const others = given.filter((arg) => !/^sdk\/python\/?$/.test(arg));

@@ -49,16 +49,24 @@ export function store(file: string, line: FileResult | typeof END): void {
 export const markEnd = ({ file }: Run): void => store(file, END);
 export const readRun = (file: string): Run => ({ ...(linesOf(file)[0] as Run), file });
 
-/** A result of edited sources counts only until the file has run again. */
+/** A result of edited sources counts only until the file has run again. A try that skips more tests does not replace a failure. */
 export function triesOf({ file }: Run): Tries {
   const results = linesOf(file).filter((line, n) => n > 0 && line !== END) as FileResult[];
   const tries = Map.groupBy(results, (result) => result.file);
-  for (const [name, own] of tries)
-    tries.set(
-      name,
-      own.filter(({ isEdited }) => isEdited === own.at(-1)?.isEdited),
-    );
+  for (const [name, own] of tries) {
+    const [first, ...later] = own.filter(({ isEdited }) => isEdited === own.at(-1)?.isEdited);
+    if (first !== undefined) tries.set(name, [first, ...later.filter(({ skipped }) => skipped <= first.skipped)]);
+  }
   return tries;
+}
+
+/** Notes that this process runs it. @throws if another one does */
+export function claimRun(run: Run): Run {
+  const pid = Number(ifPossible(() => readFileSync(`${run.file}.pid`, 'utf8')));
+  if (ifPossible(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8'))?.includes('scripts/test.ts') === true && pid !== process.pid)
+    throw new Error(`Process ${pid} is still running ${run.file}. Wait for it, or end it first.`);
+  writeFileSync(`${run.file}.pid`, String(process.pid));
+  return run;
 }
 
 /** The run is kept with its commit, unless a temporary folder is given. @throws for a bad TEST_SEED */

@@ -36,7 +36,10 @@ export function summaryOf(run: Run, selected: readonly string[], tries: Tries): 
     if (shown.length > 0 && shown.length < files.length) lines.push(`    and ${files.length - shown.length} more`);
   }
   const edited = all.filter(({ isEdited }) => isEdited).length;
-  if (edited > 0) lines.push(`The sources changed during the run, so ${edited} results are not of this commit; --resume repeats them.`);
+  if (edited > 0)
+    lines.push(
+      `The sources changed during the run, so ${edited} results are not of this commit. Undo the edit and use --resume, or use --commit.`,
+    );
   lines.push(`The files took ${minutes('seconds')} together, and ${minutes('cpuSeconds')} of CPU time.`);
   return `${lines.join('\n')}\nEach file’s result is in ${path.relative(process.env['INIT_CWD'] ?? '', run.file)}.\n`;
 }

@@ -135,6 +135,33 @@ it('gives a failed file no second try after an edit', async () => {
   expect([(await start('tests/sample').ended).code, starts()]).toEqual([1, ['first', 'second']]);
 });
 
+it.each([
+  ['an edit is undone', { first: "fs.writeFileSync('package.json', fs.readFileSync('package.json'));" }, []],
+  [
+    'a second try skips the failed test',
+    {
+      first: 'if (isFirstTry) throw 1; await import("vitest").then(({ TestRunner }) => TestRunner.getCurrentTest().context.skip());',
+      second: '',
+    },
+    [],
+  ],
+  ['--bail cancels a file', { first: 'expect(isFirstTry).toBe(false);', second: 'expect(1).toBe(2);' }, ['--bail', '1']],
+])('fails if %s', async (_, tests, args) => {
+  commitTests(tests);
+  const { code, output } = await start('tests/sample', ...args).ended;
+  expect([code, output]).toEqual([1, expect.stringMatching(/ passed, [1-9] failed/)]);
+});
+
+it('cleans the checkout of a commit, and does not resume a run that goes on', async () => {
+  commitTests({ first: `fs.writeFileSync('left', ''); ${HOLD}` });
+  writeFileSync(at('hold'), '');
+  const run = start('--commit', 'HEAD', at('clone/tests/sample'));
+  await waitUntil('the file runs', () => existsSync(at(`clone/.test-runs/${commit}/checkout/left`)));
+  expect(await start('--commit', 'HEAD', '--resume').ended).toEqual({ code: 2, output: expect.stringContaining('is still running') });
+  rmSync(at('hold'));
+  expect((await run.ended).code).toBe(0);
+});
+
 it('succeeds if the changes since a branch call for no group, also in a separate checkout', async () => {
   commitTests({ first: '' });
   git('branch', 'base');

@@ -48,7 +48,7 @@ describe('the groups of slow tests', () => {
     const parts = [1, 2, 3].flatMap((part) => select([...flags, `--part=${part}/3`]).files);
     expect(parts.sort()).toEqual(select(flags).files);
     const file = 'tests/integration/builds/conda.slow.test.ts';
-    expect(select(['--nightly', 'builds/conda', 'builds/pypi', '-t', 'a name'])).toEqual({
+    expect(select(['--nightly', 'builds/conda', '-t', 'a name'])).toEqual({
       isFull: true,
       files: [file],
       hasPython: false,
@@ -56,7 +56,8 @@ describe('the groups of slow tests', () => {
     });
   });
 
-  it('refuse an unknown name or commit', () => {
+  it('refuse an unknown name, commit or path', () => {
+    expect(() => select(['--nightly', 'builds/conda', 'builds/pypi'])).toThrow('No selected test file has "builds/pypi"');
     expect(() => select(['--group', 'model'])).toThrow('The groups are emulation, installations, models, programs, environments.');
     expect(() => select(['--changed-since', 'no-such-branch'])).toThrow('This clone has no commit "no-such-branch"');
   });
