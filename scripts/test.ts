@@ -9,7 +9,7 @@ import { installProgram } from '#runtime/programs/programs.js';
 import { reportWait } from '#runtime/programs/report-wait.js';
 
 import { runPytest } from './python.ts';
-import { checkOut, commitOf, nameOfSources, RUNS_FOLDER } from './testing/checkouts.ts';
+import { checkOut, commitOf, nameOfSources, RUNS_FOLDER, watchSources } from './testing/checkouts.ts';
 import { isSlow, recordDurations } from './testing/durations.ts';
 import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
 import { findsRareFaults } from './testing/groups.ts';
@@ -136,13 +136,15 @@ async function runVitest(args: readonly string[] | null): Promise<number> {
 
 async function testPython(): Promise<string> {
   const began = performance.now();
+  const isEdited = isFull ? watchSources(run.sources) : undefined;
   const { output, ...counts } = await runPytest().catch((error: unknown) => ({
     passed: 0,
     failed: 1,
     skipped: 0,
     output: `${String(error)}\n`,
   }));
-  if (!isInterrupted) store(run.file, { file: PYTHON_TESTS, ...counts, seconds: Math.round(performance.now() - began) / 1000 });
+  const seconds = Math.round(performance.now() - began) / 1000;
+  if (!isInterrupted) store(run.file, { file: PYTHON_TESTS, ...counts, seconds, isEdited: isEdited?.() || undefined });
   return output;
 }
 
@@ -183,7 +185,11 @@ const passed = total(
 );
 /** The files of a full run that have no result for its sources. */
 const unproven =
-  isFull && !isInterrupted ? selected.filter((file) => !leftOut.has(file) && (tries.get(file)?.at(-1)?.isEdited ?? !tries.has(file))) : [];
+  isFull && !isInterrupted
+    ? [...selected, ...(hasPython ? [PYTHON_TESTS] : [])].filter(
+        (file) => !leftOut.has(file) && (tries.get(file)?.at(-1)?.isEdited ?? !tries.has(file)),
+      )
+    : [];
 const failed = total(results, 'failed') + unmet.length + obstacles.length + Number(hasVitestFailed || isInterrupted || unproven.length > 0);
 const skipped = total(results, 'skipped') + leftOut.size;
 printSkipped(missing, leftOut, total(results, 'skipped'));

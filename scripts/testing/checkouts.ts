@@ -41,12 +41,13 @@ export function nameOfSources(): string {
   return changes.length === 0 ? commit : `${commit}+${hash('sha256', JSON.stringify(changes)).slice(0, 8)}`;
 }
 
-/** Returns a test of whether a present source file was written since this call, even if it has its old contents again. */
-export function watchSources(): () => boolean {
+/** Returns a test of whether the sources have differed from these since this call. A write that restores the old contents counts too. */
+export function watchSources(sources: string): () => boolean {
   const files = ifPossible(() => git('ls-files', '-z', '--cached', '--others', '--exclude-standard').split('\0').filter(Boolean)) ?? [];
   const times = (): string => files.map((file) => statSync(path.join(ROOT, file), { throwIfNoEntry: false })?.mtimeMs).join();
   const atStart = times();
-  return () => times() !== atStart;
+  let isEdited = false;
+  return () => (isEdited ||= times() !== atStart || nameOfSources() !== sources);
 }
 
 /** Returns a clean checkout of that commit, which is created once. It installs its own packages, and uses the tools of this clone. */
@@ -61,6 +62,8 @@ export function checkOut(revision: string): string {
     git('clone', '--quiet', '--no-checkout', ROOT, draft);
     renameSync(draft, folder);
   }
+  // The base of --changed-since may be newer than the checkout.
+  git('-C', folder, 'fetch', '--quiet', 'origin');
   git('-C', folder, 'checkout', '--quiet', '--force', '--detach', commit);
   git('-C', folder, 'clean', '--quiet', '--force', '-d');
   mkdirSync(path.join(folder, '.programs'), { recursive: true });

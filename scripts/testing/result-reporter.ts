@@ -1,21 +1,19 @@
-import type { Reporter, SerializedError, TestModule, Vitest } from 'vitest/node';
+import { randomUUID } from 'node:crypto';
 
-import { nameOfSources, watchSources } from './checkouts.ts';
+import type { Reporter, SerializedError, TestCase, TestModule, Vitest } from 'vitest/node';
+
+import { watchSources } from './checkouts.ts';
 import { isSlow } from './durations.ts';
 import { readRun, store, UNHANDLED } from './stored-run.ts';
 
-/** Asking git takes longer than many quick files do. */
-const CHECK_SOURCES_MS = 5_000;
-
-/** Stores each file's result when the file ends, in the run that TEST_RUN_FILE names. */
+/** Stores each file's result when the file ends or a test fails, in the run that TEST_RUN_FILE names. */
 export default class ResultReporter implements Reporter {
   readonly #run = readRun(process.env['TEST_RUN_FILE'] ?? '');
+  readonly #tryId = randomUUID().slice(0, 8);
   readonly #stored = new Set<unknown>();
-  readonly #wasWritten = this.#run.sources === '' ? undefined : watchSources();
+  readonly #isEdited = this.#run.sources === '' ? undefined : watchSources(this.#run.sources);
   #unhandled = (): unknown[] => [];
   #isInterrupted = false;
-  #isEdited = false;
-  #nextCheck = 0;
 
   onInit(vitest: Vitest): void {
     this.#unhandled = () => vitest.state.getUnhandledErrors();
@@ -25,43 +23,48 @@ export default class ResultReporter implements Reporter {
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.prependOnceListener(signal, () => (this.#isInterrupted = true));
   }
 
+  onTestCaseResult(test: TestCase): void {
+    const { state, errors = [] } = test.result();
+    if (state === 'failed' && !this.#isInterrupted) this.#store(test.module, errors);
+  }
+
   onTestModuleEnd(module: TestModule): void {
     if (this.#isInterrupted) return;
-    const file = module.relativeModuleId;
-    const count = (state: 'passed' | 'failed' | 'skipped'): number => [...module.children.allTests(state)].length;
     const unhandled = (this.#unhandled() as SerializedError[]).filter((error) => error['VITEST_TEST_PATH'] === module.moduleId);
     for (const error of unhandled) this.#stored.add(error);
-    const { duration, collectDuration } = module.diagnostic();
-    const isKept = this.#run.sources !== '';
-    this.#isEdited ||= this.#wasWritten?.() === true;
-    // Only git knows of new files.
-    if (isKept && !this.#isEdited && (isSlow(file) || performance.now() > this.#nextCheck)) {
-      this.#isEdited = nameOfSources() !== this.#run.sources;
-      this.#nextCheck = performance.now() + CHECK_SOURCES_MS;
-    }
-    store(this.#run.file, {
-      file,
-      passed: count('passed'),
-      failed: count('failed') || Number(!module.ok() || unhandled.length > 0),
-      skipped: count('skipped'),
-      // Quick files share their imports, so the first one would pay for all.
-      seconds: Math.round(duration + (isSlow(file) ? collectDuration : 0)) / 1000,
-      cpuSeconds: (module.meta() as { cpuSeconds?: number }).cpuSeconds,
-      isEdited: this.#isEdited || undefined,
-    });
-    if (isKept) printErrors(module, unhandled);
+    this.#store(module, [...[module, ...module.children.allSuites()].flatMap((suite) => suite.errors()), ...unhandled]);
   }
 
   onTestRunEnd(_modules: unknown, errors: readonly SerializedError[]): void {
     if (this.#isInterrupted || errors.every((error) => this.#stored.has(error))) return;
     store(this.#run.file, { file: UNHANDLED, passed: 0, failed: 1, skipped: 0, seconds: 0 });
   }
+
+  #store(module: TestModule, errors: readonly SerializedError[]): void {
+    const file = module.relativeModuleId;
+    const count = (state: 'passed' | 'failed' | 'skipped'): number => [...module.children.allTests(state)].length;
+    const { duration, collectDuration } = module.diagnostic();
+    store(this.#run.file, {
+      file,
+      tryId: this.#tryId,
+      passed: count('passed'),
+      failed: count('failed') || Number(!module.ok() || errors.length > 0),
+      skipped: count('skipped'),
+      tried: [...module.children.allTests()].filter(wasTried).length,
+      // Quick files share their imports, so the first one would pay for all.
+      seconds: Math.round(duration + (isSlow(file) ? collectDuration : 0)) / 1000,
+      cpuSeconds: (module.meta() as { cpuSeconds?: number }).cpuSeconds,
+      isEdited: this.#isEdited?.() || undefined,
+    });
+    // Vitest prints errors only after all files, which is hours later, or never if the run is interrupted.
+    for (const { stack, message, diff = '' } of this.#run.sources === '' ? [] : errors)
+      process.stdout.write(`Error in ${file}:\n${stack ?? message}\n${String(diff)}\n\n`);
+  }
 }
 
-/** Vitest prints errors only after all files, which is hours later, or never if the run is interrupted. */
-function printErrors(module: TestModule, unhandled: readonly SerializedError[]): void {
-  const ofHooks = [module, ...module.children.allSuites()].flatMap((suite) => suite.errors());
-  const ofTests = [...module.children.allTests('failed')].flatMap((test) => test.result().errors ?? []);
-  for (const { stack, message, diff = '' } of [...ofHooks, ...ofTests, ...unhandled])
-    process.stdout.write(`Error in ${module.relativeModuleId}:\n${stack ?? message}\n${String(diff)}\n\n`);
+/** Vitest shows the tests behind a failed hook as skipped. */
+function wasTried(test: TestCase): boolean {
+  const hasFailedHook = (suite: TestCase['parent']): boolean =>
+    suite.errors().length > 0 || (suite.type === 'suite' && hasFailedHook(suite.parent));
+  return ['passed', 'failed'].includes(test.result().state) || hasFailedHook(test.parent);
 }

@@ -54,9 +54,12 @@ export function takeOption(args: string[], name: string): string[] {
   return [value ?? '', ...takeOption(args, name)];
 }
 
+/** The options of Vitest whose values may look like paths. */
+const WITH_PATH = /^(-t|--testNamePattern|--exclude|--outputFile[\w.]*|--reporter|-c|--config|--shard)$/;
+
 /** Vitest selects the files whose paths contain an argument, other than an option and its value. */
 const isFilter = (arg: string, at: number, args: readonly string[]): boolean =>
-  !arg.startsWith('-') && (arg.includes('/') || !/^-[^=]*$/.test(args[at - 1] ?? ''));
+  !arg.startsWith('-') && !(arg.includes('/') ? WITH_PATH : /^-[^=]*$/).test(args[at - 1] ?? '');
 
 /** Vitest's arguments for exactly these files, with the options of the given arguments. */
 export function argumentsFor(files: readonly string[], args: readonly string[]): string[] | null {

@@ -10,10 +10,14 @@ import { nameOfSources, RUNS_FOLDER } from './checkouts.ts';
 
 export interface FileResult {
   readonly file: string;
+  /** A result replaces an earlier one of the same try, which was stored before the file ended. */
+  readonly tryId?: string;
   readonly passed: number;
   /** At least 1 if the file failed in any way. */
   readonly failed: number;
   readonly skipped: number;
+  /** The tests that have run, or whose hook has failed. */
+  readonly tried?: number;
   readonly seconds: number;
   /** Of the file's process and of the processes that it has waited for. */
   readonly cpuSeconds?: number | undefined;
@@ -49,13 +53,14 @@ export function store(file: string, line: FileResult | typeof END): void {
 export const markEnd = ({ file }: Run): void => store(file, END);
 export const readRun = (file: string): Run => ({ ...(linesOf(file)[0] as Run), file });
 
-/** A result of edited sources counts only until the file has run again. A try that skips more tests does not replace a failure. */
+/** A result of edited sources counts only until the file has run again. A try that runs fewer tests does not replace a failure. */
 export function triesOf({ file }: Run): Tries {
   const results = linesOf(file).filter((line, n) => n > 0 && line !== END) as FileResult[];
   const tries = Map.groupBy(results, (result) => result.file);
   for (const [name, own] of tries) {
-    const [first, ...later] = own.filter(({ isEdited }) => isEdited === own.at(-1)?.isEdited);
-    if (first !== undefined) tries.set(name, [first, ...later.filter(({ skipped }) => skipped <= first.skipped)]);
+    const latest = [...new Map(own.map((result) => [result.tryId ?? result, result])).values()];
+    const [first, ...later] = latest.filter(({ isEdited }) => isEdited === own.at(-1)?.isEdited);
+    if (first !== undefined) tries.set(name, [first, ...later.filter(({ tried = 1 }) => tried >= (first.tried || 1))]);
   }
   return tries;
 }

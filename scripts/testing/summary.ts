@@ -38,7 +38,7 @@ export function summaryOf(run: Run, selected: readonly string[], tries: Tries): 
   const edited = all.filter(({ isEdited }) => isEdited).length;
   if (edited > 0)
     lines.push(
-      `The sources changed during the run, so ${edited} results are not of this commit. Undo the edit and use --resume, or use --commit.`,
+      `The sources changed during the run, so ${edited} results are not of this commit. A new file that git does not ignore counts too. Undo the edit and use --resume, or use --commit.`,
     );
   lines.push(`The files took ${minutes('seconds')} together, and ${minutes('cpuSeconds')} of CPU time.`);
   return `${lines.join('\n')}\nEach file’s result is in ${path.relative(process.env['INIT_CWD'] ?? '', run.file)}.\n`;

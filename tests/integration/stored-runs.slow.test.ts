@@ -108,6 +108,18 @@ it.each(['SIGINT', 'SIGKILL'] as const)('continues after %s with the files that 
   expect(output).toContain('  passed: 3\n  passed only on a second try: 0\n');
 });
 
+it('keeps a failure of a file that is then interrupted', async () => {
+  commitTests({ first: `expect(isFirstTry).toBe(false); }); it('waits', async () => { ${HOLD}` });
+  writeFileSync(at('hold'), '');
+  const run = start('tests/sample');
+  const isStored = (file: string): boolean => readFileSync(file, 'utf8').includes('"failed":1');
+  await waitUntil('the failure is stored', () => globSync(at('clone/.test-runs/*/*.jsonl')).some(isStored));
+  process.kill(run.pid, 'SIGTERM');
+  expect((await run.ended).output).toContain('expected true to be false');
+  rmSync(at('hold'));
+  expect((await start('--resume').ended).code).toBe(1);
+});
+
 it('ends the processes that an interrupted file leaves', async () => {
   const server = "(await import('node:child_process')).spawn('sleep', ['600'], { detached: true, stdio: 'ignore' })";
   commitTests({ first: `fs.writeFileSync(hold, String(${server}.pid)); fs.appendFileSync(starts, 'server'); ${HOLD}` });
@@ -141,6 +153,15 @@ it.each([
     'a second try skips the failed test',
     {
       first: 'if (isFirstTry) throw 1; await import("vitest").then(({ TestRunner }) => TestRunner.getCurrentTest().context.skip());',
+      second: '',
+    },
+    [],
+  ],
+  ['a later file adds a file', { first: '', second: "fs.writeFileSync('edit', '');" }, []],
+  [
+    'a second try skips the tests of a failed hook',
+    {
+      first: "}); (await import('vitest')).beforeAll(() => expect(isFirstTry).toBe(false)); it.runIf(isFirstTry)('more', () => {",
       second: '',
     },
     [],
