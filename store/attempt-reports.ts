@@ -1,5 +1,5 @@
 import { type AttemptUsage, type LogChunk, type LogStream, usageOf } from '#contract/agent/attempt-report.ts';
-import type { JobWatchRecord, ObservationKind, WatchRecord } from '#contract/agent/watch-record.ts';
+import type { JobWatchRecord, ObservationKind, ShardRecord, WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { NewJob } from './rows.ts';
@@ -31,7 +31,7 @@ export interface AttemptReportRow extends OfAttempt, AttemptUsage {
   readonly failedFiles?: ObjectRef;
 }
 
-/** A report with its watch record. Records are large, so readers get them only merged, from `watchRecord`. */
+/** A report with its watch record. Records are large, so only `watchRecord` and `shardRecords` return them. */
 export interface StoredAttemptReport extends AttemptReportRow {
   readonly record?: WatchRecord;
 }
@@ -96,6 +96,8 @@ export interface AttemptReportMethods {
   readLogs(job: string, query: LogQuery): Promise<readonly LogRow[]>;
   /** The records of the job's attempts together. A shard has run to its end if it has a result or an exit code. */
   watchRecord(job: string, bounds: RecordBounds): Promise<JobWatchRecord>;
+  /** By shard, then by attempt. */
+  shardRecords(job: string, range: { readonly from: number; readonly to: number }): Promise<readonly ShardRecord[]>;
 }
 
 /** Merges a report into an attempt's row. Fields that the report omits keep their values. */

@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { captureIn } from '#contract/environments/capture.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
 import { DEFAULT_IDLE_SECONDS } from '#contract/exec/session.ts';
 import { type JobSpec, needsOf, shardCount } from '#contract/jobs/job-spec.ts';
@@ -27,6 +28,8 @@ export type JobOutline = Pick<
   | 'hasOutputs'
   | 'session'
   | 'inherited'
+  | 'isCaptured'
+  | 'repairOf'
   | 'reused'
   | 'from'
   | 'buckets'
@@ -122,6 +125,8 @@ export function outlineOf(spec: JobSpec): JobOutline {
     ...(spec.retryOf !== undefined && {
       inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0, ...(spec.earlierRuns && { beforeChange: true }) },
     }),
+    ...(captureIn(spec.env) && { isCaptured: true }),
+    ...(spec.repairOf !== undefined && { repairOf: spec.repairOf }),
     ...(spec.reusedShards !== undefined && { reused: spec.reusedShards }),
     ...(spec.from && { from: spec.from }),
     ...(spec.buckets && { buckets: spec.buckets }),

@@ -76,7 +76,15 @@ export async function specForRerun(store: NeedsStore & Pick<Store, 'findDevice'>
   const { id, state, tenant } = job;
   const spec = withChangedTimeLimit(job);
   const { needs = [], when, retryOf: _retryOf, inheritedShards: _inherited, earlierRuns: _runs, reusedShards: _reused, ...own } = spec;
-  const { schedule: _run, regularInputs: _regular, exactCores: _exact, byAdmin: _byAdmin, workspace: _workspace, ...rest } = own;
+  const {
+    schedule: _run,
+    regularInputs: _regular,
+    exactCores: _exact,
+    byAdmin: _byAdmin,
+    workspace: _workspace,
+    repairOf: _repairOf,
+    ...rest
+  } = own;
   const { builtEnvironment, environmentBuild: _build, environmentForms: _forms, ...unbuilt } = rest;
   // A job that had its environment keeps it. One whose build failed, or whose builder was revoked, gets a new build.
   const withoutNeeds = builtEnvironment === undefined || (await findRevokedBuilder(store, spec)) !== undefined ? unbuilt : rest;

@@ -5,7 +5,7 @@ import { suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSnapshot } from '#contract/api/live.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import { isWatched } from '#contract/jobs/job-spec.ts';
-import { NO_RECORD } from '#contract/agent/watch-record.ts';
+import { NO_RECORD, RECORD_PAGE_SHARDS } from '#contract/agent/watch-record.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { ActorClosed } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -28,7 +28,8 @@ import { readLogs } from './views/read-logs.ts';
 import { outlineOf } from './explain/job-outline.ts';
 import { quotaHold } from './explain/quota-hold.ts';
 import { readWhy, withMachineFault } from './explain/read-why.ts';
-import { asSubmitted, checkRepeatable } from './retry-spec.ts';
+import { withRepair } from './retry/repair.ts';
+import { asSubmitted, checkRepeatable } from './retry/retry-spec.ts';
 import { checkJobVisible, requireJob } from './require-job.ts';
 import { createResultService } from './evidence/result-service.ts';
 import { createSubmissionService } from './submission-service.ts';
@@ -66,6 +67,13 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   async function askIfActive<T>(id: string, question: (job: JobRef) => Promise<T>): Promise<T | null> {
     const ref = await jobs.find(id, ASK);
     return ref === null ? null : question(ref).catch(() => null);
+  }
+
+  /** Waits until the records that have arrived are stored. Returns false for a job that has none. */
+  async function storeRecords(id: string, tenant: string | null): Promise<boolean> {
+    const job = await requireJob(store, id, tenant);
+    if (isWatched(job) && !isFinal(job.state)) await askIfActive(id, (actor) => actor.storeReports(undefined, ASK));
+    return isWatched(job);
   }
 
   /** Asks the actor of a job to change it. @throws GridError CONFLICT if the job has ended */
@@ -144,13 +152,16 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     async summary(id, tenant) {
       await checkJobVisible(store, id, tenant);
       const summary = await askIfActive(id, (job) => job.summary(undefined, ASK));
-      if (summary !== null) return summary;
-      return jobSummary(await requireJob(store, id, tenant), (await store.tallyJobs([id])).get(id) ?? emptyTally());
+      return withRepair(
+        store,
+        summary ?? jobSummary(await requireJob(store, id, tenant), (await store.tallyJobs([id])).get(id) ?? emptyTally()),
+      );
     },
     async snapshot(id, tenant) {
       await checkJobVisible(store, id, tenant);
-      const snapshot = await askIfActive(id, (ref) => ref.snapshot(undefined, ASK));
-      return snapshot ?? storedSnapshot(await requireJob(store, id, tenant));
+      const active = await askIfActive(id, (ref) => ref.snapshot(undefined, ASK));
+      const snapshot = active ?? (await storedSnapshot(await requireJob(store, id, tenant)));
+      return { ...snapshot, summary: await withRepair(store, snapshot.summary) };
     },
     shard: async (id, index, tenant) => readShard(services, await requireJob(store, id, tenant), index),
     shardReports: async (id, range, tenant, withSaved) => shardReports.of(await requireJob(store, id, tenant), range, withSaved),
@@ -160,12 +171,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       await askIfActive(id, (job) => job.entered(mark, ASK));
     },
     logs: async (id, request, tenant) => readLogs(services, await requireJob(store, id, tenant), request),
-    async watchRecord(id, tenant) {
-      const job = await requireJob(store, id, tenant);
-      if (!isWatched(job)) return NO_RECORD;
-      if (!isFinal(job.state)) await askIfActive(id, (actor) => actor.storeReports(undefined, ASK));
-      return store.watchRecord(job.id, RECORD_BOUNDS);
-    },
+    watchRecord: async (id, tenant) => ((await storeRecords(id, tenant)) ? store.watchRecord(id, RECORD_BOUNDS) : NO_RECORD),
+    shardRecords: async (id, from, tenant) =>
+      (await storeRecords(id, tenant)) ? store.shardRecords(id, { from, to: from + RECORD_PAGE_SHARDS }) : [],
     async history(id, query, tenant) {
       await requireJob(store, id, tenant);
       const rows = await store.historyOf(id, query);

@@ -111,7 +111,9 @@ export function createJobStart({
     const { kind, regularInputs, retryOf, reusedShards = 0 } = job.row.spec;
     const isUntouched = kind === 'process' && regularInputs === undefined && retryOf === undefined && reusedShards + job.votes === 0;
     if (isUntouched && !(await replaceSpec({ ...job.row.spec, regularInputs: true }))) return reload();
-    if (job.row.spec.cache === true && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
+    // A repair would reuse the results that it is meant to replace.
+    const mayReuse = job.row.spec.cache === true && job.row.spec.repairOf === undefined;
+    if (mayReuse && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
     const fixedTimes = fixedTimesWarning(job.row.spec);
     if (fixedTimes !== null) job.warn('times', fixedTimes);
     await beforeStart();

@@ -4,12 +4,12 @@ import type { ArchiveQuery, ProvidedEnvironment, WantedEnvironment } from '#cont
 import type { JobDescription } from '#contract/api/job-description.ts';
 import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail, SuspendedJob } from '#contract/api/live.ts';
 import type { Append, Appended, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
-import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
+import type { JobFiles, RepairRequest, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
-import type { JobWatchRecord } from '#contract/agent/watch-record.ts';
+import type { JobWatchRecord, ShardRecord } from '#contract/agent/watch-record.ts';
 import type { UploadReport } from '#contract/data/job-upload.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -97,6 +97,8 @@ export interface JobService extends OpenJobService {
   reportUpload(job: string, report: UploadReport, by: Submitter): Promise<JobSummary>;
   /** Submits the spec of a job that failed or was cancelled again, as the job `id`. With `failedOnly` it inherits the accepted shards. */
   retry(job: string, id: string, by: Submitter, failedOnly?: boolean, changes?: RetryChanges): Promise<JobSummary>;
+  /** Submits a finished captured job again. The new job inherits the accepted shards that the request does not name. */
+  repair(job: string, by: Submitter, request: RepairRequest): Promise<JobSummary>;
   /** Finds an environment in the tenant's cache, or starts its build. `id` is a fresh UUID. */
   environment(wanted: WantedEnvironment & ArchiveQuery, id: string, by: Submitter): Promise<ProvidedEnvironment>;
   /** The files that the job was submitted with. */
@@ -136,6 +138,8 @@ export interface JobService extends OpenJobService {
   logs(job: string, request: LogRequest, tenant: string | null): Promise<LogPage>;
   /** What the sandboxes have observed of the job's commands so far, such as files that they did not find. */
   watchRecord(job: string, tenant: string | null): Promise<JobWatchRecord>;
+  /** The records of `RECORD_PAGE_SHARDS` shards, by shard and attempt. */
+  shardRecords(job: string, from: number, tenant: string | null): Promise<readonly ShardRecord[]>;
   /** The latest events of the job's shards, newest first. */
   history(job: string, query: HistoryQuery, tenant: string | null): Promise<HistoryEntry[]>;
   /** Why shards of the job wait, or why the shard with this index waits. */

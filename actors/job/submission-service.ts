@@ -5,6 +5,7 @@ import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { type ClaimingTenant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import type { RetryChanges } from '#contract/api/retry.ts';
 import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { outlivesFailure, SKIPPED } from '#contract/jobs/needs.ts';
@@ -34,7 +35,8 @@ import { checkPools, withPoolsOf } from './job-pools.ts';
 import { jobSummary } from './views/job-view.ts';
 import { isFinal } from './job.state.ts';
 import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
-import { checkRepeatable, withChanges, withInheritance } from './retry-spec.ts';
+import { checkRepairable, repairIdOf } from './retry/repair.ts';
+import { checkRepeatable, withChanges, withInheritance } from './retry/retry-spec.ts';
 import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { withJoinedTimes } from './sources/source-times.ts';
@@ -158,7 +160,7 @@ export function createSubmissionService(
   jobs: JobRoutes,
   placement: GridPlacement,
   clock: Clock,
-): Pick<JobService, 'submit' | 'reportUpload' | 'retry' | 'environment'> {
+): Pick<JobService, 'submit' | 'reportUpload' | 'retry' | 'repair' | 'environment'> {
   const { store } = services;
 
   async function submit(
@@ -219,6 +221,36 @@ export function createSubmissionService(
     return jobSummary({ ...(warning !== undefined && { warning }), ...job }, { counts, votes: 0 });
   }
 
+  /** `repaired`: the shards that a repair repeats although they have a result. */
+  async function submitAgain(
+    row: JobRow,
+    id: string,
+    by: Submitter,
+    changes: RetryChanges,
+    failedOnly: boolean,
+    repaired?: ReadonlySet<number>,
+  ): Promise<JobSummary> {
+    const { tenant } = row;
+    const wanted = withChanges({ ...(await specForRerun(store, row)), tenant, ...(repaired && { repairOf: row.id }) }, changes);
+    const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
+    // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
+    const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
+    if (changes.table !== undefined || hasOtherTimes)
+      await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
+    const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
+    const mayHaveWrongResults = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
+    const { spec, inherited } =
+      failedOnly && !mayHaveWrongResults && !isSession(changed)
+        ? await withInheritance(services, row, changed, clock.wall(), repaired)
+        : { spec: changed };
+    return submit({ id, spec, targets: row.notify }, by, {
+      isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
+      retried: row,
+      inherited,
+      warning: mayHaveWrongResults ? `no result of job ${row.id} is kept, because ${LINKED_INPUTS}` : undefined,
+    }).catch((error: unknown) => Promise.reject(retryError(row, error)));
+  }
+
   return {
     async submit(submission, by) {
       // A retry skips this check, and keeps its pools even if some have been closed to it since.
@@ -234,7 +266,7 @@ export function createSubmissionService(
       reportUpload(services, jobs, id, { ...report, by: { tenant, name, role } }, clock.wall()),
     async retry(job, id, by, failedOnly = false, changes = {}) {
       const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
-      const { state, tenant } = row;
+      const { state } = row;
       checkRepeatable(row);
       if (row.spec.continue === true) requireSessionOwner(row, by, 'retry it');
       if (!isFinal(state) || (state === 'done' && !isSession(row.spec) && !(await hasLostOutputs(services, row, clock.wall())))) {
@@ -246,24 +278,12 @@ export function createSubmissionService(
           },
         );
       }
-      const wanted = withChanges({ ...(await specForRerun(store, row)), tenant }, changes);
-      const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
-      // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
-      const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
-      if (changes.table !== undefined || hasOtherTimes)
-        await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
-      const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
-      const mayHaveWrongResults = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
-      const { spec, inherited } =
-        failedOnly && !mayHaveWrongResults && !isSession(changed)
-          ? await withInheritance(services, row, changed, clock.wall())
-          : { spec: changed };
-      return submit({ id, spec, targets: row.notify }, by, {
-        isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
-        retried: row,
-        inherited,
-        warning: mayHaveWrongResults ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
-      }).catch((error: unknown) => Promise.reject(retryError(row, error)));
+      return submitAgain(row, id, by, changes, failedOnly);
+    },
+    async repair(job, by, { shards, ...changes }) {
+      const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
+      checkRepairable(row, by);
+      return submitAgain(row, repairIdOf(row.id), by, changes, true, new Set(shards));
     },
     async environment(wanted, id, by) {
       await checkPools(store, by.tenant, wanted.pools);

@@ -85,6 +85,7 @@ export interface Demand {
   readonly server?: JobSpec['server'];
   readonly hasWorkspace?: boolean;
   readonly isCaptured?: boolean;
+  readonly hasOuterOutputs?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
   readonly followsWorker?: boolean;
   /** An attempt of the job may keep its worker to serve further calls. */
@@ -134,6 +135,8 @@ function constraintsOf(spec: JobSpec): Constraints {
 export function demandOf(spec: JobSpec, tenant = ''): Demand {
   const { resources = {} } = spec;
   const { shared, own } = inputSizesOf(spec);
+  const capture = captureIn(spec.env);
+  const cuda = spec.environmentBuild?.cuda ?? capture?.cuda;
   const isLinuxByDefault = spec.kind === 'process' && spec.build === undefined && spec.constraints?.os === undefined && !needsLinux(spec);
   return {
     scope: jobScopeOf({ tenant, spec }),
@@ -150,8 +153,8 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     gpuChoice: gpuChoiceOf(spec),
     uses: resources.uses,
     vramMiB: resources.gpu?.vramMiB ?? null,
-    backend: resources.gpu?.backend ?? (spec.environmentBuild?.cuda === undefined ? null : 'cuda'),
-    minDriver: firstDriverOf(spec.environmentBuild?.cuda ?? 0),
+    backend: resources.gpu?.backend ?? (cuda === undefined ? null : 'cuda'),
+    minDriver: firstDriverOf(cuda ?? 0),
     sandboxRank: rankOf(resources.sandbox),
     constraints: constraintsOf(spec),
     classBy: classByOf(spec),
@@ -166,7 +169,8 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     ...(isSession(spec) && { isSession: true }),
     ...(spec.server && { server: spec.server }),
     ...(spec.workspace && { hasWorkspace: true }),
-    ...(captureIn(spec.env) !== undefined && { isCaptured: true }),
+    ...(capture && { isCaptured: true }),
+    ...(capture?.hasOuterOutputs && { hasOuterOutputs: true }),
     ...(spec.deployment !== undefined && { followsWorker: true }),
     ...(spec.open?.calls !== undefined && { takesCalls: true }),
     environments: environmentsOf(spec),

@@ -34,6 +34,7 @@ import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 import {
   CAPTURES,
+  CHECKED_CAPTURES,
   DISPLACEMENTS,
   featuresOfLevel,
   REGULAR_INPUTS,
@@ -91,6 +92,7 @@ export interface FleetNode {
   /** The agent can suspend an attempt so that other work gets its slot. */
   readonly displaces: boolean;
   readonly runsCaptures?: boolean;
+  readonly collectsOuterOutputs?: boolean;
   readonly runsServers?: boolean;
   readonly runsSessions?: boolean;
   readonly savesWorkspaces?: boolean;
@@ -181,6 +183,7 @@ export function fleetNode({
     runsSessions: featuresOfLevel(c.level).includes(SESSIONS),
     savesWorkspaces: featuresOfLevel(c.level).includes(WORKSPACES),
     runsCaptures: featuresOfLevel(c.level).includes(CAPTURES),
+    collectsOuterOutputs: featuresOfLevel(c.level).includes(CHECKED_CAPTURES),
     layouts: layoutsOf(c.features),
     takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,

@@ -57,6 +57,7 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
   if (demand.isSession === true && node.runsSessions !== true) return 'agentVersion';
   if (demand.hasWorkspace === true && node.savesWorkspaces !== true) return 'agentVersion';
   if (demand.isCaptured === true && node.runsCaptures !== true) return 'agentVersion';
+  if (demand.hasOuterOutputs === true && node.collectsOuterOutputs !== true) return 'agentVersion';
   if (demand.needsChunks === true && !node.takesChunks) return 'agentVersion';
   if (demand.needsRegularInputs?.has(node.os) === true && node.hasRegularInputs !== true) return 'agentVersion';
   const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);

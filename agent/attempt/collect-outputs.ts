@@ -4,19 +4,24 @@ import path from 'node:path';
 import type { Paced } from '#agent/bulk/paced.ts';
 import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
-import { hasTime } from '#agent/sandbox/process-tree.ts';
+import { hasTime, isStandIn } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
+import type { Capture } from '#contract/environments/capture.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { BadOutput, OutputFinder, quoted, explainReadErrors, type Search } from './find-outputs.ts';
+import { capturedSearches } from './captured-outputs.ts';
+import { BadOutput, type FoundOutput, OutputFinder, quoted, explainReadErrors, type Search } from './find-outputs.ts';
 import { type OutputFile, writeFileSet } from './write-file-set.ts';
 
 export interface Collection extends Search {
   readonly maxBytes: number;
+  /** For a captured command. See `TreeFiles.outside`. */
+  readonly capture?: Capture | undefined;
+  readonly outside?: string | undefined;
   /** Without outputs, no file set is written. */
   readonly skipsEmpty?: boolean;
   readonly outgoing?: Paced | undefined;
@@ -71,18 +76,41 @@ export async function collectPartialOutputs(collection: Collection): Promise<voi
   else if (problem !== NO_OUTPUTS) throw new BadOutput(problem);
 }
 
+interface Found {
+  files: (FoundOutput & { readonly isOuter: boolean })[];
+  missing: string[];
+  emptyFolders: string[];
+}
+
+async function findOutputs(collection: Collection, leaveOut: (name: string, reason: string) => void): Promise<Found> {
+  const { capture, outside } = collection;
+  let all: Found = { files: [], missing: [], emptyFolders: [] };
+  for (const search of capture && outside ? capturedSearches(collection, capture, outside) : [collection]) {
+    const { prefix = '' } = search;
+    const finder = new OutputFinder(search, (name, reason) => leaveOut(prefix + name, reason));
+    const { files, missing } = await finder.find();
+    all = {
+      files: all.files.concat(files.map((file) => ({ ...file, name: prefix + file.name, isOuter: prefix !== '' }))),
+      missing: all.missing.concat(missing.map((name) => (prefix === '' ? name : `/${name}`))),
+      emptyFolders: all.emptyFolders.concat(finder.emptyFolders.map((name) => prefix + name)),
+    };
+  }
+  return all;
+}
+
+function notWritten(name: string): BadOutput {
+  return new BadOutput(
+    `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
+  );
+}
+
 async function describeOutputs(collection: Collection, leaveOut: (name: string, reason: string) => void): Promise<OutputFile[]> {
   const { maxBytes, movable, isPartial = false } = collection;
-  const finder = new OutputFinder(collection, leaveOut);
-  const { files, missing } = await finder.find();
+  const { files, missing, emptyFolders } = await findOutputs(collection, leaveOut);
   const links: string[] = [];
   const privateFiles: string[] = [];
   const hardLinks: { readonly name: string; readonly ino: number }[] = [];
-  for (const name of isPartial ? [] : missing) {
-    throw new BadOutput(
-      `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
-    );
-  }
+  if (!isPartial && missing[0] !== undefined) throw notWritten(missing[0]);
   const entries: OutputFile[] = [];
   const folders = new Set<string>();
   const unchanged: string[] = [];
@@ -94,8 +122,13 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     collection.tooLarge?.();
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
-  for (const { name, location, original, time, isNamed, isLinked, isOptional } of files) {
+  for (const { name, location, original, time, isNamed, isLinked, isOptional, isOuter } of files) {
     const { size, mtimeMs, mode, nlink, ino } = await explainReadErrors(name, () => lstatSync(location));
+    if (collection.capture !== undefined && isStandIn({ size, mtimeMs })) {
+      if (isLinked) leaveOut(name, 'is a link to a file that was not sent');
+      else if (isNamed && !isPartial) throw notWritten(name);
+      continue;
+    }
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
     const entryListingBytes = LISTING_BYTES_PER_FILE + Buffer.byteLength(JSON.stringify(name));
     const newFolders = parentsOf(name).filter((folder) => !folders.has(folder));
@@ -122,7 +155,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     listingBytes += entryListingBytes;
     for (const folder of newFolders) folders.add(folder);
     // Through a hard or symbolic link, a later command could change the file after it is hashed.
-    const isMoved = movable !== undefined && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
+    const isMoved = movable !== undefined && !isOuter && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
     entries.push({ ...entry, location, moveFrom: isMoved ? path.join(movable, name) : undefined });
     if (isLinked) links.push(name);
     else if (nlink > 1) hardLinks.push({ name, ino });
@@ -135,7 +168,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
       same.length > 1 ? same.map(({ name }) => name) : [],
     ),
     'private files arrive with the default mode': privateFiles,
-    'empty folders are left out': finder.emptyFolders,
+    'empty folders are left out': emptyFolders,
   }).flatMap(([what, names]) =>
     names.length === 0 ? [] : `${what} (${names.sort().slice(0, 3).map(quoted).join(', ')}${names.length > 3 ? ', …' : ''})`,
   );

@@ -40,6 +40,8 @@ export interface Search {
   /** The saved outputs with which an interactive session has started again. They count as written by the program. */
   readonly restored?: Layer | undefined;
   readonly patterns: readonly string[];
+  /** What precedes the names of the found files in the result. */
+  readonly prefix?: string;
   /** The program has not succeeded, or a workspace has its files too. So outputs may be missing, and those beyond the limit are left out. */
   readonly isPartial?: boolean;
 }

@@ -14,6 +14,7 @@ import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { RestoredSession } from '#agent/interactive/restore-session.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
+import { captureIn } from '#contract/environments/capture.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
@@ -124,7 +125,7 @@ export function preparedProcessOf(
 ): PreparedProcess {
   const maxBytes = session?.maxBytes ?? limits.outputMiB * MIB;
   const restored = session?.restored;
-  const search = { layers, restored, patterns: patterns ?? [] };
+  const search = { layers, restored, patterns: patterns ?? [], capture: captureIn(env) };
   const collect: PreparedProcess['collect'] =
     patterns &&
     ((files, note, tooLarge, onWarning) => {

@@ -10,6 +10,13 @@ import type { Scheduler } from '#runtime/actor/host.ts';
 /** The default modification time of a command's input files, in seconds since 1970: 2020-01-01 UTC. */
 export const FILE_TIME = 1_577_836_800;
 
+/** The `WorkFile.time` of a stand-in, which is an empty file with the name of one that a capture has not sent. */
+export const STAND_IN_TIME = 31_622_399e6;
+
+export function isStandIn({ size, mtimeMs }: { readonly size: number; readonly mtimeMs: number }): boolean {
+  return size === 0 && hasTime(mtimeMs, STAND_IN_TIME);
+}
+
 /** A `WorkFile.time` as `utimes` takes it. */
 export function secondsOf(time = FILE_TIME * 1e6): number {
   return time / 1e6;
@@ -107,26 +114,28 @@ export interface OuterTree {
 
 /** The files of a captured job that are outside its working directory. */
 export interface CapturedFiles {
-  /** A folder of the agent that stands for the root. */
-  readonly folder: string;
+  /** The folders of the agent whose union stands for the root. Later ones take precedence. */
+  readonly folders: readonly string[];
   /** By their paths from the root. */
-  readonly entries: readonly WorkEntry[];
+  readonly entries: ReadonlyMap<string, WorkEntry>;
+  /** The paths of the links among them that have other targets in `folders`. */
+  readonly restoredLinks: readonly string[];
   /** The machine has no overlays. Otherwise the files must be prepared like those of `TreeOptions.overlay`. */
   readonly isCopied: boolean;
+  /** The sandbox refuses stand-ins, and observes as calls/capture.pl does. It needs `TreeOptions.isWatched`. */
+  readonly isChecked: boolean;
 }
-
-export type PathUse = 'read' | 'executed' | 'listed';
 
 /** Commands see this machine's own files, and cannot change them. It needs `Sandbox.overlays` and `TreeOptions.isWatched`. */
 export interface Trial {
-  /** Called before the first use of an existing path, which may have links and `..` in it. A refused path seems not to exist. */
-  readonly allows: (use: PathUse, path: string) => boolean;
-  /** The sandbox shows only some entries of a crowded folder that has a mount. It prefers these. */
+  /** Called before the first use of a file, with its real path. A refused file seems not to exist. */
+  readonly allows: (path: string) => boolean;
+  /** Called with the other uses that calls/capture.pl finds. */
+  readonly onUse: (kind: string, path: string) => void;
+  /** The sandbox prefers these entries of a crowded folder that has a mount, and makes those that are folders writable. */
   readonly wanted: readonly string[];
   /** Called with each entry that it does not show. */
   readonly onHidden: (location: string) => void;
-  /** Called with each path that a command does not find. */
-  readonly onMissing: (path: string) => void;
 }
 
 export interface TreeOptions {
@@ -300,6 +309,8 @@ export interface WorkerChannel {
 export interface TreeFiles {
   readonly workdir: string;
   readonly tmp: string;
+  /** With `TreeOptions.root`: the folder that has what the command wrote outside `workdir`, at its absolute path. */
+  readonly outside?: string | undefined;
   /**
    * With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted.
    */

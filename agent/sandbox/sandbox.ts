@@ -50,6 +50,8 @@ export interface Sandbox {
   readonly layouts?: readonly EnvironmentLayout[];
   /** Commands find `TreeOptions.binds` at their sources, not at their targets. */
   readonly bindsInPlace?: boolean;
+  /** Set if `TreeOptions.isWatched` has no effect on this machine. */
+  readonly cannotWatch?: boolean;
   /** Present if the system may have overlays. */
   readonly overlays?: Overlays | undefined;
   /** Starts the program at low priority in a process group of its own, with pipes for its three standard streams. */

@@ -100,7 +100,10 @@ export async function warnOfSettings(called: Command): Promise<void> {
     ),
     ...hoursWarnings('--hours', options['hours']),
     ...paths
-      .filter(({ given }) => respelled(given) !== given)
+      // A capture expands the tilde of an output itself.
+      .filter(
+        ({ name, given }) => respelled(given) !== given && !(name === 'output' && options['capture'] === true && given.startsWith('~/')),
+      )
       .map(({ name, given }) => `--${name} ${given} is taken literally; did you mean ${shellWord(respelled(given))}?`),
   ]);
 }

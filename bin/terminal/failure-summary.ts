@@ -1,4 +1,4 @@
-import { missingProgramAdvice } from '#bin/advice/missing-program.ts';
+import { hasProgramOf, missingProgramAdvice } from '#bin/advice/missing-program.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -84,6 +84,8 @@ export interface FailureSummary {
   readonly lines: readonly string[];
   /** Whether one of the first failed shards left declared files. */
   readonly hasFiles: boolean;
+  /** The lines recommend `--capture`. */
+  readonly needsCapture?: boolean;
 }
 
 interface Hints {
@@ -116,7 +118,8 @@ export async function failureSummary(
   const words = await logTailLines(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
-  const advice = hasAdvice ? null : missingProgramAdvice(failure, undefined, recallOrigin(job.id)?.mayCapture);
+  const mayCapture = recallOrigin(job.id)?.mayCapture === true && job.isCaptured !== true;
+  const advice = hasAdvice || job.isCaptured === true ? null : missingProgramAdvice(failure, undefined, mayCapture);
   const lines = [
     // The reason of the job already names a single failed shard.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
@@ -131,5 +134,9 @@ export async function failureSummary(
       ? []
       : `  retry: ${CLI} retry ${shortId(job.id)} --failed${job.session ? ' --update' : ''}${raisedLimits(failed.map(shardFailureOf))}`,
   ];
-  return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
+  return {
+    lines: lines.flat(),
+    needsCapture: mayCapture && hasProgramOf(failure),
+    hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined),
+  };
 }

@@ -53,6 +53,8 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.inherited === undefined
       ? []
       : `${job.inherited.shards} results are inherited from job ${shortId(job.inherited.job)}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
+    job.repairOf === undefined ? [] : `it repeats the shards of job ${shortId(job.repairOf)} that lacked files`,
+    job.repairedBy === undefined ? [] : `some shards lacked files; job ${shortId(job.repairedBy)} repeats them, and has the results`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
     job.reused === undefined ? [] : 'with --cache, every input file has the time 2020-01-01',
     environmentLine(job),
@@ -111,11 +113,14 @@ export function resultsLines(results: FetchedResults, warning = ''): string[] {
     empty === 0 || warning.includes(NO_MATCH)
       ? []
       : `  warning: in ${counted(empty, 'shard')} ${NO_MATCH}: ${onOneLine(results.emptyShards ?? '')}`,
-    replaced === undefined ? [] : `  they replace the results of job ${shortId(replaced)}, which \`${CLI} results\` can download again`,
+    replaced === undefined || results.movedFolders !== undefined
+      ? []
+      : `  they replace the results of job ${shortId(replaced)}, which \`${CLI} results\` can download again`,
     kept === undefined
       ? []
       : `  kept ${counted(kept.files, 'earlier file')} (job ${shortId(kept.job)}), because this job ${KEPT_BECAUSE[kept.reason]}`,
     results.sessionFolders?.map((each) => `  moved the replaced files of an earlier session to ${each}`) ?? [],
+    results.movedFolders?.map((each) => `  moved earlier results to ${each}, because the grid does not have them`) ?? [],
     edited === undefined ? [] : `  kept ${counted(edited, 'earlier file')} that you edited`,
   ].flat();
 }

@@ -2,8 +2,9 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { type Compared, type Missed, withDetails } from '#sdk/client/missed/compare-record.ts';
-import { missedBy } from '#sdk/client/missed/job-misses.ts';
+import { type Compared, withDetails } from '#sdk/client/missed/compare-record.ts';
+import { type KnownChecks, missedBy } from '#sdk/client/missed/job-misses.ts';
+import type { Missed } from '#sdk/client/missed/miss.ts';
 
 import { CLI } from './cli-name.ts';
 import { note, onOneLine } from './print.ts';
@@ -20,8 +21,13 @@ export interface MissedField {
 }
 
 /** Says on stderr what the job's shards missed. */
-export async function showMissed(client: GridClient, job: Parameters<typeof missedBy>[1], step?: string): Promise<MissedField> {
-  return showCompared(await missedBy(client, job), job, step);
+export async function showMissed(
+  client: GridClient,
+  job: Parameters<typeof missedBy>[1],
+  step?: string,
+  known?: KnownChecks,
+): Promise<MissedField> {
+  return showCompared(await missedBy(client, job, undefined, known), job, step);
 }
 
 export function showCompared(compared: Compared, { id, state }: Parameters<typeof missedBy>[1], step?: string): MissedField {
@@ -34,9 +40,13 @@ export function showCompared(compared: Compared, { id, state }: Parameters<typeo
 }
 
 /** Adds the missed files to the summaries of the jobs that have ended. */
-export async function withMissed(client: GridClient, jobs: readonly JobSummary[]): Promise<(JobSummary & MissedField)[]> {
+export async function withMissed(
+  client: GridClient,
+  jobs: readonly JobSummary[],
+  known?: KnownChecks,
+): Promise<(JobSummary & MissedField)[]> {
   const shown: (JobSummary & MissedField)[] = [];
   for (const job of jobs)
-    shown.push(isOver(job) ? { ...job, ...(await showMissed(client, job, jobs.length > 1 ? job.name : undefined)) } : job);
+    shown.push(isOver(job) ? { ...job, ...(await showMissed(client, job, jobs.length > 1 ? job.name : undefined, known)) } : job);
   return shown;
 }

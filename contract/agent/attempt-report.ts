@@ -55,6 +55,7 @@ export const MAX_WARNING_LENGTH = 2_000;
  * - `uncollected`: it wrote files that no output pattern matches.
  * - `by-products`: those of them that come from a build or a test runner, if the command has another result. It is shown as a note.
  * - `temporary`: it left results in /tmp.
+ * - `outside`: a captured command left files outside its working directory.
  * - `unchanged`: a declared output is an input that it did not write to.
  * - `checkpoint`: its checkpoint directory stayed empty.
  * - `deleted`: it deleted files of its working directory.
@@ -69,6 +70,7 @@ export const ShardWarning = z.object({
       'uncollected',
       'by-products',
       'temporary',
+      'outside',
       'unchanged',
       'checkpoint',
       'deleted',

@@ -94,7 +94,10 @@ export const MODEL_SERVERS = 'model-servers';
 /** The agent understands `pools` in `generate` and `compute`, and has them in the scopes of its hello. */
 export const PROMPT_POOLS = 'prompt-pools';
 
-/** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and 0.3.0 has 2. */
+/** The agent understands a `CaptureIndex`, and `hasOuterOutputs` and `variables` of a `Capture`. */
+export const CHECKED_CAPTURES = 'checked-captures';
+
+/** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, 0.3.0 has 2, and 0.4.0 has 3. */
 const LEVELS: readonly (readonly string[])[] = [
   [
     REGULAR_INPUTS,
@@ -123,6 +126,7 @@ const LEVELS: readonly (readonly string[])[] = [
     MODEL_SERVERS,
     PROMPT_POOLS,
   ],
+  [CHECKED_CAPTURES],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

@@ -1,11 +1,12 @@
 import { z } from 'zod';
 
 /**
- * What a sandbox observed of a command (decision 0093). It is not signed, and its machine may lie, so it may only cause a message, and
- * choose the shard of a capture's next trial.
+ * What a sandbox observed of a command (decision 0093). It is not signed, and its machine may lie, so it may only cause a message, mark
+ * a captured shard, and choose the shard of a trial.
  *
  * A path is relative if it is in the working directory, which is `.`. It starts with `~` if it is in the home folder, which is also /tmp.
- * Other paths are absolute, and because the working directory is /work, `/x` also stands for `../x`. In a captured job, all other paths are absolute.
+ * Other paths are absolute, and because the working directory is /work, `/x` also stands for `../x`.
+ * In a captured job, all other paths are absolute, and in a record with `checked` all are.
  */
 
 export const OBSERVATION_KINDS = [
@@ -33,7 +34,18 @@ export const OBSERVATION_KINDS = [
   'timeZone',
   /** The name of a system call that the sandbox refused. */
   'refused',
-  /** Why the record lacks something: `bound`, or `hidden` if a process forbade the reading of its memory. */
+  /** The command was captured with a `CaptureIndex`. The record has every use of a path that the user's disk may answer differently. */
+  'checked',
+  /** With `checked`: the command wrote this file from its start. */
+  'replaced',
+  /** With `checked`: the command tried to use this stand-in. */
+  'unsent',
+  /** With `checked`: the command depended on the entries of this folder. The detail is the SHA-256 of the `comparedListing` that it was given. */
+  'listing',
+  /**
+   * Why the record lacks something: `bound`, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported, or
+   * `resumed` if the attempt started from a checkpoint.
+   */
   'incomplete',
 ] as const;
 export type ObservationKind = (typeof OBSERVATION_KINDS)[number];
@@ -76,6 +88,15 @@ export function recordBytes(record: WatchRecord | undefined): number {
   // A UTF-16 unit takes at most three bytes in UTF-8, and each observation has a fixed overhead.
   return record === undefined ? 0 : 3 * recordCharacters(record.observations) + 64 * record.observations.length;
 }
+
+/** The record of one attempt of a shard. */
+export interface ShardRecord extends Pick<WatchRecord, 'observations' | 'failed'> {
+  readonly shard: number;
+  readonly device: string;
+}
+
+/** `GET /api/jobs/ID/records` returns the records of this many shards. */
+export const RECORD_PAGE_SHARDS = 100;
 
 export interface JobObservation {
   readonly kind: string;

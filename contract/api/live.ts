@@ -97,6 +97,12 @@ export const JobSummary = z.strictObject({
       beforeChange: z.literal(true).optional(),
     })
     .optional(),
+  /** The job has its submitter's files at their own paths. */
+  isCaptured: z.literal(true).optional(),
+  /** The captured job whose marked shards this one repeats. */
+  repairOf: JobId.optional(),
+  /** The job that repeats the marked shards of this one, and so has its results. Lists of jobs omit it. */
+  repairedBy: JobId.optional(),
   /** With `cache`, once the job has started: the number of shards whose results come from earlier jobs. Their votes are not in `votes`. */
   reused: z.number().int().optional(),
   /** The jobs whose output files it starts with. */

@@ -7,7 +7,7 @@ import { Limits } from '../jobs/spec/limits.ts';
 import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
 import { Resources } from '../jobs/requirements.ts';
 import { ShardTable } from '../jobs/shard-table.ts';
-import type { ObjectRef } from '../primitives.ts';
+import { MAX_SHARDS, type ObjectRef } from '../primitives.ts';
 
 /** What a retry does differently from its job. */
 export const RetryChanges = z.strictObject({
@@ -34,6 +34,14 @@ export const RetryChanges = z.strictObject({
   out: PrefixUrl.optional(),
 });
 export type RetryChanges = z.infer<typeof RetryChanges>;
+
+export const MAX_REPAIRED_SHARDS = 100_000;
+
+/** A repair is a retry of a captured job with more files. It repeats these shards and those without a result, and inherits the others. */
+export const RepairRequest = RetryChanges.pick({ bundles: true, fileTimes: true }).extend({
+  shards: z.array(z.number().int().min(0).max(MAX_SHARDS)).min(1).max(MAX_REPAIRED_SHARDS),
+});
+export type RepairRequest = z.infer<typeof RepairRequest>;
 
 /** An entry of a file set (runtime/files/file-set.ts). */
 type Entry = { path: string } & (

@@ -42,7 +42,7 @@ function sharedLength(a: string, b: string): number {
 }
 
 /** The parts of entries that are sorted by path, in that order. A small tree is one part, at the root. */
-export function cutEntries<Entry extends SizedEntry>(entries: readonly Entry[]): CutPart<Entry>[] {
+export function cutEntries<Entry extends SizedEntry>(entries: readonly Entry[], maxParts = MAX_BUNDLE_PARTS): CutPart<Entry>[] {
   const pathAt = (n: number): string => entries[n]?.path ?? '';
   const shared = entries.map(({ path }, n) => sharedLength(pathAt(n - 1), path));
   const sums = [0];
@@ -63,7 +63,7 @@ export function cutEntries<Entry extends SizedEntry>(entries: readonly Entry[]):
 
   const rangeOf = (start: number, end: number) => ({ start, end, weight: end - start < 2 ? 0 : weightOf(start, end) });
   const ranges = [rangeOf(0, entries.length)];
-  while (ranges.length < MAX_BUNDLE_PARTS) {
+  while (ranges.length < maxParts) {
     const heaviest = ranges.reduce((a, b) => (b.weight > a.weight ? b : a));
     if (heaviest.weight <= PART_WEIGHT) break;
     const cut = cutOf(heaviest.start, heaviest.end);

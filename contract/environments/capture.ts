@@ -11,6 +11,11 @@ import { parseJson } from '../json-value.ts';
 
 const VARIABLE = 'GRID_CAPTURE';
 export const CAPTURED_ROOT = '.corpgrid-root';
+/** In the same bundle: the stand-ins, which are empty files and folders with the names of unsent entries, and the `CaptureIndex`. */
+export const STAND_INS = '.corpgrid-unsent';
+export const CAPTURE_INDEX = `${STAND_INS}.json`;
+/** The folder of a result that has the outputs from outside the working directory, at their absolute paths. */
+export const OUTER_OUTPUTS = 'outside-project';
 /** The sandbox needs these folders for itself. */
 export const RESERVED_PATH = /^\/(proc|sys|dev|run|corpgrid)(\/|$)/;
 
@@ -25,12 +30,32 @@ export const Capture = z.object({
   home: z.string().regex(/^\/[^:\n\0]*$/),
   /** The soft limit of the stack. Null if there is none. */
   stackBytes: z.number().int().min(MIN_STACK_BYTES).nullable(),
+  /** The variables whose names a job's `env` cannot have, such as those of exported shell functions. */
+  variables: z.array(z.tuple([z.string().regex(/^[^=\0]+$/), z.string().regex(/^[^\0]*$/)])).optional(),
+  /** The major version of the captured CUDA runtime, in a job with GPUs. */
+  cuda: z.number().int().optional(),
+  /** The output patterns below `OUTER_OUTPUTS` stand for absolute paths. */
+  hasOuterOutputs: z.literal(true).optional(),
 });
 export type Capture = z.infer<typeof Capture>;
 
+/** What a shard need not report, and what a file set cannot hold. All paths are absolute. Version 0.4.0 has no index. */
+export const CaptureIndex = z.object({
+  /** The folders in which every entry of the user's disk is sent or has a stand-in. */
+  complete: z.array(z.string()),
+  /** The folders in which that holds for the entries that Python can import. */
+  importable: z.array(z.string()),
+  /** Paths that the user's disk does not have. */
+  absent: z.array(z.string()),
+  /** The links whose targets the bundles have in another form, with their real targets. */
+  links: z.array(z.tuple([z.string(), z.string().regex(/^[^\0]{1,1024}$/)])),
+});
+export type CaptureIndex = z.infer<typeof CaptureIndex>;
+
 export function captureVariable(capture: Capture): Record<string, string> {
+  const fields = Object.entries(capture).filter(([, value]) => value !== undefined);
   // Neither the outer braces nor those in a name may form a placeholder.
-  return { [VARIABLE]: JSON.stringify(Object.entries(capture)).replaceAll('{', '\\u007b') };
+  return { [VARIABLE]: JSON.stringify(fields).replaceAll('{', '\\u007b') };
 }
 
 const Pairs = z.array(z.tuple([z.string(), z.unknown()]));

@@ -17,7 +17,18 @@ import { CheckpointRule, DeadlineSeconds, Limits, Retry } from './spec/limits.ts
 import { Trust } from './spec/trust.ts';
 import { MAX_NEEDS, When } from './needs.ts';
 import { ParameterGrid } from './parameter-grid.ts';
-import { Env, MAX_BUNDLES, OkExitCodes, OnFailure, OutputPatterns, Run, withRunDefaults } from './process-fields.ts';
+import {
+  Env,
+  isOuterPattern,
+  MAX_BUNDLES,
+  MAX_OUTPUT_PATTERNS,
+  OkExitCodes,
+  OnFailure,
+  OUTPUT_INSIDE,
+  OutputPattern,
+  Run,
+  withRunDefaults,
+} from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 import { View } from './view.ts';
 import { WorkerSettings } from './worker.ts';
@@ -116,7 +127,8 @@ const Work = {
     .optional(),
   /** The file that is the standard input of every shard. `-` is the standard input of the CLI. */
   stdin: FilePath.optional(),
-  outputs: z.preprocess(asList, OutputPatterns.pipe(z.array(LocalText))).optional(),
+  /** Only a captured job may name paths outside the working directory. */
+  outputs: z.preprocess(asList, z.array(OutputPattern.pipe(LocalText)).min(1).max(MAX_OUTPUT_PATTERNS)).optional(),
   /** The prefix in a bucket to which the coordinator writes the accepted results. */
   out: PrefixUrl.optional(),
   prune: JobBuckets.shape.prune,
@@ -193,7 +205,7 @@ const Version = z.literal(1, {
 function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.RefinementCtx): void {
   fitsSession(work, context);
   fitsKind(work, context);
-  const refuse = (path: string[], message: string): void => context.addIssue({ code: 'custom', path, message });
+  const refuse = (path: (string | number)[], message: string): void => context.addIssue({ code: 'custom', path, message });
   if (work.quorum !== undefined && work.trust !== undefined) refuse(['trust'], 'replaces quorum: remove one of the two');
   for (const [path, module] of [
     [['module'], work.module],
@@ -201,6 +213,8 @@ function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.Refineme
   ] as const) {
     if (Array.isArray(module) && work.kind !== 'kernel') refuse([...path], 'only `kind: kernel` takes several files: give one path');
   }
+  const outer = work.environment && work.environment.capture === true ? -1 : (work.outputs?.findIndex(isOuterPattern) ?? -1);
+  if (outer >= 0) refuse(['outputs', outer], `${OUTPUT_INSIDE}, unless the job has --capture`);
   if (work.stdin !== undefined && 'jsonl' in work.shards) refuse(['stdin'], STDIN_TAKEN);
   if ('each' in work.shards && new Set(work.shards.each.map(isBucketUrl)).size > 1)
     refuse(['shards', 'each'], 'the patterns must all be s3:// URLs, or none of them: submit two jobs');

@@ -184,6 +184,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly retryOf?: string | undefined;
   readonly inheritedShards?: number | undefined;
   readonly earlierRuns?: readonly EarlierRun[] | undefined;
+  /** Only the coordinator sets this: the captured job whose marked shards this one repeats. */
+  readonly repairOf?: string | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
   /** The coordinator sets this for a process job: no agent that changes the nature of its inputs has run it. */

@@ -59,17 +59,20 @@ export const Env = z
   .record(VariableName, z.string().max(MAX_RUN_ARGUMENT_LENGTH))
   .refine((env) => Object.keys(env).length <= 256, 'expected at most 256 variables');
 
+export const OUTPUT_INSIDE = 'expected a path inside the working directory';
+
+export function isOuterPattern(pattern: string): boolean {
+  return pattern.startsWith('/') || pattern.split('/').includes('..');
+}
+
+export const OutputPattern = z.string().min(1).max(1000);
+export const MAX_OUTPUT_PATTERNS = 64;
+
 /** Globs for the files to collect from the working directory. A pattern that matches a folder takes all files in it. */
 export const OutputPatterns = z
-  .array(
-    z
-      .string()
-      .min(1)
-      .max(1000)
-      .refine((pattern) => !pattern.startsWith('/') && !pattern.split('/').includes('..'), 'expected a path inside the working directory'),
-  )
+  .array(OutputPattern.refine((pattern) => !isOuterPattern(pattern), OUTPUT_INSIDE))
   .min(1)
-  .max(64);
+  .max(MAX_OUTPUT_PATTERNS);
 
 export const OkExitCodes = z.array(z.number().int().min(0).max(255)).min(1).max(256);
 

@@ -12,12 +12,13 @@ import { OBJECT_ROUTES } from './objects.ts';
 import { POOL_ROUTES } from './pools.ts';
 import { RECEIPT_ROUTES } from './receipts.ts';
 import { SCHEDULE_ROUTES } from './schedules.ts';
+import { SHARD_ROUTES } from './shards.ts';
 import { USAGE_ROUTES } from './usage.ts';
 import { WORKSPACE_ROUTES } from './workspaces.ts';
 
 /** The routes of the REST API by their OpenAPI tag. Clients import only its type, so they load no schema. */
 export const GRID_ROUTES = {
-  Jobs: { ...JOB_ROUTES, ...WORKSPACE_ROUTES },
+  Jobs: { ...JOB_ROUTES, ...SHARD_ROUTES, ...WORKSPACE_ROUTES },
   Schedules: SCHEDULE_ROUTES,
   Deployments: DEPLOYMENT_ROUTES,
   Notices: NOTICE_ROUTES,

@@ -4,24 +4,25 @@ import { LogStream } from '../agent/attempt-report.ts';
 import { AttemptResourceUse } from '../api/history.ts';
 import type { JobDescription } from '../api/job-description.ts';
 import { type JobUpdate, MAX_UPDATE_WAIT_MS } from '../api/job-update.ts';
-import { type HistoryEntry, JobSummary, ShardDetail, SuspendedJob } from '../api/live.ts';
+import { type HistoryEntry, JobSummary, SuspendedJob } from '../api/live.ts';
 import { Append, AppendAnswer, AppendQuery, Close, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '../api/open-jobs.ts';
 import { ResultTable } from '../api/result-table.ts';
-import { type JobFiles, RetryChanges } from '../api/retry.ts';
+import { type JobFiles, RepairRequest, RetryChanges } from '../api/retry.ts';
 import { ReuseReport } from '../api/reuse-report.ts';
-import { type LogPage, MAX_SHARD_REPORTS, type ShardReport } from '../api/shard-reports.ts';
+import type { LogPage } from '../api/shard-reports.ts';
 import { type ExportedResults, ExportOrder } from '../data/buckets.ts';
 import { ExecRequest, ExecResult, ExecStarted, ExecStep } from '../exec/exec.ts';
 import { PublishRequest } from '../exec/publish.ts';
 import { type JobSpec, Submission } from '../jobs/job-spec.ts';
 import { SHORT_ID } from '../jobs/short-id.ts';
-import type { JobWatchRecord } from '../agent/watch-record.ts';
+import type { JobWatchRecord, ShardRecord } from '../agent/watch-record.ts';
 import { UploadReport } from '../data/job-upload.ts';
 import { Limits } from '../jobs/spec/limits.ts';
 import { WhyPending } from '../jobs/why-pending.ts';
 import { DeviceId, JobId, MAX_SHARDS, type ObjectRef, Sha256 } from '../primitives.ts';
 import { ByJob, ByShard, PageSize } from './parameters.ts';
 import { BINARY, json, NO_KEY, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
+import { ShardPage } from './shards.ts';
 
 /** A client-chosen id for the new job makes the request idempotent. */
 const RetryRequest = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional(), ...RetryChanges.shape });
@@ -46,15 +47,6 @@ const History = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
   limit: z.coerce.number().int().min(1).max(10_000).default(100),
   trouble: z.stringbool().default(false),
-});
-const ShardPage = z.object({
-  from: z.coerce
-    .number()
-    .int()
-    .min(0)
-    .max(MAX_SHARDS + 1)
-    .default(0),
-  limit: z.coerce.number().int().min(1).max(MAX_SHARD_REPORTS).default(MAX_SHARD_REPORTS),
 });
 const Updates = z.object({
   seen: z.string().max(100).optional(),
@@ -291,6 +283,18 @@ export const JOB_ROUTES = {
     response: JobSummary,
     audit: ['jobs', 'retry/retried the job {job}'],
   },
+  'POST /api/jobs/:id/repair': {
+    id: 'repairJob',
+    summary: 'Repeat the marked shards of a captured job with more files, as a new job',
+    roles: SUBMITTERS,
+    params: ByJob,
+    body: RepairRequest,
+    status: 201,
+    response: JobSummary,
+    audit: ['jobs', 'retry/repaired the job {job}'],
+    description:
+      'Only for the job’s submitter and admins. A job has at most one repair, which its `repairedBy` names. The request can be repeated.',
+  },
   'GET /api/jobs/:id/description': {
     id: 'describeJob',
     summary: 'Get the command, inputs, variables and limits of a job',
@@ -413,6 +417,14 @@ export const JOB_ROUTES = {
     params: ByJob,
     response: json<JobWatchRecord>(),
   },
+  'GET /api/jobs/:id/records': {
+    id: 'listShardRecords',
+    summary: 'Read the record of each attempt of 100 shards',
+    roles: VIEWERS,
+    params: ByJob,
+    query: z.object({ from: z.coerce.number().int().min(0).max(MAX_SHARDS).default(0).describe('the first shard') }),
+    response: json<readonly ShardRecord[]>(),
+  },
   'GET /api/jobs/:id/log': {
     id: 'listJobEvents',
     summary: 'List the events of a job’s attempts',
@@ -427,62 +439,5 @@ export const JOB_ROUTES = {
     roles: VIEWERS,
     params: ByJob,
     response: WhyPending,
-  },
-  'GET /api/jobs/:id/shards': {
-    id: 'listShards',
-    summary: 'List the input, state and outcome of shards',
-    roles: VIEWERS,
-    params: ByJob,
-    query: ShardPage.extend({
-      saved: z.enum(['true', 'false']).optional().describe('`false` omits the last saved files of a session, which take time to join'),
-    }),
-    response: json<ShardReport[]>(),
-  },
-  'GET /api/jobs/:id/shards/:index': {
-    id: 'getShard',
-    summary: 'Get the attempts and votes of a shard',
-    roles: VIEWERS,
-    params: ByShard,
-    response: ShardDetail,
-  },
-  'GET /api/jobs/:id/shards/:index/why': {
-    id: 'explainShard',
-    summary: 'Explain why a shard is waiting',
-    roles: VIEWERS,
-    params: ByShard,
-    response: WhyPending,
-  },
-  'GET /api/jobs/:id/shards/:index/chunks': {
-    id: 'getOutputChunks',
-    summary: 'Download the chunk list of a shard’s large output',
-    roles: VIEWERS,
-    params: ByShard,
-    response: [BINARY],
-  },
-  'GET /api/jobs/:id/shards/:index/failed-files': {
-    id: 'getFailedFiles',
-    summary: 'Download the declared outputs that a failed shard left, as a file set',
-    roles: VIEWERS,
-    params: ByShard,
-    response: [BINARY],
-  },
-  'GET /api/jobs/:id/shards/:index/output': {
-    id: 'getOutput',
-    summary: 'Download the output of a shard',
-    roles: VIEWERS,
-    description: 'With `checked=false`, the coordinator leaves the check of the SHA-256 to the client.',
-    params: ByShard,
-    query: z.object({ checked: z.enum(['true', 'false']).optional() }),
-    response: [BINARY],
-  },
-  'GET /api/jobs/:id/output-batch': {
-    id: 'getOutputBatch',
-    summary: 'Download the small outputs of several shards',
-    roles: VIEWERS,
-    description:
-      'The client checks the hashes, and requests what is absent or wrong alone. docs/reference/file-formats.md describes a batch.',
-    params: ByJob,
-    query: z.strictObject({ shards: z.string().regex(/^\d{1,7}(,\d{1,7}){0,255}$/, 'expected 1 to 256 indexes, separated by commas') }),
-    response: [BINARY],
   },
 } satisfies Routes;

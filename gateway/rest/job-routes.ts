@@ -82,6 +82,8 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     return jobs.retry(params.id, id, by, failed, changes);
   });
 
+  serve('POST /api/jobs/:id/repair', ({ params, body, by }) => jobs.repair(params.id, by, body));
+
   serve('GET /api/jobs/:id/description', async ({ params, by, scope }) => {
     const description = await jobs.describe(params.id, scope);
     if (by.role === 'admin' || by.role === 'submitter' || description.env === undefined) return description;
@@ -100,6 +102,7 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     return jobs.logs(params.id, { index: shard, streams, ...page }, scope);
   });
 
+  serve('GET /api/jobs/:id/records', ({ params, query, scope }) => jobs.shardRecords(params.id, query.from, scope));
   serve('GET /api/jobs/:id/record', ({ params, scope }) => jobs.watchRecord(params.id, scope));
 
   serve('GET /api/jobs/:id/log', ({ params, query: { shard = null, limit, trouble }, scope }) => {

@@ -10,10 +10,10 @@ import { ROOT } from './locations.js';
  *
  * @throws Error with the program's standard error
  */
-export async function runUnderNode24(program: string, request: unknown): Promise<string> {
+export async function runUnderNode24(program: string, request: unknown, signal?: AbortSignal): Promise<string> {
   const isNew = Number.parseInt(process.versions.node, 10) >= 24;
   const args = isNew ? [program] : [path.join(ROOT, 'bin/launcher/with-node.js'), path.relative(ROOT, program)];
-  const running = promisify(execFile)(process.execPath, args, { maxBuffer: Infinity });
+  const running = promisify(execFile)(process.execPath, args, { maxBuffer: Infinity, ...(signal && { signal }) });
   running.child.stdin?.on('error', () => undefined).end(JSON.stringify(request));
   const { stdout } = await running.catch((cause: Error & { readonly stderr?: string }) => {
     throw new Error(cause.stderr?.trim() || cause.message, { cause });

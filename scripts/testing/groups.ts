@@ -82,7 +82,7 @@ export const GROUPS: readonly Group[] = [
   {
     name: 'programs',
     files: [
-      'integration/{brought-programs,command-files,everyday-programs,local-results,photos,access/machine-software}',
+      'integration/{brought-programs,capture-rule,command-files,everyday-programs,local-results,photos,access/machine-software}',
       'integration/python/{executor,snakemake}',
       '{conformance/coding-agents,conformance/ollama-clients,e2e/keycloak}',
       'unit/agent/drivers/process/{real-programs,runtimes}',

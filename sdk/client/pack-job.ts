@@ -22,6 +22,7 @@ import { refuseUrl } from '#runtime/files/local-path.ts';
 import { warnOfSecrets } from './file-rules/secret-warning.ts';
 import { listed } from './pack/amounts.ts';
 import { reviewCommand } from './pack/command-review.ts';
+import type { Captured } from './pack/environment/packed-environment.ts';
 import { withRealParent } from './pack/find-inputs.ts';
 import { packBundles } from './pack/pack-bundles.ts';
 import { packModules } from './pack/pack-module.ts';
@@ -74,6 +75,8 @@ export interface PackedJob {
   readonly timeReader?: string | undefined;
   /** Set only for a job with a command. */
   readonly origin?: JobOrigin | undefined;
+  /** For a captured job. It works until `close`. */
+  readonly repair?: Captured['repair'] | undefined;
   /** Frees the temporary storage. The operating system does so too when the process ends. */
   close(): void;
 }
@@ -250,6 +253,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const env = { ...job.env, ...environment?.variables, ...outerInputsVariable(packing.outerInputs) };
     const draft = {
       ...settings,
+      ...(capture?.work.outputs && { outputs: capture.work.outputs }),
       // A YAML block scalar ends in a line break, and the name is printed on one line.
       name: (overrides.name ?? job.name).replaceAll(/\s*[\p{Cc}\u2028\u2029]+\s*/gu, ' ').trim() || 'job',
       quorum: overrides.quorum ?? job.quorum,
@@ -303,7 +307,11 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       origin:
         job.run === undefined
           ? undefined
-          : { ...originOf(packing, capture?.work ?? job, source.files, spec), ...(capture && { captureList: capture.listName }) },
+          : {
+              ...originOf(packing, capture?.work ?? job, source.files, spec),
+              ...(captured && { captureList: capture?.listName, outFolders: captured.outFolders }),
+            },
+      repair: captured?.repair,
       close: () => packing.close(),
     };
   } catch (error) {

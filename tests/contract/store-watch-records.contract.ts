@@ -83,6 +83,10 @@ export function storeWatchRecordsContract(open: OpenStore): void {
       const copied = (shard: number) => ({ ...NO_RECORD, observations: [{ subject: 'a', shard }], unwatched: 1 });
       expect(await store.watchRecord(retry, RECORD_BOUNDS)).toMatchObject(copied(0));
 
+      const ofShard = (shard: number, subject: string, failed = false) => ({ shard, failed, observations: [missing(subject)] });
+      expect(await store.shardRecords(JOB, { from: 0, to: 2 })).toMatchObject([ofShard(0, 'a'), ofShard(0, 'failure', true)]);
+      expect(await store.shardRecords(cached, { from: 1, to: 3 })).toMatchObject([ofShard(1, 'a')]);
+
       for (const id of [retry, JOB]) await store.deleteJobs({ ids: [id] }, 0);
       while (await store.clearDeleted(100));
       expect(await store.watchRecord(JOB, RECORD_BOUNDS)).toEqual(NO_RECORD);

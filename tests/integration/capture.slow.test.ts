@@ -1,16 +1,13 @@
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import path from 'node:path';
-import { text } from 'node:stream/consumers';
+import { spawnSync } from 'node:child_process';
 
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { ROOT } from '#runtime/programs/locations.js';
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
-import { type TreeFiles, writeTree } from '#tests/support/environments.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { installRelease } from '#tests/support/release.ts';
-import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** `corpgrid run --capture` from a shell, on a real grid. */
 
@@ -23,25 +20,7 @@ beforeAll(async () => {
 });
 afterAll(() => grid.end());
 
-/** A shell in ~/project of a new home folder with these files. */
-async function home(files: TreeFiles, on = grid) {
-  const HOME = await temporaryFolder('home');
-  writeTree(HOME, { project: null, ...files });
-  const PATH = `${ROOT}/bin:${path.dirname(process.execPath)}:/usr/bin:/bin`;
-  const env = { HOME, PATH, LANG: 'C.UTF-8', CORPGRID_URL: on.url, CORPGRID_KEY: on.adminKey };
-  async function shell(script: string) {
-    const child = spawn('bash', ['-ec', script], { cwd: `${HOME}/project`, env, stdio: ['ignore', 'pipe', 'pipe'] });
-    const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
-    return {
-      code: child.exitCode,
-      stdout,
-      stderr,
-      warnings: stderr.match(/^warning: .*/gm) ?? [],
-      hasTried: stderr.includes('trying shard'),
-    };
-  }
-  return { HOME, shell };
-}
+const home = (files: TreeFiles, on = grid) => capturedHome(files, on);
 
 it('the printed option gives a built program its paths, settings and library, and an edit needs no trial', LONG, async () => {
   const { shell } = await home({
@@ -63,8 +42,8 @@ it('the printed option gives a built program its paths, settings and library, an
   expect((await shell(`${profile} corpgrid run --capture --local -- sh -e go.sh`)).stdout).toBe(edited.stdout);
 });
 
-it('sends a used package whole, and tries the shard that has missed a file next', LONG, async () => {
-  const { HOME, shell } = await home({
+it('sends a used package whole, and repairs only the shard that has missed a file', LONG, async () => {
+  const { shell } = await home({
     'py/lab/__init__.py': '',
     'py/lab/m0.py': 'print(0)',
     'py/lab/m1.py': 'print(1)',
@@ -74,20 +53,18 @@ it('sends a used package whole, and tries the shard that has missed a file next'
   });
   const run = () => shell('PYTHONPATH=~/py corpgrid run --capture --array 0-2 -- python3 -c "import lab.m{index}"');
   const first = await run();
-  expect([first.stdout, first.warnings]).toEqual(['0\n1\n', [expect.stringMatching(`${HOME}/tables/two, .* tries shard 2$`)]]);
-  const second = await run();
-  expect(second, second.stderr).toMatchObject({ stdout: '0\n1\n2\n', warnings: [], stderr: expect.stringContaining('trying shard 2') });
-  expect((await run()).hasTried).toBe(false);
+  expect(first, first.stderr).toMatchObject({ code: 0, stdout: '0\n1\n2\n', warnings: [], trials: 2 });
+  expect(await grid.client.job(first.jobs[1])).toMatchObject({ repairOf: first.jobs[0], inherited: { shards: 2 } });
+  expect(await run()).toMatchObject({ stdout: '0\n1\n2\n', warnings: [], trials: 0 });
   const files = await grid.client.jobFiles((await grid.client.jobs())[0]?.id ?? '');
   expect(JSON.stringify(files)).not.toContain('tables/unused');
 });
 
-it('names a module that an edit imports, although the program can do without it', LONG, async () => {
+it('sends a module that an edit imports, although the program can do without it', LONG, async () => {
   const { shell } = await home({ 'py/old.py': '', 'py/fast/__init__.py': 'name = "fast"', 'project/main.py': 'import old' });
   const run = () => shell('PYTHONPATH=~/py corpgrid run --capture -- python3 main.py');
   expect((await run()).warnings).toEqual([]);
   await shell(`printf 'import old\\ntry: from fast import name\\nexcept ImportError: name = "slow"\\nprint(name)' > main.py`);
-  expect((await run()).warnings).toEqual([expect.stringMatching(/py\/fast.* tries shard 0$/)]);
   expect(await run()).toMatchObject({ stdout: 'fast\n', warnings: [] });
 });
 
@@ -126,7 +103,7 @@ it('keys and tokens reach neither the store nor the spec, although the program r
       `${variables} corpgrid run --capture -- sh -c 'cat ${names} 2>/dev/null; wc -l < ~/sdk/go1.24/src/crypto/tls/example_test.go; echo $API_KEY$DATABASE'`,
     );
   const { stdout, stderr, warnings } = await run();
-  expect(warnings).toEqual([]);
+  expect(warnings).toEqual([expect.stringMatching(/tried to read credentials.json, which was withheld/)]);
   expect(stdout, stderr).toBe('size = 1\n-----BEGIN CERTIFICATE-----\npublic\nsource\n1\n\n');
   expect(stderr).toMatch(/left out: API_KEY, DATABASE[^]*left out: .*credentials\.json.*looks secret/);
   await shell(`echo 'password = ${canary}' >> ~/later.ini`);
@@ -134,15 +111,14 @@ it('keys and tokens reach neither the store nor the spec, although the program r
   expect(spawnSync('grep', ['-rlF', canary, grid.folder], { encoding: 'utf8' }).stdout).toBe('');
 });
 
-it('has inputs and the files of shards at their paths, warns of a partial listing, and sends no whole home folder', LONG, async () => {
+it('has inputs and the files of shards at their paths, lists a folder as it is here, and sends no whole home folder', LONG, async () => {
   const more = Object.fromEntries(['a', 'b', 'c', 'd', 'e'].map((name) => [name, '']));
-  const { HOME, shell } = await home({ 'data/1': 'a', 'data/2': 'b', 'project/in/x': 'x', 'project/in/y': 'y', ...more });
+  const { shell } = await home({ 'data/1': 'a', 'data/2': 'b', 'project/in/x': 'x', 'project/in/y': 'y', ...more });
   const run = (flags: string) =>
     shell(
       `corpgrid run --capture ${flags} --each 'in/*' --output '{name}.out' -- sh -c '(cat {file}; echo ~/data/* | wc -w) > {name}.out'; cat results/*.out`,
     );
-  expect((await run('')).warnings).toContainEqual(expect.stringContaining(`Add --input ${HOME}/data`));
-  expect(await run('--input ~/data')).toMatchObject({ stdout: 'x2\ny2\n', warnings: [] });
+  for (const flags of ['', '--input ~/data']) expect(await run(flags)).toMatchObject({ stdout: 'x2\ny2\n', warnings: [] });
   for (const words of ['--input ~ -- true', '-- grep -r x ..'])
     expect(await shell(`corpgrid run --capture ${words}`)).toMatchObject({ code: 2, stderr: expect.stringContaining('home folder') });
 });
@@ -157,12 +133,15 @@ it('asks on a terminal only when the list grows', LONG, async () => {
   expect((await answer('n', 'MORE=1')).stdout).toContain('Send $MORE?');
 });
 
-it('stops a long trial, and runs the next one to its end', LONG, async () => {
+it('stops a long trial, and gives that of the repair more time', LONG, async () => {
   const { shell } = await home({ late: 'found\n' });
   // Only the trial has the user's /etc/hostname, and so waits.
   const run = () => shell(`corpgrid run --capture -- sh -c 'test ! -e /etc/hostname || sleep 62; cat ~/late'`);
-  expect(await run()).toMatchObject({ code: 1, stderr: expect.stringMatching(/the trial was stopped[^]*tries shard 0/) });
-  expect(await run()).toMatchObject({ stdout: 'found\n', stderr: expect.stringContaining('to its end') });
+  expect(await run()).toMatchObject({
+    code: 0,
+    stdout: 'found\n',
+    stderr: expect.stringMatching(/the trial was stopped[^]*trying shard 0/),
+  });
 });
 
 it('names other options where the trial cannot run', LONG, async () => {
@@ -183,12 +162,12 @@ it.for(['agent', 'coordinator'])('does not run with the %s of version 0.3.0', LO
     expect((await shell('corpgrid run --array 1-2 -- true')).stderr).toContain('gives all shards the same process ids');
 });
 
-it('finds an old entry of a crowded folder with a mount, and says that a listing of it is incomplete', LONG, async () => {
+it('finds an old entry of a crowded folder with a mount, and lists all of them', LONG, async () => {
   const many = Object.fromEntries(Array.from({ length: 420 }, (_, n) => [`crowded/${n}`, '']));
   const { shell } = await home({ ...many, 'crowded/old/table': '42', alias: '-> crowded/old' });
   const run = 'touch -d 2001-01-01 ~/crowded/old; TMPDIR=~/crowded corpgrid run --capture --';
   expect(await shell(`${run} cat ~/alias/table`)).toMatchObject({ stdout: expect.stringMatching(/^42/), warnings: [] });
-  expect((await shell(`${run} ls ~/crowded`)).warnings).toContainEqual(expect.stringContaining('the trial did not see'));
+  expect(await shell(`${run} ls ~/crowded | grep -cx '[0-9]*'`)).toMatchObject({ stdout: '420\n', warnings: [] });
 });
 
 it('does not ask for endless trials because a tool examines the system only on a new machine', LONG, async () => {

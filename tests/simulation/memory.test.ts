@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 
 import { grownLimit, reservationFor } from '#actors/services/scheduling/memory.ts';
-import { withChanges } from '#actors/job/retry-spec.ts';
+import { withChanges } from '#actors/job/retry/retry-spec.ts';
 import { CROWDED, hasAutoMemory, specToSend } from '#contract/agent/auto-memory.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { scheduleRoutes } from '#sdk/client/api/schedules.ts';

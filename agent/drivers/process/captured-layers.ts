@@ -1,35 +1,51 @@
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { SHARED_FOLDERS_PATH } from '#agent/sandbox/process-tree.ts';
-import { type Capture, CAPTURED_ROOT, isCapturedRoot } from '#contract/environments/capture.ts';
+import { SHARED_FOLDERS_PATH, STAND_IN_TIME } from '#agent/sandbox/process-tree.ts';
+import { type Capture, CAPTURE_INDEX, CAPTURED_ROOT, CaptureIndex, isCapturedRoot, STAND_INS } from '#contract/environments/capture.ts';
+import { parseJson } from '#contract/json-value.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
 import { planLayers, type WorkPlan } from './working-directory.ts';
 
-export interface CapturedLayers {
-  /** The layer with the files outside the working directory, and the folder in it that stands for the root. */
-  readonly root: Layer;
-  readonly folder: string;
-  /** Its entries, by their paths from that folder. */
+const MAX_INDEX_BYTES = 32 * MIB;
+
+/** What all shards of a job get from its bundle of captured files. */
+export interface CapturedRoot {
+  /** That bundle, with the times of its stand-ins. */
+  readonly bundle: Layer;
+  /** The layers that stand for the root, their union, and the links in it that get other targets than the bundle has. */
+  readonly layers: readonly Layer[];
   readonly plan: WorkPlan;
-  /** The layers of the working directory. */
+  readonly restoredLinks: readonly string[];
+  /** The stand-ins in the working directory, as at most one layer. */
+  readonly standIns: readonly Layer[];
+  /** The links in the working directory that its own bundles cannot have. */
+  readonly links: Layer;
+  /** Present if the command is checked. */
+  readonly known: Readonly<Record<'complete' | 'importable' | 'absent', ReadonlySet<string>>> | undefined;
+}
+
+export interface CapturedLayers extends CapturedRoot {
+  /** The layers of the working directory, apart from `links`. */
   readonly work: readonly Layer[];
-  /** The links that lead out of the working directory, which only the root's layer can have. */
-  readonly links: WorkPlan;
+}
+
+interface Planned {
+  readonly key: readonly unknown[];
+  readonly root: CapturedRoot;
 }
 
 /** The shards of a job share the plans, which have tens of thousands of entries. */
-const planned = new WeakMap<
-  Layer['entries'],
-  { readonly key: readonly unknown[]; readonly plans: Pick<CapturedLayers, 'plan' | 'links'> }
->();
+const PLANNED = { watched: new WeakMap<Layer['entries'], Planned>(), unwatched: new WeakMap<Layer['entries'], Planned>() };
 
-/** The part of a layer that is below one of its folders. */
-function below({ folder, entries }: Layer, prefix: string, timeOf: Layer['timeOf']): Layer {
-  const inner = entries.flatMap((entry) =>
+/** The part of a layer that is below one of its folders. `timeOf` takes paths of the whole layer, unless it is given. */
+function below(layer: Layer, prefix: string, timeOf: Layer['timeOf'] = (name) => layer.timeOf?.(`${prefix}/${name}`)): Layer {
+  const entries = layer.entries.flatMap((entry) =>
     entry.path.startsWith(`${prefix}/`) ? { ...entry, path: entry.path.slice(prefix.length + 1) } : [],
   );
-  return { folder: path.join(folder, prefix), entries: inner, isOwn: false, timeOf };
+  return { folder: path.join(layer.folder, prefix), entries, isOwn: false, isPrepared: true, timeOf };
 }
 
 /** Why no machine can run this captured command. */
@@ -43,17 +59,61 @@ export function captureProblem(
   return hasFiles && environment === undefined ? undefined : 'a captured job needs its captured files, and takes no other environment';
 }
 
-/** Call it only if there is no `captureProblem`. */
-export function splitCaptured(layers: readonly Layer[], { workdir }: Capture): CapturedLayers {
-  const root = layers.findLast(({ entries }) => isCapturedRoot(entries));
-  if (root === undefined) throw new Error('the job has no captured files');
-  const key = [root.timeOf, workdir];
-  let known = planned.get(root.entries);
-  if (known?.key.every((each, n) => each === key[n]) !== true) {
-    const inWork = below(root, CAPTURED_ROOT + workdir, root.timeOf);
-    const plan = planLayers([below(root, CAPTURED_ROOT, (name) => root.timeOf?.(`${CAPTURED_ROOT}/${name}`))]);
-    known = { key, plans: { plan, links: planLayers([{ ...inWork, entries: inWork.entries.filter(({ type }) => type === 'link') }]) } };
-    planned.set(root.entries, known);
+function readIndex({ folder, entries }: Layer): CaptureIndex | undefined {
+  const entry = entries.findLast(({ path: name }) => name === CAPTURE_INDEX);
+  if (entry?.type !== 'file' || entry.size > MAX_INDEX_BYTES) return undefined;
+  return CaptureIndex.safeParse(parseJson(readFileSync(path.join(folder, CAPTURE_INDEX), 'utf8'))).data;
+}
+
+function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatched: boolean): CapturedRoot {
+  const index = readIndex(given);
+  const standInFiles = new Set(
+    given.entries.flatMap(({ type, path: name }) => (type === 'file' && name.startsWith(`${STAND_INS}/`) ? name : [])),
+  );
+  const bundle = { ...given, timeOf: (name: string) => (standInFiles.has(name) ? STAND_IN_TIME : given.timeOf?.(name)) };
+  const targets = new Map(index?.links);
+  // Bubblewrap creates the top-level links, before the supervisor has given up its privileges.
+  const isRestored = (location: string): boolean => targets.has(location) && location.lastIndexOf('/') > 0;
+  const withTargets = (layer: Layer, top: string): Layer => ({
+    ...layer,
+    entries: layer.entries.map((entry) => {
+      const location = `${top}/${entry.path}`;
+      return entry.type === 'link' && isRestored(location) ? { ...entry, target: targets.get(location) ?? entry.target } : entry;
+    }),
+  });
+  const standInsBelow = (top: string): Layer[] =>
+    [below(bundle, STAND_INS + top)].filter(({ entries }) => isWatched && index && entries.length > 0);
+  const files = withTargets(below(bundle, CAPTURED_ROOT), '');
+  const layers = [...standInsBelow(''), files];
+  const inWork = below(bundle, CAPTURED_ROOT + workdir, given.timeOf);
+  const restored = work.flatMap(({ entries, isOwn }) =>
+    isOwn ? [] : entries.filter(({ path: name }) => isRestored(`${workdir}/${name}`)),
+  );
+  return {
+    bundle,
+    layers,
+    plan: planLayers(layers),
+    restoredLinks: files.entries.flatMap(({ type, path: name }) => (type === 'link' && isRestored(`/${name}`) ? name : [])),
+    standIns: standInsBelow(workdir),
+    links: withTargets({ ...inWork, entries: [...inWork.entries, ...restored].filter(({ type }) => type === 'link') }, workdir),
+    known:
+      index && isWatched
+        ? { complete: new Set(index.complete), importable: new Set(index.importable), absent: new Set(index.absent) }
+        : undefined,
+  };
+}
+
+/** Call it only if there is no `captureProblem`. A command that is not watched gets no stand-ins, because it would read them as empty. */
+export function splitCaptured(layers: readonly Layer[], { workdir }: Capture, isWatched: boolean): CapturedLayers {
+  const given = layers.findLast(({ entries }) => isCapturedRoot(entries));
+  if (given === undefined) throw new Error('the job has no captured files');
+  const work = layers.filter((layer) => layer !== given);
+  const planned = isWatched ? PLANNED.watched : PLANNED.unwatched;
+  const key = [given.timeOf, workdir, ...work.flatMap(({ isOwn, folder }) => (isOwn ? [] : folder))];
+  let cached = planned.get(given.entries);
+  if (cached?.key.length !== key.length || cached.key.some((each, n) => each !== key[n])) {
+    cached = { key, root: planRoot(given, work, workdir, isWatched) };
+    planned.set(given.entries, cached);
   }
-  return { ...known.plans, root, folder: path.join(root.folder, CAPTURED_ROOT), work: layers.filter((layer) => layer !== root) };
+  return { ...cached.root, work: [...cached.root.standIns, ...work] };
 }

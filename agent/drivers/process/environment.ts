@@ -1,6 +1,6 @@
 import nodePath, { type PlatformPath } from 'node:path';
 
-import { GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
+import { GPU_LIBRARY_PATH, GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { captureIn } from '#contract/environments/capture.ts';
 
@@ -64,7 +64,14 @@ export function environmentOf(
   });
   let own = { ...(process?.environment === undefined ? gpus?.environment : variablesOf(process.environment, tree, gpus)) };
   let given = process?.env;
-  if (given !== undefined && captureIn(given) !== undefined) given = variablesOf({ layout: 'root', variables: given }, tree, gpus);
+  const capture = captureIn(given);
+  if (capture !== undefined) {
+    // The user's ld.so.cache names a libcuda that was not sent, and Triton would look for the driver only there.
+    const driver = gpus?.libraries?.some((file) => nodePath.basename(file).startsWith('libcuda.so')) && {
+      TRITON_LIBCUDA_PATH: GPU_LIBRARY_PATH,
+    };
+    given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(capture.variables ?? []), ...given, ...driver } }, tree, gpus);
+  }
   if (tree.places !== undefined) {
     const variables = relocated({ PATH: `${ENVIRONMENT_PATH}/bin`, ...process?.environment?.variables }, tree.places);
     const PATH = [variables['PATH'], tree.environment['PATH']].join(nodePath.delimiter);

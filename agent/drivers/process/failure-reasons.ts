@@ -1,4 +1,4 @@
-import type { CommandExit } from '#agent/sandbox/process-tree.ts';
+import type { CommandExit, Observed } from '#agent/sandbox/process-tree.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import { headlineOf, mapTexts, quoteNote } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
@@ -8,7 +8,7 @@ import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '.
 import { oneLine } from '../one-line.ts';
 import { architectureLimitIn, causeOf, commandProblem, type HintContext } from './failure-hints.ts';
 import { maskText } from './mask-secrets.ts';
-import { installable, missingLibraryIn, unknownCommandIn } from './missing-programs.ts';
+import { installable, missingLibraryIn, searchedCommandIn, unknownCommandIn } from './missing-programs.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
@@ -113,7 +113,7 @@ function lastLines(text: string): string {
 /** Describes the failure of a program that ended by itself. Its stdout is quoted only if it is text, and stderr is empty. */
 export function exitFailure(
   exit: CommandExit,
-  { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },
+  { stderr, stdout = '', observed = [] }: { readonly stderr: string; readonly stdout?: string; readonly observed?: readonly Observed[] },
   { processes, memoryMiB }: ProgramLimits,
   context: HintContext = {},
 ): ShardFailure {
@@ -135,9 +135,10 @@ export function exitFailure(
     if (layout !== undefined) return failure(`${needs}, which the job’s environment lacks`);
     return { ...failure(`${needs}, which the machine lacks; the job’s environment can supply it`), missingProgram: program };
   }
-  const isNotFound = code === NOT_FOUND && /not found|no such file/i.test(last);
+  const searched = /not found|no such file|ENOENT/i.test(last) ? searchedCommandIn(last, observed) : undefined;
+  const isNotFound = searched !== undefined || (code === NOT_FOUND && /not found|no such file/i.test(last));
   const known = causeOf(code, stderr, context) ?? architectureLimitIn(exit, stderr) ?? null;
-  const command = isNotFound ? unknownCommandIn(last) : undefined;
+  const command = (code === NOT_FOUND && isNotFound ? unknownCommandIn(last) : undefined) ?? searched;
   const { fix, ...facts } = notFound(command, layout);
   // For a program in a home folder, `causeOf` would recommend --input, which leaves its libraries behind.
   const isOutsideSandbox = facts.missingProgram?.startsWith('/') === true && commandProblem(facts.missingProgram, context) === null;

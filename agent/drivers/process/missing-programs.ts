@@ -1,3 +1,5 @@
+import type { Observed } from '#agent/sandbox/process-tree.ts';
+
 import { oneLine } from '../one-line.ts';
 
 /** Finds the program or library that a command lacks. The client chooses the option that supplies it, because it knows the user's machine. */
@@ -12,6 +14,16 @@ const NO_LIBRARY = [
 
 export function unknownCommandIn(stderr: string): string | undefined {
   return UNKNOWN_COMMAND.exec(stderr)?.[1];
+}
+
+/**
+ * A program that the command has searched on the PATH in vain, and that its last words name. A parent such as make or Python reports that
+ * in its own words, and with its own exit code. A search ends in /usr/local/bin.
+ */
+export function searchedCommandIn(stderr: string, observed: readonly Observed[]): string | undefined {
+  const words = new Set(stderr.match(/[\w.+-]+/g));
+  const searched = observed.flatMap(({ kind, subject }) => (kind === 'missing' && /^\/usr\/local\/bin\/([^/]+)$/.exec(subject)?.[1]) || []);
+  return searched.find((name) => words.has(name));
 }
 
 export function missingLibraryIn(stderr: string): { readonly program: string; readonly library: string } | undefined {

@@ -1,7 +1,7 @@
 import { chmod } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 
-import type { GpuAccess, ProcessTree, TreeOptions } from '#agent/sandbox/process-tree.ts';
+import type { CapturedFiles, GpuAccess, ProcessTree, TreeOptions } from '#agent/sandbox/process-tree.ts';
 import { PublicSettings } from '#agent/sandbox/public-settings.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
@@ -11,7 +11,7 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
-import { splitCaptured } from './captured-layers.ts';
+import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { outerTreesOf } from './outer-inputs.ts';
@@ -39,6 +39,7 @@ export interface BorrowedSandbox {
   /** The entries that the sandbox has in every working directory, and those that this attempt adds. */
   readonly shared: WorkPlan;
   readonly own: WorkPlan;
+  readonly captured?: CapturedLayers;
   /** The captured files that the sandbox has copied into its scratch folders. */
   readonly copiedRoot?: WorkPlan;
   /** An earlier attempt has used the sandbox. */
@@ -64,6 +65,10 @@ interface OpenSandbox extends Pick<BorrowedSandbox, 'copied'> {
   /** Attempts with the same key may reuse the sandbox. Null: it is not reused. */
   readonly key: string | null;
   readonly oomKills: OomKills | null;
+}
+
+function filesOf({ layers, plan, restoredLinks, known }: CapturedLayers, isCopied: boolean): CapturedFiles {
+  return { folders: layers.map(({ folder }) => folder), entries: plan.entries, restoredLinks, isCopied, isChecked: known !== undefined };
 }
 
 export function createSandboxPool({
@@ -177,16 +182,16 @@ export function createSandboxPool({
   }
 
   async function lendCaptured(needs: SandboxNeeds, capture: Capture): Promise<BorrowedSandbox> {
-    const { layers = [], trial } = needs.request.process ?? {};
+    const { layers = [], trial, record } = needs.request.process ?? {};
     if (trial !== undefined)
       return lend(await open(needs, [], planLayers([]), null, { ...capture, files: trial }), planLayers(layers), false);
-    const { root, work, links, plan, folder } = splitCaptured(layers, capture);
+    const captured = splitCaptured(layers, capture, record !== undefined && sandbox.cannotWatch !== true);
+    const { bundle, work, links, plan } = captured;
     const isCopied = !(await hasOverlays());
-    if (!isCopied) await prepareOverlay([root], sandbox.overlays?.owner);
+    if (!isCopied) await prepareOverlay([bundle], sandbox.overlays?.owner);
     const copied = isCopied ? await room.reserve(plan) : undefined;
-    const files = { folder, entries: [...plan.entries.values()], isCopied };
-    const opened = await open(needs, work, planLayers(work), null, { ...capture, files }).finally(copied);
-    return { ...lend(opened, links, false), ...(isCopied && { copiedRoot: plan }) };
+    const opened = await open(needs, work, planLayers(work), null, { ...capture, files: filesOf(captured, isCopied) }).finally(copied);
+    return { ...lend(opened, planLayers([links]), false), captured, ...(isCopied && { copiedRoot: plan }) };
   }
 
   return {

@@ -4,7 +4,9 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
+import { type Capture, captureIn, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
+import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { isEmptyFileSet } from '#runtime/files/file-set.ts';
 import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
@@ -12,6 +14,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { PreparedProcess } from '../driver.ts';
 import { type ByProductTest, byProductTest, COMPILED } from './by-products.ts';
+import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 
@@ -39,17 +42,54 @@ interface Ended {
 export async function findUncollected(borrowed: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
   const hasResult = process.collect === undefined ? ended.stdout !== '' : !isEmptyFileSet(lstatSync(ended.outputPath));
   const areByProducts = hasResult ? byProductTest(ended.observed, borrowed.tree) : () => false;
-  return [...(await workdirWarnings(borrowed, process, areByProducts)), ...tmpWarnings(borrowed, process, ended, hasResult)];
+  const capture = captureIn(process.env);
+  return [
+    ...(await workdirWarnings(borrowed, process, areByProducts)),
+    ...tmpWarnings(borrowed, process, ended, hasResult),
+    ...(capture === undefined ? [] : await outerWarnings(borrowed, process, capture)),
+  ];
+}
+
+/** In a captured job, a folder of inputs may be a link. The inputs are then where it leads. */
+function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
+  return parentsOf(name).some((parent) => own.entries.get(parent)?.kind === 'link');
+}
+
+async function outerWarnings(borrowed: BorrowedSandbox, { outputs = [] }: PreparedProcess, capture: Capture): Promise<ShardWarning[]> {
+  const { tree, captured, shared } = borrowed;
+  const { outside } = tree.files();
+  const found = outside && captured ? await outerWrites(outside, captured.plan, capture, outputs) : [];
+  const moved = found.length === 0 ? [] : [...shared.entries.values()].filter((entry) => isBelowLink(borrowed, entry.path));
+  const byName = Map.groupBy(moved, (entry) => path.posix.basename(entry.path));
+  const isInput = (name: string): boolean =>
+    byName.get(path.posix.basename(name))?.some(({ time }) => hasTime(ifPossible(() => lstatSync(outside + name).mtimeMs) ?? NaN, time)) ===
+    true;
+  const names = found.filter((name) => !isInput(name));
+  const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
+  const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
+  const text = `the command wrote ${listOf(names)} outside the working directory, where a shard’s files are discarded. Add ${flags.join(' ')}`;
+  return names.length === 0 ? [] : [{ code: 'outside', text }];
 }
 
 function tmpWarnings(
-  { tree }: BorrowedSandbox,
-  { argv = [] }: PreparedProcess,
+  { tree, captured }: BorrowedSandbox,
+  { argv = [], env, outputs = [] }: PreparedProcess,
   { stdout, stderr, observed }: Ended,
   hasResult: boolean,
 ): ShardWarning[] {
   const unread = observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : []));
-  const left = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult, unread }).map((name) => `/tmp/${name}`);
+  const capture = captureIn(env);
+  // In a captured job, /tmp may also have the user's folders, unchanged copies, and outputs.
+  const isOfCapture = (name: string): boolean =>
+    capture !== undefined &&
+    (leadsToUser(capture, name.split('/', 3).join('/')) ||
+      (capture.hasOuterOutputs === true && declaredBy(outputs)(OUTER_OUTPUTS + name)) ||
+      hasTime(
+        ifPossible(() => lstatSync(`${tree.files().outside}${name}`).mtimeMs) ?? NaN,
+        captured?.plan.entries.get(name.slice(1))?.time,
+      ));
+  const found = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult, unread });
+  const left = found.map((name) => `/tmp/${name}`).filter((name) => !isOfCapture(name));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];
 }
@@ -109,6 +149,7 @@ async function workdirWarnings(borrowed: BorrowedSandbox, process: PreparedProce
   const isGone = ({ kind, path: name }: WorkEntry): boolean =>
     kind !== 'folder' &&
     !present.has(name) &&
+    !isBelowLink(borrowed, name) &&
     !parentsOf(name).some((parent) => untouched.has(parent)) &&
     !name.split('/').some((part) => isCache(name, part));
   const deleted = [...new Set([...shared.entries.values(), ...own.entries.values()].filter(isGone).map((entry) => entry.path))];

@@ -16,6 +16,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
+import { checkedObservations } from './capture-record.ts';
 import { maskText } from './mask-secrets.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 
@@ -80,10 +81,15 @@ export function deliverRecord(observed: readonly Observed[], borrowed: BorrowedS
   const times = observed.filter(({ kind }) => kind === 'seconds');
   if (times.length === 0) return;
   const isCaptured = captureIn(request.process?.env) !== undefined;
+  const known = borrowed.captured?.known;
+  const observations = known
+    ? checkedObservations(observed, borrowed, known, request)
+    : observed.map((each) =>
+        ['seconds', 'unread', 'ran'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured),
+      );
   const kept = new Map<string, Observation>();
   let room = MAX_RECORD_CHARACTERS - recordCharacters([TRUNCATED]);
-  for (const each of observed) {
-    const observation = ['seconds', 'unread', 'ran'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured);
+  for (const observation of observations) {
     if (observation === undefined) continue;
     room -= recordCharacters([observation]);
     const fits = room >= 0 && kept.size < MAX_OBSERVATIONS - 1 && observation[1].length <= MAX_SUBJECT_LENGTH;

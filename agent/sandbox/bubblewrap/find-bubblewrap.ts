@@ -57,7 +57,8 @@ export async function findBubblewrap(arch: FilteredArch, machine: LinuxMachine):
   // Ubuntu's profile for /usr/bin/bwrap denies the capabilities that the supervisor of a root agent needs, and covers no other copy.
   if (rankOf(best) === RUNS_PROCESSES && perl !== undefined && onPath.length > 0) await tryAlso(installForSandbox?.('bubblewrap'));
   if (perl === undefined || !best.sandbox.takesPrograms) return best;
-  return { ...best, watchProblem: await listenerProblem(perlCommand(perl), arch) };
+  const watchProblem = await listenerProblem(perlCommand(perl), arch);
+  return { ...best, ...(watchProblem && { sandbox: { ...best.sandbox, cannotWatch: true } }), watchProblem };
 }
 
 export async function findPerl({ perlFolder = '/usr/bin', installForSandbox }: LinuxMachine): Promise<Perl | undefined> {

@@ -29,7 +29,7 @@ my (%shared, %own, %created);
 # By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
 my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
-# $root_kind is empty, or `captured` or `trial` if the sandbox has a user's files at their own paths. It then runs one command.
+# $root_kind is empty, or `captured`, `checked` or `trial` if the sandbox has a user's files at their own paths. It then runs one command.
 my ($workdir, $root_kind);
 # The state of overlay-calls.pl. $has_overlay is true if /work is an overlay, which the agent renews for each command.
 my ($has_overlay, @waiting_calls, $rebuilder);
@@ -303,7 +303,7 @@ sub run {
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
   my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
   chdir '/' if $has_overlay;
-  report(@last_output, take_record(), $has_system_v ? system_v_report(0) : (), 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
+  report(@last_output, take_checks(), take_record(), $has_system_v ? system_v_report(0) : (), 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 
 # Listens on the sandbox's loopback and passes the socket to the agent, in the format of Node's IPC channel (network-port.ts).
@@ -348,6 +348,7 @@ sub set_up {
   umask 022;
   $HANDLERS{overlay} = \&queue_call;
   set_up_listening(@listening);
+  set_up_checks($has_overlay && \&queue_call) if $root_kind eq 'checked';
   set_up_trial(splice @worker_pipes) if $root_kind eq 'trial';
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";

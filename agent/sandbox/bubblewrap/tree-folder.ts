@@ -41,6 +41,7 @@ import { planCapturedRoot, type RootFolders, type RootPlan, STAGE } from './user
 
 /** Read once, so that a running agent keeps the version whose protocol it speaks when its files are updated. */
 const SUPERVISOR = supervisorText(
+  'calls/capture.pl',
   'bubblewrap/supervisor.pl',
   'bubblewrap/entered-commands.pl',
   'bubblewrap/overlay-calls.pl',
@@ -129,6 +130,7 @@ async function populate(
   const files = {
     workdir: at('work'),
     tmp: rootPlan === undefined ? at('tmp') : at('stage/upper/tmp'),
+    outside: rootPlan && at('stage/upper'),
     changes,
     movable: changes ?? at('work'),
   };

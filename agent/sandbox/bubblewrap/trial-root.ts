@@ -1,12 +1,24 @@
-import { accessSync, constants, lstatSync, mkdirSync, readdirSync, readlinkSync, writeFileSync } from 'node:fs';
+import {
+  accessSync,
+  chmodSync,
+  constants,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
 import type { Duplex } from 'node:stream';
 
 import { type Capture, RESERVED_PATH } from '#contract/environments/capture.ts';
 import { ifPossible } from '#runtime/errors.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mountsOfSystem } from '#runtime/os/mounts.ts';
 
-import type { PathUse, Trial } from '../process-tree.ts';
+import type { Trial } from '../process-tree.ts';
 import { type MountStep, overlayOptions, type RootFolders, type RootPlan, STAGE } from './user-root.ts';
 
 /**
@@ -17,7 +29,6 @@ import { type MountStep, overlayOptions, type RootFolders, type RootPlan, STAGE 
 
 /** Of one rebuilt folder, such as a crowded /tmp. Each costs two mounts. */
 const MAX_ENTRIES = 400;
-const USES: Readonly<Record<string, PathUse>> = { r: 'read', x: 'executed', l: 'listed' };
 
 const isWithin = (folder: string, file: string): boolean => `${file}/`.startsWith(`${folder}/`);
 
@@ -26,6 +37,7 @@ export function planTrialRoot({ workdir, home }: Capture, { wanted, onHidden }: 
   const sandbox = path.dirname(stage);
   const barriers = [...mounts.keys(), sandbox];
   const isNeeded = (location: string): boolean => [workdir, home, '/usr/bin'].some((each) => isWithin(location, each));
+  const writable = [workdir, home, '/var/tmp', ...wanted].flatMap((each) => ifPossible(() => realpathSync(each)) ?? []);
   const options: string[] = [];
   const steps: MountStep[] = [];
 
@@ -56,7 +68,9 @@ export function planTrialRoot({ workdir, home }: Capture, { wanted, onHidden }: 
       options.push('--bind', path.join(stage, newFolder('upper')), folder);
       return addEntries(folder);
     }
-    const layers = overlayOptions(folder, newFolder('upper'), newFolder('state'));
+    const upper = newFolder('upper');
+    for (const each of writable) if (isWithin(folder, each)) copyFoldersUp(folder, each, path.join(stage, upper));
+    const layers = overlayOptions([folder], upper, newFolder('state'));
     // Another program may remove its temporary folder meanwhile.
     options.push('--dir', folder, '--ro-bind-try', folder, folder);
     steps.push({ type: 'overlay', target: folder, options: layers, mayHide: !isNeeded(folder) });
@@ -72,15 +86,32 @@ export function planTrialRoot({ workdir, home }: Capture, { wanted, onHidden }: 
   return { options, steps };
 }
 
-/** Answers the questions of calls/trial.pl. Each is a letter and a path, and ends with NUL. A missing path gets no answer. */
-export function answerTrial(questions: Duplex, answers: Duplex, { allows, onMissing }: Trial): void {
+/**
+ * Before a write, the kernel copies the folders above it into the overlay. It refuses one whose owner or group is not the user's (EOVERFLOW),
+ * so this creates the folders from `top` down to `location` beforehand.
+ */
+function copyFoldersUp(top: string, location: string, upper: string): void {
+  const names = parentsOf(`${location.slice(top.length)}/`).slice(1);
+  for (const name of names.toReversed()) {
+    const stats = ifPossible(() => lstatSync(top + name));
+    if (stats?.isDirectory() !== true) continue;
+    mkdirSync(upper + name, { recursive: true });
+    chmodSync(upper + name, stats.mode | 0o700);
+    utimesSync(upper + name, stats.atimeMs / 1000, stats.mtimeMs / 1000);
+  }
+}
+
+/** Takes the messages of calls/trial.pl. Each is a kind, a space and a path, and ends with NUL. Only `read` gets an answer. */
+export function answerTrial(questions: Duplex, answers: Duplex, { allows, onUse }: Trial): void {
   let rest = '';
   questions.setEncoding('utf8').on('data', (text: string) => {
-    const asked = (rest + text).split('\0');
-    rest = asked.pop() ?? '';
-    for (const question of asked) {
-      if (question.startsWith('m')) onMissing(question.slice(1));
-      else answers.write(allows(USES[question.charAt(0)] ?? 'read', question.slice(1)) ? 'y' : 'n');
+    const messages = (rest + text).split('\0');
+    rest = messages.pop() ?? '';
+    for (const message of messages) {
+      const [kind = ''] = message.split(' ', 1);
+      const location = message.slice(kind.length + 1);
+      if (kind === 'read') answers.write(allows(location) ? 'y' : 'n');
+      else onUse(kind, location);
     }
   });
 }

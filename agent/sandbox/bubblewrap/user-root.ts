@@ -1,12 +1,14 @@
 import { execFile } from 'node:child_process';
-import { constants, readFileSync } from 'node:fs';
-import { chmod, copyFile, lchown, lutimes, mkdir, symlink, writeFile } from 'node:fs/promises';
+import { chmodSync, constants, lchownSync, lutimesSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { chmod, copyFile, mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { RESERVED_PATH } from '#contract/environments/capture.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+import { shareEventLoop } from '#runtime/files/small-files.ts';
 
-import { type CapturedFiles, secondsOf, SHARED_FOLDERS_PATH, type TreeOptions } from '../process-tree.ts';
+import { type CapturedFiles, secondsOf, SHARED_FOLDERS_PATH, type TreeOptions, type WorkEntry } from '../process-tree.ts';
 import { foldersAbove } from './environment-view.ts';
 
 /**
@@ -45,8 +47,9 @@ export interface RootFolders {
 }
 
 /** The arguments are paths below `STAGE`. Without `volatile`, the unmount would flush the whole disk. */
-export function overlayOptions(lower: string, upper: string, state: string): string {
-  return `userxattr,volatile,lowerdir=${lower.replaceAll(/[\\:,]/g, '\\$&')},upperdir=${STAGE}/${upper},workdir=${STAGE}/${state}`;
+export function overlayOptions(lower: readonly string[], upper: string, state: string): string {
+  const folders = lower.toReversed().map((folder) => folder.replaceAll(/[\\:,]/g, '\\$&'));
+  return `userxattr,volatile,lowerdir=${folders.join(':')},upperdir=${STAGE}/${upper},workdir=${STAGE}/${state}`;
 }
 
 /**
@@ -55,77 +58,86 @@ export function overlayOptions(lower: string, upper: string, state: string): str
  */
 export async function planCapturedRoot(
   workdir: string,
-  { folder, entries, isCopied }: CapturedFiles,
+  { folders: layers, entries, restoredLinks, isCopied }: CapturedFiles,
   { stage, work, etc, owner }: RootFolders,
   { gpus, sharedFolders = [] }: TreeOptions,
 ): Promise<RootPlan> {
   const upper = path.join(stage, 'upper');
   const own = new Set<string>();
-  async function create(name: string, make: (location: string) => Promise<unknown>): Promise<void> {
+  async function create(name: string, make: (location: string) => unknown): Promise<void> {
     if (own.has(name)) return;
+    await shareEventLoop();
     await make(upper + name);
-    if (owner !== undefined) await lchown(upper + name, owner, owner);
+    if (owner !== undefined) lchownSync(upper + name, owner, owner);
     own.add(name);
   }
   const createFolder = (name: string): Promise<void> =>
-    create(name, (at) => mkdir(at).then(() => chmod(at, name === '/tmp' ? 0o1777 : 0o755)));
+    create(name, (at) => {
+      mkdirSync(at);
+      chmodSync(at, name === '/tmp' ? 0o1777 : 0o755);
+    });
 
   const binds = [[work, workdir], ...(gpus?.driverStore === undefined ? [] : [[gpus.driverStore, gpus.driverStore]])] as [string, string][];
-  for (const name of ['state', 'lower', 'merged', ...binds.keys()]) await mkdir(path.join(stage, String(name)), { recursive: true });
+  const lower = layers.map((_, n) => `lower-${n}`);
+  for (const name of ['state', 'merged', ...lower, ...binds.keys()]) await mkdir(path.join(stage, String(name)), { recursive: true });
   for (const name of ['', '/tmp', '/etc', ...binds.flatMap(([, target]) => [...foldersAbove(target), target])]) await createFolder(name);
-  for (const [name, text] of Object.entries(etc)) await create(`/etc/${name}`, (at) => writeFile(at, text).then(() => chmod(at, 0o644)));
+  for (const [name, text] of Object.entries(etc))
+    await create(`/etc/${name}`, (at) => {
+      writeFileSync(at, text);
+      chmodSync(at, 0o644);
+    });
 
   const isFree = (name: string): boolean => !RESERVED_PATH.test(name) && (sharedFolders.length === 0 || name !== SHARED_FOLDERS_PATH);
-  const tops = entries.filter((entry) => !entry.path.includes('/') && entry.kind !== 'file' && !own.has(`/${entry.path}`));
+  const tops = [...entries.values()].filter((entry) => !entry.path.includes('/') && entry.kind !== 'file' && !own.has(`/${entry.path}`));
   const links = tops.flatMap((entry) => (entry.kind === 'link' && isFree(`/${entry.path}`) ? entry : []));
   const folders = [...own, ...tops.flatMap((entry) => (entry.kind === 'folder' ? `/${entry.path}` : []))].filter(
     (name) => name.lastIndexOf('/') === 0 && isFree(name),
   );
   const isReplaced = (name: string): boolean => name.startsWith('etc/') && Object.hasOwn(etc, name.split('/', 2)[1] ?? '');
-  if (isCopied)
-    await copyEntries(
-      entries.filter((entry) => !isReplaced(entry.path)),
-      folder,
-      upper,
-      create,
-      createFolder,
-    );
+  const created = isCopied ? entries.keys() : restoredLinks.flatMap((name) => parentsOf(`${name}/`));
+  // A file set has no entry below a file or a link.
+  for (const name of created) {
+    const entry = isReplaced(name) ? undefined : entries.get(name);
+    if (entry !== undefined) await (entry.kind === 'folder' ? createFolder(`/${name}`) : create(`/${name}`, (at) => copyEntry(entry, at)));
+  }
+  for (const name of own) {
+    const time = isReplaced(name.slice(1)) ? undefined : entries.get(name.slice(1))?.time;
+    await shareEventLoop();
+    lutimesSync(upper + name, secondsOf(time), secondsOf(time));
+  }
 
   const merged = `${STAGE}/${isCopied ? 'upper' : 'merged'}`;
   return {
     options: [
-      ['--ro-bind', folder, `${STAGE}/lower`],
+      ...layers.map((folder, n) => ['--ro-bind', folder, `${STAGE}/${lower[n]}`]),
       ...binds.map(([source], n) => [n === 0 ? '--bind' : '--ro-bind', source, `${STAGE}/${n}`]),
       ...folders.map((name) => ['--dir', name]),
       ...links.map(({ path: name, target }) => ['--symlink', target, `/${name}`]),
     ].flat(),
     steps: [
-      ...(isCopied ? [] : [{ type: 'overlay', target: merged, options: overlayOptions(`${STAGE}/lower`, 'upper', 'state') } as const]),
+      ...(isCopied
+        ? []
+        : [
+            {
+              type: 'overlay',
+              target: merged,
+              options: overlayOptions(
+                lower.map((name) => `${STAGE}/${name}`),
+                'upper',
+                'state',
+              ),
+            } as const,
+          ]),
       ...binds.map(([, target], n): MountStep => ({ type: 'bind', source: `${STAGE}/${n}`, target: merged + target })),
       ...folders.map((target): MountStep => ({ type: 'bind', source: merged + target, target })),
     ],
   };
 }
 
-async function copyEntries(
-  entries: CapturedFiles['entries'],
-  from: string,
-  to: string,
-  create: (name: string, make: (location: string) => Promise<unknown>) => Promise<void>,
-  createFolder: (name: string) => Promise<void>,
-): Promise<void> {
-  // A file set has no entry below a file or a link.
-  for (const entry of entries) {
-    if (entry.kind === 'folder') await createFolder(`/${entry.path}`);
-    else if (entry.kind === 'link') await create(`/${entry.path}`, (at) => symlink(entry.target, at));
-    else {
-      await create(`/${entry.path}`, async (at) => {
-        await copyFile(path.join(from, entry.path), at, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
-        await chmod(at, entry.executable ? 0o755 : 0o644);
-      });
-    }
-  }
-  for (const { path: name, time } of entries) await lutimes(path.join(to, name), secondsOf(time), secondsOf(time));
+async function copyEntry(entry: Exclude<WorkEntry, { kind: 'folder' }>, target: string): Promise<void> {
+  if (entry.kind === 'link') return symlinkSync(entry.target, target);
+  await copyFile(path.join(entry.layer, entry.path), target, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+  await chmod(target, entry.executable ? 0o755 : 0o644);
 }
 
 /** Makes the mounts in the sandbox of the process `pid`, and then hides `STAGE`. Resolves to null or the problem. */

@@ -98,6 +98,31 @@ const CREATIONS = [
   handled('bind', { bind: [49, 200] }),
 ];
 
+/** The other calls whose result depends on a path. Only capture.pl has handlers for all of them. */
+const CHANGES: readonly Handled[] = [
+  handled('look', {
+    chmod: [90, null],
+    chown: [92, null],
+    lchown: [94, null],
+    utime: [132, null],
+    utimes: [235, null],
+    truncate: [76, 45],
+  }),
+  handled('look', { statfs: [137, 43], getxattr: [191, 8], lgetxattr: [192, 9], listxattr: [194, 11], llistxattr: [195, 12] }),
+  handled('look', { fchmodat: [268, 53], fchmodat2: [452, 452], fchownat: [260, 54], futimesat: [261, null], utimensat: [280, 88] }, 1),
+  handled('create', { mkdir: [83, null] }),
+  handled('create', { mkdirat: [258, 34] }, 1),
+  handled('symlink', { symlink: [88, null] }),
+  handled('symlink', { symlinkat: [266, 36] }, 1),
+  handled('remove', { unlink: [87, null], rmdir: [84, null] }),
+  handled('remove', { unlinkat: [263, 35] }, 1),
+];
+
+const MOVES = [
+  handled('move', { rename: [82, null], link: [86, null] }),
+  handled('move', { renameat: [264, 38], renameat2: [316, 276], linkat: [265, 37] }, 1),
+];
+
 const OVERLAY = handled('overlay', { rename: [82, null], renameat: [264, 38], renameat2: [316, 276], link: [86, null], linkat: [265, 37] });
 
 /** All jobs together get a quarter of the user's limits, divided by cores. The machine's user needs the rest. */
@@ -153,7 +178,7 @@ function filterOf(arch: FilteredArch, all: readonly Handled[], rules: readonly R
 export function treeFilters(
   arch: FilteredArch,
   options: TreeOptions,
-  { listens, hasCgroup, isTrial = false }: { readonly listens: boolean; readonly hasCgroup: boolean; readonly isTrial?: boolean },
+  { listens, hasCgroup, followsPaths = false }: { readonly listens: boolean; readonly hasCgroup: boolean; readonly followsPaths?: boolean },
 ): { readonly main: string; readonly entered: string; readonly listening: Listening } {
   const listsTimers = existsSync('/proc/self/timers');
   const facts = { hasCgroup, hasGpus: options.gpus !== undefined };
@@ -162,9 +187,10 @@ export function treeFilters(
   if (!listens) return { main: filterOf(arch, [], mainRules), entered: filterOf(arch, [], enteredRules), listening: [] };
   const shared = [...inotifyCaps(options), ...(options.overlay ? [OVERLAY] : []), ...(hasCgroup ? [] : [handled('system_v', SYSTEM_V)])];
   const timers = listsTimers && !hasCgroup ? [handled('timer', TIMERS)] : [];
-  // A trial reports the folders in which the command creates something.
-  const creations = isTrial ? CREATIONS : [];
-  const main = [...ofMainCommand(options), ...creations, ...shared, ...timers, ...refusals(mainRules)];
+  // The first rule for a call decides: a move comes before the overlay's rule, and a change after the refusals.
+  const moves = followsPaths ? MOVES : [];
+  const changes = followsPaths ? CHANGES : [];
+  const main = [...ofMainCommand(options), ...moves, ...shared, ...timers, ...refusals(mainRules), ...changes];
   // These paths may be on a file server that does not answer.
   const ignored = [
     ...(options.sharedFolders ?? []).map(({ name }) => `${SHARED_FOLDERS_PATH}/${name}`),

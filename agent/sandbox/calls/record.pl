@@ -24,7 +24,7 @@ my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba
 my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|\.\w)};
 
 # $work is empty if the command is not watched. %allowed has the rights of Landlock's rules by their paths.
-my ($work, $ignored, %allowed);
+my ($work, $ignored, $unvisited, %allowed);
 # By path: whether it was examined, the use of a missing one, and whether one of the working directory was found.
 my (%seen, %missing, %used);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
@@ -37,7 +37,8 @@ my (%last_checked, %checks, %checked_absolute, %imported);
 sub set_up_record {
   ($work, my @ignored_folders) = @_;
   my $folders = join '|', map { quotemeta } @ignored_folders;
-  $ignored = $folders ? qr{$ROUTINE|^(?:$folders)(?:/|\z)} : $ROUTINE;
+  $unvisited = $folders && qr{^(?:$folders)(?:/|\z)};
+  $ignored = $folders ? qr{$ROUTINE|$unvisited} : $ROUTINE;
 }
 
 sub in_work { index("$_[0]/", "$work/") == 0 }
@@ -189,13 +190,19 @@ $HANDLERS{open_how} = sub {
   return opened($_[0], $path, unpack 'Q', read_memory($_[0], $how, 8));
 };
 
-$HANDLERS{look} = sub {
-  my $pid = $_[0];
-  my ($path) = &take_path or return;
+# For `is_import`.
+sub count_check {
+  my ($pid, $path) = @_;
   %last_checked = %checks = %checked_absolute = %imported = () if keys %last_checked > 256;
   $checks{$pid} = $last_checked{$pid} eq $path ? $checks{$pid} + 1 : 1;
   $last_checked{$pid} = $path;
   $checked_absolute{$pid} = $was_absolute;
+}
+
+$HANDLERS{look} = sub {
+  my $pid = $_[0];
+  my ($path) = &take_path or return;
+  count_check($pid, $path);
   note('timeZone', '', '') if $path =~ $TIME_ZONE;
   revise_listing($path) if @last_listed;
   examine($path, $CHECKS) unless $seen{$path};
@@ -237,6 +244,9 @@ sub is_import {
   return $imported{$pid}{$folder} = $version;
 }
 
+# The flags of an open folder, in octal digits. Undefined once its listing has begun.
+sub flags_at_start { (contents($_[0] =~ s{/fd/}{/fdinfo/}r) =~ /^pos:\s*0\nflags:\s*(\d+)/)[0] }
+
 $HANDLERS{list} = sub {
   my ($pid, undef, $descriptor) = @_;
   my $link = folder_link($pid, $descriptor);
@@ -244,7 +254,7 @@ $HANDLERS{list} = sub {
   return note('shadowed', '..') if $folder eq '/' && ($seen{"$work/.."} || $seen{"$work/../"});
   return if !in_work($folder) || $entries{"listed\0$folder"};
   # Only the start of a listing counts. The Python worker marks the scans for its own outputs with O_APPEND.
-  my ($flags) = contents($link =~ s{/fd/}{/fdinfo/}r) =~ /^pos:\s*0\nflags:\s*(\d+)/ or return;
+  my $flags = flags_at_start($link) // return;
   return if oct($flags) & $O_APPEND;
   return note('imported', $folder) if is_import($pid, $folder);
   @last_listed = ($folder, $call_count);

@@ -25,6 +25,7 @@ import { EarlyDownloads } from './early-downloads.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
+import type { Repairer } from './run/repair-run.ts';
 import { noteFields } from './submit-packed.ts';
 import { returnCommand } from './way-back.ts';
 
@@ -37,6 +38,7 @@ export interface PipelineDelivery {
   readonly json?: boolean | undefined;
   readonly wait: boolean;
   readonly upload?: BackgroundUpload | undefined;
+  readonly repairer?: Repairer | undefined;
 }
 
 /** The steps that no other step uses, each with the folder for its outputs: `out` for a single one, and else a folder of its name in it. */
@@ -68,20 +70,22 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       });
       await options.upload?.finish(ended, signal);
       await early.ended;
-      const steps = await withMissed(client, ended);
+      const steps = await withMissed(client, (await options.repairer?.followRepairs(ended, signal)) ?? ended, options.repairer?.known);
       const say = options.json === true ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
       noteFields(steps.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
       const results = new Map<string, FetchedResults>();
-      for (const step of steps) {
-        const out = folders.get(step.id);
+      for (const [n, step] of steps.entries()) {
+        // A repair takes the place of the submitted job.
+        const { id } = ended[n] ?? step;
+        const out = folders.get(id);
         if (hasResultsInBucket(step)) say(`results of ${onOneLine(step.name)}: ${step.buckets?.out}`);
         if (out === undefined || out === step.buckets?.out || step.counts.provisional + step.counts.sealed === 0) continue;
         if (options.out === undefined) {
           say(`results: ${returnCommand(step.id, { out })}`);
           continue;
         }
-        const fetched = await download(client, step, path.resolve(out), signal, true, stagings.get(step.id));
+        const fetched = await download(client, step, path.resolve(out), signal, true, stagings.get(id));
         results.set(step.id, fetched);
         for (const line of resultsLines(fetched, step.state === 'done' ? step.warning : '')) say(line);
       }

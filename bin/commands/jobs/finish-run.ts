@@ -24,6 +24,7 @@ import { type FetchedResults, fetchResults, outputOpener } from '#sdk/client/res
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import { EarlyDownloads } from './early-downloads.ts';
+import type { Repairer } from './run/repair-run.ts';
 import type { SessionOptions } from './run/run-session.ts';
 import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
 import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
@@ -33,6 +34,9 @@ export const DEFAULT_OUT = 'results';
 export interface RunDelivery extends SessionOptions, Pick<Following, 'upload'> {
   /** The command that runs a shard of the job on this machine. */
   readonly localCommand?: (shard: number) => string | undefined;
+  readonly repairer?: Repairer | undefined;
+  /** Called if the advice about the job is to add `--capture`. */
+  readonly onNeedsCapture?: () => void;
 }
 
 /** Follows a job of `corpgrid run` to its end and delivers its results. Ctrl-C cancels the job. */
@@ -51,21 +55,53 @@ export async function finishRun(
   await deliver(client, submitted, { ...options, cancels: true });
 }
 
-/** Follows a job to its end. It prints standard output, downloads files, describes the outcome and sets the exit code. */
+/** What the delivery of a job leaves to that of its repair. */
+interface Delivered {
+  /** The output of the shards before this one is printed. */
+  printedShards: number;
+  staging?: Staging | undefined;
+}
+
+/** Follows a job and its repairs to their end. It prints standard output, downloads files, describes the outcome and sets the exit code. */
 export async function deliver(client: GridClient, submitted: JobSummary, options: RunDelivery & Following): Promise<void> {
+  const delivered: Delivered = { printedShards: 0 };
+  try {
+    let job = await deliverOne(client, submitted, options, delivered);
+    while (job !== undefined) job = await deliverOne(client, job, { ...options, upload: undefined }, delivered);
+  } finally {
+    await delivered.staging?.remove();
+  }
+}
+
+/** Returns the job's repair, if one was submitted in place of the delivery. */
+async function deliverOne(
+  client: GridClient,
+  submitted: JobSummary,
+  options: RunDelivery & Following,
+  delivered: Delivered,
+): Promise<JobSummary | undefined> {
+  const { repairer } = options;
+  let repair: JobSummary | undefined;
   const folder = path.resolve(options.out ?? DEFAULT_OUT);
   const isStdout = submitted.hasOutputs !== true && options.json !== true;
   const prefix = prefixOf(options);
   const prints = isStdout && prefix === undefined && options.table !== TO_STDOUT;
-  const staging = prefix === undefined && (!isStdout || options.out !== undefined) ? new Staging(folder) : undefined;
+  const staging =
+    prefix === undefined && (!isStdout || options.out !== undefined) ? (delivered.staging ??= new Staging(folder)) : undefined;
   const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
   await whileAttached(client, submitted, options, async (signal) => {
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
     const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
     const early = new EarlyDownloads(signal);
     const open = outputOpener(client, submitted.id, early.signal);
+    /** Printed output cannot be taken back, so it waits from the first shard that may be repeated. */
+    const held: ShardReport[] = [];
     async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
-      await printer?.print(reports);
+      const unprinted = prints ? reports.filter(({ shard }) => shard >= delivered.printedShards) : [];
+      const count = held.length > 0 ? 0 : ((await repairer?.countFinal(job.id, unprinted, signal)) ?? unprinted.length);
+      await printer?.print(unprinted.slice(0, count));
+      delivered.printedShards += count;
+      held.push(...unprinted.slice(count));
       if (!isOver(job)) await early.add(staging?.addEarly(reports, open, early.signal));
     }
     try {
@@ -73,9 +109,15 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       const job = followed instanceof ResultsChanged ? followed.job : followed;
       await options.upload?.finish([job], signal);
       await early.ended;
-      const compared = await missedBy(client, job);
-      const hasAdvice = compared.warnings.some((text) => text.includes('--capture'));
-      const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice });
+      repair =
+        followed instanceof ResultsChanged
+          ? undefined
+          : await repairer?.next(job, signal, repairer.holdsOutput ? delivered.printedShards : 0);
+      if (repair !== undefined) return;
+      await printer?.print(held);
+      const compared = await missedBy(client, job, undefined, repairer?.known);
+      const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: compared.needsCapture === true });
+      if (compared.needsCapture ?? failures.needsCapture) options.onNeedsCapture?.();
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
       const saves = staging !== undefined && (hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
@@ -105,9 +147,9 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       }
     } finally {
       await early.stop();
-      await staging?.remove();
     }
   });
+  return repair;
 }
 
 /** Downloads what the job has, with progress on stderr. */

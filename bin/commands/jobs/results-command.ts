@@ -3,9 +3,11 @@ import path from 'node:path';
 import { exportLine, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showMissed } from '#bin/terminal/missed-lines.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { findJob, newest, newestFailedOrCancelled, newestDone } from '#sdk/client/find-one.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 import { notFinalError } from '#sdk/client/results/fetch-results.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
@@ -22,6 +24,14 @@ export interface ResultsOptions extends ApplyFlags, Destinations {
   readonly partial?: boolean;
 }
 
+/** The results of a captured job that was repaired are those of its repair. */
+async function lastRepairOf(client: GridClient, id: string): Promise<JobSummary> {
+  const job = await client.job(id);
+  if (job.repairedBy === undefined) return job;
+  note(`job ${shortId(id)} was repaired by job ${shortId(job.repairedBy)}`);
+  return lastRepairOf(client, job.repairedBy);
+}
+
 /** `corpgrid results`. With `--wait`, or without a place to write to, it delivers as `run` does. */
 export async function fetchJobResults(given: string, options: ResultsOptions): Promise<void> {
   if (options.apply === true) return (await import('./apply-results.ts')).applyResults(given, options);
@@ -29,7 +39,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
   const { out, table, wait = false, partial = false } = options;
   const client = clientOf(options);
   if (wait || (out === undefined && table === undefined)) {
-    const job = await client.job(await findJob(client, given, newest, note));
+    const job = await lastRepairOf(client, await findJob(client, given, newest, note));
     if (!wait && !isOver(job)) throw notFinalError(job);
     checkWritable(options, job.hasOutputs === true);
     if (!isOver(job)) note(`following job ${shortId(job.id)}; Ctrl-C leaves it running`);
@@ -38,11 +48,15 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
     return;
   }
   const completed = partial ? newestFailedOrCancelled : newestDone;
-  const id = await findJob(client, given, out === undefined ? newest : (jobs) => completed(jobs) ?? newest(jobs), note);
+  const found = await lastRepairOf(
+    client,
+    await findJob(client, given, out === undefined ? newest : (jobs) => completed(jobs) ?? newest(jobs), note),
+  );
+  const { id } = found;
   if (table !== undefined) checkWritable(options, false);
   await interruptible(async (signal) => {
     const prefix = prefixOf(options);
-    const job = out === undefined || prefix !== undefined ? await client.job(id) : undefined;
+    const job = out === undefined || prefix !== undefined ? found : undefined;
     if (job !== undefined && !isOver(job) && !partial) throw notFinalError(job);
     const files =
       out === undefined || prefix !== undefined ? undefined : await download(client, { id }, path.resolve(out), signal, partial);
@@ -53,7 +67,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
       ...(exported ? [exportLine(exported)] : []),
       ...(written ? tableLines(written) : []),
     ];
-    const missed = await showMissed(client, { id });
+    const missed = await showMissed(client, found);
     if (options.json === true) printJson({ job: id, ...missed, ...files, ...exported, table: written });
     else for (const line of lines) (table === TO_STDOUT ? note : print)(line);
     // A job that failed only because it could not write to its bucket has all its results.

@@ -23,7 +23,7 @@ import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
-import { recordOfShard, type WatchRecord } from '#contract/agent/watch-record.ts';
+import { type JobWatchRecord, recordOfShard, type WatchRecord } from '#contract/agent/watch-record.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { equalTimesWarning, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 import { OWN_SANDBOX_BARS } from '#contract/pools/own-sandbox.ts';
@@ -32,8 +32,11 @@ import { GridError } from '#runtime/errors.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 import { realHost } from '#runtime/host.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
+import { capturedMisses, checkMerged } from '#sdk/client/capture/check-job.ts';
 import { compareRecord, withDetails } from '#sdk/client/missed/compare-record.ts';
+import type { Missed } from '#sdk/client/missed/miss.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
+import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 
@@ -88,7 +91,12 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       if (outputRef !== null && (!prints || out !== undefined)) {
         const target = targetOf(options);
         await protectInputs(job.locations, [job.id]);
-        const { files, failedFiles } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
+        const {
+          files,
+          failedFiles,
+          movedFolders = [],
+        } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
+        for (const each of movedFolders) note(`moved the results of an earlier job to ${each}`);
         if (failedFiles !== undefined) note(`the files that it left are in ${failedFiles.first}`);
         else
           note(
@@ -97,7 +105,10 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       }
       if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, place.outputPath, table, signal))) note(line);
       if (!result.ok) note(`shard ${index} failed: ${result.reason}`);
-      const advice = result.ok ? null : missingProgramAdvice(shardFailureOf(result), undefined, job.origin?.mayCapture);
+      const advice =
+        result.ok || job.origin?.captureList !== undefined
+          ? null
+          : missingProgramAdvice(shardFailureOf(result), undefined, job.origin?.mayCapture);
       if (advice !== null) note(onOneLine(advice));
       if (json === true) printJson(report);
       if (!result.ok) process.exitCode = EXIT.failed;
@@ -192,8 +203,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       signal,
     });
     if (record !== undefined && job.origin !== undefined && !signal.aborted)
-      for (const line of missedLines(withDetails(compareRecord(recordOfShard(index, watched, result.seconds ?? 0), job.origin))))
-        note(line);
+      for (const line of missedLines(missedLocally(recordOfShard(index, watched, result.seconds ?? 0), job.origin))) note(line);
     const given = job.spec.fileTimes === undefined && result.ok ? layers.flatMap(({ entries }) => entries) : [];
     const check = staleOutputCheck(job.spec, given)(order.outputs ?? [], []);
     const unchanged = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
@@ -204,6 +214,12 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     await seat.worker?.close();
     await driver.close?.();
   }
+}
+
+function missedLocally(record: JobWatchRecord, origin: JobOrigin): Missed {
+  return origin.captureList === undefined
+    ? withDetails(compareRecord(record, origin))
+    : capturedMisses(record, checkMerged(record, origin), origin);
 }
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {

@@ -54,6 +54,6 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job), hasFlags);
   for (const line of [title, ...(description === null ? [] : descriptionLines(description, job)), ...state, ...failures]) print(line);
   // Another machine's files say nothing about the job.
-  if (isOver(job) && recallOrigin(id) !== undefined)
+  if (isOver(job) && recallOrigin(id) !== undefined && job.repairedBy === undefined)
     for (const line of missedLines(withDetails(await missedBy(client, job)))) print(`  ${line}`);
 }

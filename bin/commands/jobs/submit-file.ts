@@ -15,13 +15,15 @@ import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { notifyOf } from '#sdk/client/run-flags/job-of-flags.ts';
 
 import { type BackgroundUpload, whileUploading } from './background-upload.ts';
-import { finishPipeline } from './finish-pipeline.ts';
+import { finishPipeline, type PipelineDelivery } from './finish-pipeline.ts';
 import { finishRun } from './finish-run.ts';
 import { interruptible } from '../interruptible.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { captureHost } from './run/capture-host.ts';
 import { gridBuilder } from './run/grid-builder.ts';
+import type { Repairer } from './run/repair-run.ts';
 import { standardInput } from './run/standard-input.ts';
+import { withRepairer } from './run/with-repairer.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { noteFields, showPacking, showSubmission } from './submit-packed.ts';
 import { prefixOf } from './way-back.ts';
@@ -78,7 +80,17 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
   const out = prefix === undefined ? options.out : undefined;
   const client = clientOf(options);
   if (out !== undefined && options.wait) checkWritable({ out }, true);
-  const jobs = await packFile(file, options, prefix, out);
+  await withRepairer(client, await packFile(file, options, prefix, out), (jobs, repairerOf) =>
+    submitJobs(client, jobs, { ...options, file, prefix, out }, repairerOf),
+  );
+}
+
+async function submitJobs(
+  client: GridClient,
+  jobs: readonly PackedJob[],
+  options: Omit<SubmitOptions, 'out'> & Pick<PipelineDelivery, 'file' | 'prefix' | 'out'>,
+  repairerOf: (job: JobSummary) => Promise<Repairer | undefined>,
+): Promise<void> {
   const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined || spec.when !== undefined);
   const accepted: JobSummary[] = [];
   const submission = showSubmission(client, jobs, options.wait, (job) => accepted.push(job));
@@ -88,23 +100,25 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
     throw error;
   });
   if (submitted.length === 1 && submitted[0]?.session !== undefined) return finishRun(client, submitted[0], options);
-  if (isPipeline || out !== undefined)
-    return whileUploading(upload, () => finishPipeline(client, submitted, { ...options, out, file, prefix, upload }));
-  if (upload === undefined) return followJobs(client, submitted, options);
-  return whileUploading(upload, () => interruptible((signal) => followJobs(client, submitted, options, { upload, signal })));
+  const repairer = options.wait && submitted[0] ? await repairerOf(submitted[0]) : undefined;
+  if (isPipeline || options.out !== undefined)
+    return whileUploading(upload, () => finishPipeline(client, submitted, { ...options, upload, repairer }));
+  if (upload === undefined && repairer === undefined) return followJobs(client, submitted, options);
+  return whileUploading(upload, () => interruptible((signal) => followJobs(client, submitted, options, { upload, signal, repairer })));
 }
 
 /** Follows the jobs one after another, and prints how they ended. */
 export async function followJobs(
   client: GridClient,
   submitted: readonly JobSummary[],
-  options: SubmitOptions,
-  uploading?: { readonly upload: BackgroundUpload; readonly signal: AbortSignal },
+  options: Pick<SubmitOptions, 'wait' | 'json'>,
+  uploading?: { readonly upload: BackgroundUpload | undefined; readonly signal: AbortSignal; readonly repairer?: Repairer | undefined },
 ): Promise<void> {
   const followed: JobSummary[] = [];
   for (const job of submitted) followed.push(options.wait ? await showJobProgress(client, job.id, uploading) : job);
-  await uploading?.upload.finish(followed, uploading.signal);
-  const summaries = await withMissed(client, followed);
+  await uploading?.upload?.finish(followed, uploading.signal);
+  const repaired = await uploading?.repairer?.followRepairs(followed, uploading.signal);
+  const summaries = await withMissed(client, repaired ?? followed, uploading?.repairer?.known);
   if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
   else {
     for (const summary of summaries) {

@@ -1,7 +1,7 @@
 import type { ArchiveQuery, WantedEnvironment } from '#contract/api/environments.ts';
 import type { UpdateQuery } from '#contract/api/job-update.ts';
 import type { Append, ResultsQuery, WorkerCall } from '#contract/api/open-jobs.ts';
-import type { RetryChanges } from '#contract/api/retry.ts';
+import type { RepairRequest, RetryChanges } from '#contract/api/retry.ts';
 import type { ExecRequest, ExecStep } from '#contract/exec/exec.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
@@ -27,6 +27,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
     /** Runs a job that failed or was cancelled again, with the id `again` or a new one. With `failedOnly` it keeps the accepted shards. */
     retry: (id: string, again?: string, failedOnly = false, changes: RetryChanges = {}) =>
       call('POST /api/jobs/:id/retry', { params: { id }, body: { id: again, ...(failedOnly && { failed: true }), ...changes } }),
+    /** Repeats the marked shards of a captured job. The request can be repeated. */
+    repair: (id: string, body: RepairRequest) => call('POST /api/jobs/:id/repair', { params: { id }, body }),
     jobFiles: (id: string) => call('GET /api/jobs/:id/files', { params: { id } }),
     jobInput: (id: string, sha256: string, range?: string) => open('GET /api/jobs/:id/input', { params: { id }, query: { sha256 }, range }),
     describeJob: (id: string) => call('GET /api/jobs/:id/description', { params: { id } }),
@@ -43,6 +45,9 @@ export function jobRoutes({ call, open }: RouteCalls) {
     logs: (id: string, query: Query) => call('GET /api/jobs/:id/logs', { params: { id }, query }),
     /** The record of the files that the job's shards looked for. Version 0.2.0 answers NOT_FOUND. */
     watchRecord: (id: string, signal?: AbortSignal) => call('GET /api/jobs/:id/record', { params: { id }, signal }),
+    /** One page of the records of single attempts, starting at the shard `from`. Version 0.4.0 answers NOT_FOUND. */
+    shardRecords: (id: string, from: number, signal?: AbortSignal) =>
+      call('GET /api/jobs/:id/records', { params: { id }, query: { from }, signal }),
     shard: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index', { params: { id, index } }),
     why: (id: string, index?: number) =>
       index === undefined

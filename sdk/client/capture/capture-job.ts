@@ -1,32 +1,60 @@
 import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 
-import { captureVariable } from '#contract/environments/capture.ts';
+import { captureVariable, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { sharedReason } from '../installed/installation-folder.ts';
 import { listed } from '../pack/amounts.ts';
-import type { Captured, Capturing } from '../pack/environment/packed-environment.ts';
+import type { Captured, Capturing, Repair } from '../pack/environment/packed-environment.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import { packTree } from '../pack/pack-tree.ts';
-import type { CaptureHost, Packing } from '../pack/packing.ts';
+import { packTimes } from '../pack/pack-times.ts';
+import type { CaptureHost, Packing, TrialResult } from '../pack/packing.ts';
 import { type FoundFile, isFolder } from '../pack/walk-files.ts';
-import { bundleLimit } from '../pack/walk-tree.ts';
 import { type CaptureList, readCaptureList, writeCaptureList } from './capture-list.ts';
-import { listingWarnings, shortPath, summaryOf } from './capture-summary.ts';
-import { selectFiles, treesOf } from './captured-tree.ts';
+import { shortPath, summaryOf } from './capture-summary.ts';
+import { type CaptureBase, CapturedFiles, sentPaths } from './captured-files.ts';
+import type { CheckedShard } from './checked-shard.ts';
+import { chooseRepair } from './choose-repair.ts';
+import { besideOriginal, type MovedFile, movedFile } from './moved-files.ts';
+import { outputPatternOf } from './outer-outputs.ts';
+import { ownResults } from './own-results.ts';
+import { renewList } from './renew-list.ts';
 import { SecretFiles } from './secret-files.ts';
 import { withFindings } from './trial-findings.ts';
+import { UserDisk } from './user-disk.ts';
 import { type UserSettings, userSettings } from './user-settings.ts';
+import { foldersToWiden } from './widen-folders.ts';
 
 /** `capture`: tries a shard on this machine, and adds what it used to the job (decision 0113). */
 
 const TRIAL_SECONDS = 60;
+/** The trial of a repair gets this many times as long as its shard has run, and a minute. */
+const REPAIR_TIME_FACTOR = 3;
+const CUT_REPAIR_SECONDS = 600;
 const SECRET = 'looks secret; --input FILE sends it';
+
+interface Base extends CaptureBase {
+  /** The file or folder of each shard, if they have any. */
+  readonly shardFiles: readonly FoundFile[];
+  /** Ends a trial. */
+  readonly signal?: AbortSignal;
+}
+
+const sizeOf = (list: CaptureList): number => list.used.length + list.listed.length + list.absent.length;
+
+function ownFileOf({ spec, shardFiles }: Base, shard: number): FoundFile | undefined {
+  return 'table' in spec.shards && spec.shards.table.placeFiles === true ? shardFiles[shard] : undefined;
+}
+
+function movedFileOf(base: Base, shard: number): MovedFile | undefined {
+  const own = ownFileOf(base, shard);
+  return own && movedFile(path.join(base.capture.workdir, own.path), own.location);
+}
 
 /** @throws GridError BAD_SPEC, NOT_FOUND */
 export function startCapture(packing: Packing, job: FileWork, host: CaptureHost): Capturing {
@@ -43,6 +71,7 @@ class JobCapture implements Capturing {
   readonly #earlier: CaptureList | undefined;
   readonly #named: readonly string[];
   readonly #secrets: SecretFiles;
+  readonly #shownLines = new Set<string>();
 
   constructor(packing: Packing, job: FileWork, host: CaptureHost) {
     this.#packing = packing;
@@ -51,15 +80,18 @@ class JobCapture implements Capturing {
     if (!isFolder(given))
       throw new GridError('BAD_SPEC', `${given} is not a folder, so a trial cannot run in it`, { fix: 'unpack it first' });
     const workdir = realpathSync(given);
-    this.#settings = userSettings(workdir, job, packing.options.variables ?? process.env);
+    const settings = userSettings(workdir, job, packing.options.variables ?? process.env);
+    const outputs = job.outputs?.map((pattern) => outputPatternOf(pattern, settings.capture));
+    const hasOuterOutputs = outputs?.some((pattern, n) => pattern !== job.outputs?.[n] && pattern.startsWith(`${OUTER_OUTPUTS}/`));
+    this.#settings = { ...settings, capture: { ...settings.capture, ...(hasOuterOutputs && { hasOuterOutputs }) } };
     const inputs = job.inputs?.filter((name, n) => this.#addInput(name, `inputs[${n}]`));
-    this.work = { ...job, inputs, ...(sharedReason(workdir) !== undefined && { workdir: false }) };
+    this.work = { ...job, inputs, ...(outputs && { outputs }), ...(sharedReason(workdir) !== undefined && { workdir: false }) };
     // Search paths decide which files a program uses, and so do the installed packages.
     const paths = Object.entries({ ...this.#settings.variables, ...job.env }).filter(
       ([name, value]) => /^(LANG|LC_|TZ)/.test(name) || value.includes('/'),
     );
     const packages = ifPossible(() => statSync('/var/lib/dpkg/status').mtimeMs);
-    this.listName = `capture-${sha256Of(Buffer.from(JSON.stringify([1, workdir, job.run, paths, packages])))}`;
+    this.listName = `capture-${sha256Of(Buffer.from(JSON.stringify([2, workdir, job.run, paths, packages])))}`;
     this.#earlier = readCaptureList(this.listName);
     this.#named = [...this.#inputs.outer.map((each) => realpathSync(each)), ...this.#inputs.inner.flatMap((each) => [each, `${each}/`])];
     this.#secrets = new SecretFiles(this.#earlier?.cleared ?? [], this.#named);
@@ -89,89 +121,166 @@ class JobCapture implements Capturing {
     return isInner;
   }
 
-  async complete(spec: JobSpec, shardFiles: readonly FoundFile[]): Promise<Captured> {
+  async complete(given: JobSpec, shardFiles: readonly FoundFile[]): Promise<Captured> {
     const packing = this.#packing;
     const { capture, variables } = this.#settings;
-    const env = { ...variables, ...spec.env, ...captureVariable(capture) };
-    const earlier = this.#earlier;
-    // Only the records of shards show that a list is out of date.
-    const isCurrent = earlier !== undefined && earlier.nextShard === undefined && spec.watch !== false;
-    const list = isCurrent ? earlier : await this.#try({ ...spec, env });
-
-    const unseen = (list.unseen ?? []).filter((location) => this.#named.every((input) => pathBelow(input, location) === null));
-    if (unseen.length > 0)
-      packing.warnings.push(
-        `the trial did not see ${listed(unseen)}, because it sees only some entries of a crowded folder with a mount or TMPDIR in it. Name what shards need with --input`,
-      );
-    packing.step = 'listing the captured files';
-    const tree = await selectFiles(packing, list, { inputs: this.#inputs.outer, home: capture.home, secrets: this.#secrets });
     // The default working directory has left these out, but the capture sends what is used of them.
     const stillOut = packing.leftOut.filter(({ reason }) => !/hidden|ignored|symbolic link that/.test(reason));
-    const omitted = new Set([
-      ...packing.locations,
-      ...shardFiles.map(({ location }) => location),
-      ...(packing.options.outFolders ?? []),
-      ...stillOut.flatMap((entry) => (entry.reason.includes('webhook') ? path.join(capture.workdir, entry.path) : [])),
-    ]);
-    const trees = treesOf(packing, tree, capture, (location) => parentsOf(`${location}/`).some((each) => omitted.has(each)));
-    for (const { files, others } of [trees.project, trees.root]) bundleLimit('the capture')(files.length + others.length, 0);
-
+    const outFolders = await ownResults(packing.options.outFolders ?? []);
+    const base: Base = {
+      packing,
+      spec: { ...given, env: { ...variables, ...given.env, ...captureVariable(capture) } },
+      capture,
+      inputs: this.#inputs.outer,
+      secrets: this.#secrets,
+      disk: new UserDisk(capture.workdir, capture.home, outFolders),
+      ...sentPaths(packing, shardFiles, capture.workdir),
+      unsendable: stillOut.flatMap((entry) => (entry.reason.includes('webhook') ? path.join(capture.workdir, entry.path) : [])),
+      shardFiles,
+    };
+    let files = await CapturedFiles.select(base, await this.#currentList(base));
+    const { list, tree } = files;
     const usedSecrets = [...list.withheld, ...tree.refused.keys()].filter(
       (each) => this.#isReported(each, list) && this.#secrets.hasAt(each),
     );
     packing.leftOut.splice(0, Infinity, ...stillOut, ...usedSecrets.map((each) => ({ path: shortPath(each, capture), reason: SECRET })));
-    packing.warnings.push(...listingWarnings(list, tree, capture));
     for (const [name, value] of Object.entries(variables))
       if (/(?<!\$)\{\w+\}/.test(value))
         packing.warnings.push(`the value of ${name} has braces, which shards take for a placeholder if the job has that name`);
+    await this.#confirm(files);
+    const moved = shardFiles.flatMap((_, shard) => (movedFileOf(base, shard) === undefined ? [] : (shardFiles[shard]?.path ?? [])));
+    if (moved.length > 0) this.#host.note(`note: shards get copies of ${listed(moved)}, whose originals have other real paths`);
 
-    const { lines, items } = summaryOf(trees, this.#settings);
+    const env = { ...base.spec.env, ...captureVariable({ ...capture, cuda: given.resources?.gpu && files.cuda }) };
+    const constraints = { ...given.constraints, arch: [process.arch] } as JobSpec['constraints'];
+    return {
+      bundles: await files.pack(),
+      changes: { env, constraints },
+      outFolders,
+      repair: async (marked, signal) => {
+        const before = files;
+        const tryShard = async (shard: CheckedShard, missed: readonly string[]): Promise<CapturedFiles['provides']> => {
+          files = await CapturedFiles.select(base, await this.#tryMarked({ ...base, signal }, files.list, shard, missed));
+          return files.provides;
+        };
+        const shards = await chooseRepair(marked, {
+          provides: before.provides,
+          tryShard,
+          hasGrown: () => sizeOf(files.list) > sizeOf(before.list),
+        });
+        return typeof shards === 'string' ? shards : this.#packRepair(base, shards, before, files);
+      },
+    };
+  }
+
+  /** The earlier list, unless a trial is due: because shards have missed files, or because the disk would give its trial other answers. */
+  async #currentList(base: Base): Promise<CaptureList> {
+    const { list: kept, isStale = true } = this.#earlier === undefined ? {} : renewList(this.#earlier, base);
+    // Without records, nothing else would show that a list is out of date.
+    const next = this.#host.onlyShard ?? kept?.nextShard;
+    if (kept !== undefined && !isStale && next === undefined && base.spec.watch !== false) return kept;
+    const shard = Math.min(next ?? 0, mapShardCount(base.spec) - 1);
+    const seconds = kept?.wasCut === true && kept.nextShard !== undefined ? undefined : TRIAL_SECONDS;
+    const { list, trial } = await this.#try(base, kept, shard, seconds);
+    if (trial.wasCut)
+      this.#host.note(`note: the trial was stopped after ${TRIAL_SECONDS} s. If shards miss files, the next trial runs longer`);
+    if (trial.failure !== undefined && base.spec.watch === false)
+      base.packing.warnings.push(
+        `shard ${shard} failed in its trial, which has no network and no secrets, so files may be missing: ${trial.failure}`,
+      );
+    else if (trial.failure !== undefined)
+      this.#host.note(`note: shard ${shard} failed in its trial, which has no network and no secrets: ${trial.failure}`);
+    // A miss of compiled modules is common, and these jobs cannot repair it by themselves.
+    const hasBytecode = list.hasBytecode || trial.wasCut || hasEffects(base.spec) || this.work.notify !== undefined;
+    return this.#save({
+      ...list,
+      hasBytecode,
+      triedAt: base.packing.startedAt,
+      nextShard: trial.failure === undefined ? undefined : shard,
+    });
+  }
+
+  async #tryMarked(base: Base, earlier: CaptureList, { shard, seconds }: CheckedShard, missed: readonly string[]): Promise<CaptureList> {
+    const limit = Math.ceil((earlier.wasCut ? CUT_REPAIR_SECONDS : TRIAL_SECONDS) + REPAIR_TIME_FACTOR * (seconds ?? 0));
+    const { list, trial } = await this.#try(base, earlier, shard, limit);
+    const isBytecode = (location: string): boolean => location.includes('/__pycache__');
+    const widened = foldersToWiden(
+      earlier.used,
+      trial.files,
+      missed.filter((location) => !isBytecode(location)),
+      base.spec.onFailure === 'stop',
+    );
+    const hasBytecode = list.hasBytecode || missed.some(isBytecode);
+    return { ...list, hasBytecode, widened: [...new Set([...list.widened, ...widened])] };
+  }
+
+  async #try(
+    base: Base,
+    earlier: CaptureList | undefined,
+    shard: number,
+    seconds: number | undefined,
+  ): Promise<{ list: CaptureList; trial: TrialResult }> {
+    const { packing, spec, capture, sent } = base;
+    const triedAt = Date.now();
+    const objects = packing.parts.flatMap((part) => part.objects);
+    const all = await this.#host.tryShard({ spec, objects }, { shard, seconds, named: this.#named }, base.signal);
+    // Each shard brings its own file or folder.
+    const own = ownFileOf(base, shard);
+    const moved = movedFileOf(base, shard);
+    const shared = (locations: readonly string[]): readonly string[] =>
+      own === undefined ? locations : locations.filter((location) => pathBelow(path.join(capture.workdir, own.path), location) === null);
+    const isCaptured = (location: string): boolean => !base.disk.isWrittenByCli(location);
+    const trial = {
+      ...all,
+      used: shared(all.used).filter(isCaptured),
+      files: shared(all.files).filter(isCaptured),
+      listed: shared(all.listed),
+      absent: all.absent.filter((location) => moved === undefined || besideOriginal(moved, location) === undefined),
+    };
+    packing.step = 'finding the packages that the trial used';
+    const found = await withFindings(trial, earlier, packing, { workdir: capture.workdir, variables: this.#settings.variables, sent });
+    const { shown = [], wasCut = false, hasBytecode = false } = earlier ?? {};
+    return { trial, list: { ...found, cleared: [], shown, triedAt, wasCut: wasCut || trial.wasCut, hasBytecode } };
+  }
+
+  #save(list: CaptureList): CaptureList {
+    writeCaptureList(this.listName, list);
+    return list;
+  }
+
+  /** Shows what will be sent, and asks if that has grown. */
+  async #confirm({ list, trees, standIns }: CapturedFiles): Promise<void> {
+    const { lines, items } = summaryOf(trees, standIns, list.widened, this.#settings);
     const added = items.filter((item) => !list.shown.includes(item));
-    const cleared = [...this.#secrets.cleared];
-    if (list !== earlier) writeCaptureList(this.listName, { ...list, cleared });
-    for (const line of lines) this.#host.note(line);
+    for (const line of lines.filter((each) => !this.#shownLines.has(each))) this.#host.note(line);
+    for (const line of lines) this.#shownLines.add(line);
     if (added.length > 0) await this.#host.confirm(list.shown.length === 0 ? ['these files and variables'] : added);
-    if (added.length > 0 || this.#secrets.hasRead) writeCaptureList(this.listName, { ...list, cleared, shown: [...list.shown, ...added] });
+    list.shown = [...list.shown, ...added];
+    if (added.length > 0 || this.#secrets.hasRead) this.#save({ ...list, cleared: [...this.#secrets.cleared] });
+  }
 
-    const isEmpty = trees.project.files.length + trees.project.others.length === 0;
-    const project = isEmpty ? [] : [await packTree(packing, 'captured files of the project', trees.project)];
-    const { length } = packing.locations;
-    const root = await packTree(packing, 'captured files', trees.root);
-    // No download can overwrite these, and they were checked for secrets.
-    packing.locations.length = length;
-    const constraints = { ...spec.constraints, arch: [process.arch] } as JobSpec['constraints'];
-    return { bundles: [...project, { ...root, readOnly: true }], changes: { env, constraints } };
+  async #packRepair({ packing, spec, capture }: Base, shards: number[], before: CapturedFiles, files: CapturedFiles): Promise<Repair> {
+    await this.#confirm(files);
+    // Only now, so that no later run sends what the user has declined.
+    this.#save({ ...files.list, cleared: [...this.#secrets.cleared] });
+    const { length } = packing.parts;
+    const bundles = [...(spec.bundles ?? []), ...(await files.pack())];
+    const times = packTimes(packing);
+    const changed = [...files.trees.project.files, ...files.trees.root.files]
+      .filter(({ location, modifiedMs }) => (before.tree.files.get(location)?.modifiedMs ?? modifiedMs) !== modifiedMs)
+      .map(({ location }) => shortPath(location, capture));
+    return {
+      request: { shards, bundles, fileTimes: times?.ref },
+      objects: [...packing.parts.slice(length).flatMap((part) => part.objects), ...(times === undefined ? [] : [times])],
+      warnings:
+        changed.length === 0 || shards.length === mapShardCount(spec)
+          ? []
+          : [`${listed(changed)} changed during the job, and only the repeated shards get the new version`],
+    };
   }
 
   /** The unused keys in a package's tests are not worth a message. */
   #isReported(location: string, { withheld, packages }: CaptureList): boolean {
     return withheld.includes(location) || !packages.some((folder) => location.startsWith(`${folder}/`));
-  }
-
-  async #try(spec: JobSpec): Promise<CaptureList> {
-    const packing = this.#packing;
-    const earlier = this.#earlier;
-    const shard = Math.min(earlier?.nextShard ?? 0, mapShardCount(spec) - 1);
-    const seconds = earlier?.wasCut === true ? undefined : TRIAL_SECONDS;
-    const objects = packing.parts.flatMap((part) => part.objects);
-    const trial = await this.#host.tryShard({ spec, objects }, { shard, seconds, named: this.#named });
-    const { wasCut, failure } = trial;
-    if (wasCut)
-      this.#host.note(`note: the trial was stopped after ${TRIAL_SECONDS} s. If shards miss files, the next trial runs to its end`);
-    if (failure !== undefined)
-      packing.warnings.push(`shard ${shard} failed in its trial, which has no network and no secrets, so files may be missing: ${failure}`);
-    packing.step = 'finding the packages that the trial used';
-    const found = await withFindings(trial, earlier, packing, this.#settings.capture.workdir, this.#settings.variables);
-    const nextShard = failure === undefined ? undefined : shard;
-    return {
-      ...found,
-      cleared: [],
-      shown: earlier?.shown ?? [],
-      triedAt: packing.startedAt,
-      wasCut: wasCut || earlier?.wasCut === true,
-      unseen: [...trial.unseen],
-      triedShard: wasCut || (nextShard ?? spec.network ?? spec.secrets) !== undefined ? undefined : shard,
-      nextShard,
-    };
   }
 }

@@ -1,25 +1,17 @@
-import { readdirSync } from 'node:fs';
 import path from 'node:path';
 
-import { type Capture } from '#contract/environments/capture.ts';
-import { ifPossible } from '#runtime/errors.ts';
-import { shellWord } from '#runtime/os/shell-word.ts';
+import type { Capture } from '#contract/environments/capture.ts';
 
 import { sharedPattern } from '../file-rules/patterns.ts';
-import { sharedReason } from '../installed/installation-folder.ts';
-import type { SystemTree } from '../installed/system-tree.ts';
 import { listed, sizeText } from '../pack/amounts.ts';
-import { pathBelow } from '../pack/find-inputs.ts';
-import type { CaptureList } from './capture-list.ts';
 import type { CapturedTrees } from './captured-tree.ts';
+import type { StandIns } from './stand-ins.ts';
 import type { UserSettings } from './user-settings.ts';
 
 /** Tells the user what a captured job sends. */
 
 const SYSTEM_PATH = sharedPattern('systemPath');
 const SYSTEM = 'system software';
-/** Interpreters list the folders with such entries to find their modules. */
-const MODULE = /\.(py|so|pth|jar)$|^(pyproject\.toml|__pycache__)$/;
 
 export interface CaptureSummary {
   readonly lines: readonly string[];
@@ -27,7 +19,7 @@ export interface CaptureSummary {
   readonly items: readonly string[];
 }
 
-export function shortPath(location: string, { workdir, home }: Capture): string {
+export function shortPath(location: string, { workdir, home }: Pick<Capture, 'workdir' | 'home'>): string {
   if (location.startsWith(`${workdir}/`)) return location.slice(workdir.length + 1);
   return location.startsWith(`${home}/`) ? `~${location.slice(home.length)}` : location;
 }
@@ -39,42 +31,41 @@ function groupOf(location: string, capture: Capture): string {
   return /^(~\/(\.(cache|config|local(\/\w+)?)\/)?|\/(usr\/local\/|var\/lib\/|[^/]+\/)?)?[^/]+\/?/.exec(name)?.[0] ?? name;
 }
 
-export function summaryOf({ project, root }: CapturedTrees, { capture, variables, withheld }: UserSettings): CaptureSummary {
+export function summaryOf(
+  { project, root }: CapturedTrees,
+  standIns: StandIns,
+  widened: readonly string[],
+  settings: UserSettings,
+): CaptureSummary {
+  const { capture, variables, leftOut } = settings;
   const sizes = new Map<string, number>();
   for (const { location, size } of [...project.files, ...root.files]) {
     const group = groupOf(location, capture);
     sizes.set(group, (sizes.get(group) ?? 0) + size);
   }
   const groups = [...sizes].sort((a, b) => b[1] - a[1]);
-  const names = Object.keys(variables).sort();
+  const folders = new Set(Array.from(standIns.entries.keys(), (location) => path.dirname(location)));
+  const named = [...new Set(Array.from(folders, (folder) => (folder === '/' ? folder : groupOf(`${folder}/`, capture) || './')))].sort();
+  const whole = widened.map((folder) => shortPath(`${folder}/`, capture) || './');
+  const names = [...Object.keys(variables), ...(capture.variables ?? []).map(([name]) => variableLabel(name))].sort();
   return {
     lines: [
       `captured files: ${groups.map(([group, bytes]) => `${group} (${sizeText(bytes)})`).join(', ')}`,
+      ...(whole.length === 0 ? [] : [`captured folders: all visible files in ${whole.join(', ')}, because shards use different ones`]),
+      ...(named.length === 0 ? [] : [`captured names: those of unsent entries in ${named.join(', ')}`]),
       `captured variables: ${names.join(', ')}`,
-      ...(withheld.length === 0 ? [] : [`left out: ${listed(withheld, Infinity)} (each variable looks secret; --secret gives a job one)`]),
+      ...Array.from(leftOut, ([reason, own]) => `left out: ${listed(own.map(variableLabel), Infinity)} (each variable ${reason})`),
     ],
-    items: [...sizes.keys(), ...names.map((name) => `$${name}`)],
+    items: [
+      ...sizes.keys(),
+      ...whole.map((folder) => `all files in ${folder}`),
+      ...named.map((folder) => `the names in ${folder}`),
+      ...names.map((name) => `$${name}`),
+    ],
   };
 }
 
-/** The records of shards compare only the listings of the working directory, so this covers the user's other folders. */
-export function listingWarnings({ listed: folders, packages, withheld }: CaptureList, tree: SystemTree, capture: Capture): string[] {
-  const containers = new Set(packages.map((each) => path.dirname(each)));
-  const isData = (folder: string): boolean =>
-    !/\/\./.test(folder) &&
-    !(SYSTEM_PATH.test(folder) || containers.has(folder)) &&
-    pathBelow(folder, capture.workdir) === null &&
-    pathBelow(capture.workdir, folder) === null &&
-    sharedReason(folder) === undefined;
-  const isLacking = (location: string): boolean => !tree.has(location) && !tree.refused.has(location) && !withheld.includes(location);
-  const partial = folders.filter(isData).filter((folder) => {
-    const names = (ifPossible(() => readdirSync(folder)) ?? []).filter((name) => !name.startsWith('.'));
-    return !names.some((name) => MODULE.test(name)) && names.some((name) => isLacking(`${folder}/${name}`));
-  });
-  const tops = partial.filter((folder) => !partial.some((other) => pathBelow(other, folder)));
-  if (tops.length === 0) return [];
-  const what = listed(tops.map((folder) => shortPath(folder, capture)));
-  return [
-    `the command lists ${what}, where shards find only the entries that the trial used. Add ${tops.map((folder) => `--input ${shellWord(folder)}`).join(' ')}`,
-  ];
+/** Bash exports the function `f` as the variable `BASH_FUNC_f%%`. */
+function variableLabel(name: string): string {
+  return name.replace(/^BASH_FUNC_(.*)(%%|\(\))$/s, '$1()');
 }

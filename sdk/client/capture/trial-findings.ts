@@ -11,30 +11,27 @@ import { SystemTree } from '../installed/system-tree.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { Packing, TrialResult } from '../pack/packing.ts';
 import type { CaptureList } from './capture-list.ts';
-import { GPU_DRIVER } from './gpu-driver.ts';
 
 /** The package that a file is in, where a folder holds nothing but packages. */
 const IN_PACKAGE = /^(.*\/(?:node_modules(?:\/@[^/]+)?|(?:site|dist)-packages|gems(?=\/[^/]+-\d))\/[^@./][^/]*)\//;
 /** A language reads such a file when it loads the package that it is in. Python finds its standard library by os.py. */
 const MANIFEST = /\/(__init__\.py|python[\d.]+t?\/os\.py|package\.json|DESCRIPTION|go\.mod|Cargo\.toml|(Julia)?Project\.toml)$/;
 
-type Findings = Pick<CaptureList, 'system' | 'used' | 'packages' | 'listed' | 'withheld'>;
+type Findings = Pick<CaptureList, 'system' | 'used' | 'packages' | 'listed' | 'imported' | 'absent' | 'widened' | 'withheld'>;
 
 /** What a trial has used together with earlier trials, and the packages that it belongs to. Other inputs may need the rest of a package. */
 export async function withFindings(
   trial: TrialResult,
   earlier: Findings | undefined,
   packing: Packing,
-  workdir: string,
-  variables: Variables,
+  { workdir, variables, sent }: { readonly workdir: string; readonly variables: Variables; readonly sent: ReadonlySet<string> },
 ): Promise<Findings> {
   const index = new PackageIndex(await installedPackages());
   const tree = new SystemTree(await settingsOf(index.all));
   const programs = new ProgramFiles(packing, index, tree, variables);
-  const sent = new Set(packing.locations);
   const packages = new Set<string>();
   programs.addBasics();
-  for (const file of trial.files.filter((each) => !GPU_DRIVER.test(each))) {
+  for (const file of trial.files) {
     const owners = index.ownersOf(file);
     programs.addPackages(owners);
     const folder = owners.length > 0 || sent.has(file) ? undefined : packageOf(file);
@@ -50,6 +47,9 @@ export async function withFindings(
     used: union('used', trial.used),
     packages: union('packages', [...packages].filter(isPackage)),
     listed: union('listed', trial.listed),
+    imported: union('imported', trial.imported),
+    absent: union('absent', trial.absent),
+    widened: union('widened', []),
     withheld: union('withheld', trial.withheld),
   };
 }

@@ -1,68 +1,98 @@
-import { realpathSync, statSync } from 'node:fs';
-import { homedir } from 'node:os';
+import { accessSync, constants } from 'node:fs';
 import path from 'node:path';
 
-import { RESERVED_PATH } from '#contract/environments/capture.ts';
+import { belongsToMachine } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { startOf } from '../file-rules/secrets.ts';
-import { LocalDisk } from '../missed/local-disk.ts';
 import type { TrialResult } from '../pack/packing.ts';
 import type { SecretFiles } from './secret-files.ts';
+import type { UserDisk } from './user-disk.ts';
 
-/** Collects what a trial uses, and withholds what looks secret. */
+/** A folder in which a trial tries more names counts as listed, because a shard's record has no room for as many of its own. */
+const MAX_TRIED_NAMES = 500;
+
+const stepsOf = (location: string): string[] => parentsOf(`${location}/`).slice(1);
+
+/** Collects what a trial uses, and withholds what looks secret. The sandbox gives paths without links. */
 export class TrialObserver {
-  /** As the command gave them. */
-  readonly #used = new Set<string>();
-  /** By their real paths. */
-  readonly #files = new Set<string>();
-  readonly #listed = new Set<string>();
-  readonly #withheld = new Set<string>();
-  readonly #hidden = new Set<string>();
-  /** The hidden entries that the command has looked for. */
-  readonly missed = new Set<string>();
   readonly wanted: readonly string[];
+  readonly #found = {
+    used: new Set<string>(),
+    files: new Set<string>(),
+    listed: new Set<string>(),
+    imported: new Set<string>(),
+    absent: new Set<string>(),
+    withheld: new Set<string>(),
+  };
+  readonly #written = new Set<string>();
+  readonly #triedNames = new Map<string, number>();
+  readonly #hidden = new Set<string>();
+  readonly #missed = new Set<string>();
   readonly #secrets: SecretFiles;
-  readonly #disk = new LocalDisk(homedir());
+  readonly #disk: UserDisk;
 
-  /** @param wanted what earlier trials have `missed` */
-  constructor(secrets: SecretFiles, wanted: readonly string[] = []) {
+  /** @param wanted what earlier trials of the same shard have lacked */
+  constructor(secrets: SecretFiles, disk: UserDisk, wanted: readonly string[] = []) {
     this.#secrets = secrets;
+    this.#disk = disk;
     this.wanted = wanted;
   }
 
   readonly onHidden = (location: string): void => void this.#hidden.add(location);
 
-  readonly onMissing = (given: string): void => {
-    if (this.#hidden.size === 0) return;
-    const steps = parentsOf(`${path.resolve(given)}/`).filter((step) => step !== '');
-    const targets = steps.flatMap((step) => parentsOf(`${this.#disk.find(step)?.real ?? step}/`));
-    for (const location of [...steps, ...targets]) if (this.#hidden.has(location)) this.missed.add(location);
+  readonly allows = (location: string): boolean => {
+    const isSecret = !belongsToMachine(location) && this.#secrets.hasAt(location);
+    if (isSecret) this.#found.withheld.add(location);
+    else this.#use(location);
+    return !isSecret;
   };
 
-  readonly allows = (use: 'read' | 'executed' | 'listed', given: string): boolean => {
-    // What only the trial has created is not on this disk.
-    const real = RESERVED_PATH.test(given) ? undefined : ifPossible(() => realpathSync.native(given));
-    if (real === undefined || RESERVED_PATH.test(real)) return true;
-    if (this.#secrets.hasAt(real)) {
-      this.#withheld.add(real);
-      return false;
-    }
-    const isNew = !this.#used.has(given);
-    this.#used.add(given);
-    if (use === 'listed') this.#listed.add(real);
-    else if (ifPossible(() => statSync(real).isFile()) === true) this.#files.add(real);
-    // The kernel opens a script's interpreter by itself.
-    const interpreter = use === 'executed' ? /^#!\s*(\/\S+)/.exec(ifPossible(() => startOf(real)) ?? '')?.[1] : undefined;
-    if (interpreter !== undefined && (isNew || !this.#used.has(interpreter))) this.allows('executed', interpreter);
-    return true;
+  readonly onUse = (kind: string, location: string): void => {
+    const { listed, imported } = this.#found;
+    if (kind === 'created' || kind === 'replaced') this.#written.add(location);
+    if (kind === 'missing' || kind === 'created' || kind === 'replaced') return this.#tryName(location);
+    // Its stand-in can be removed as well.
+    if (kind === 'removed' && listed.has(path.dirname(location))) return;
+    if (this.#use(location) && (kind === 'listed' || kind === 'imported')) (kind === 'listed' ? listed : imported).add(location);
   };
+
+  /** Returns false for what belongs to the machine, and for what only the trial has created. */
+  #use(location: string): boolean {
+    const entry = belongsToMachine(location) ? undefined : this.#disk.entryAt(location);
+    if (typeof entry !== 'object') return false;
+    this.#found.used.add(location);
+    if (entry.stats.isFile()) this.#found.files.add(location);
+    return true;
+  }
+
+  #tryName(location: string): void {
+    const steps = stepsOf(location);
+    for (const step of steps) if (this.#hidden.has(step)) this.#missed.add(step);
+    const top = steps.find((step) => typeof this.#disk.entryAt(step) !== 'object');
+    if (top !== undefined && this.#disk.entryAt(top) === undefined) this.#found.absent.add(top);
+    const folder = path.dirname(top ?? location);
+    const count = (this.#triedNames.get(folder) ?? 0) + 1;
+    this.#triedNames.set(folder, count);
+    if (count === MAX_TRIED_NAMES) this.onUse('listed', folder);
+  }
+
+  /** What another trial should have in `wanted`: hidden entries, and after a failure the folders that the overlay may have refused to change. */
+  lacked(hasFailed: boolean): string[] {
+    const isForeign = (step: string): boolean => {
+      const { uid, gid } = this.#disk.find(step)?.stats ?? {};
+      return uid !== undefined && (uid !== process.getuid?.() || gid !== process.getgid?.());
+    };
+    const isRefused = (folder: string): boolean =>
+      stepsOf(folder).slice(1).some(isForeign) && ifPossible(() => (accessSync(folder, constants.W_OK), true)) === true;
+    const folders = hasFailed ? new Set(Array.from(this.#written, (location) => path.dirname(location))) : [];
+    return [...this.#missed, ...[...folders].filter(isRefused)].filter((location) => !this.wanted.includes(location));
+  }
 
   get findings(): Omit<TrialResult, 'wasCut' | 'failure'> {
-    // Programs list /tmp to remove their old files.
-    const unlisted = [...this.#hidden].filter((each) => path.dirname(each) !== '/tmp' && this.#listed.has(path.dirname(each)));
-    const unseen = [...new Set([...this.missed, ...unlisted])];
-    return { unseen, used: [...this.#used], files: [...this.#files], listed: [...this.#listed], withheld: [...this.#withheld] };
+    const { used, files, listed, imported, absent, withheld } = this.#found;
+    // The names of temporary files differ in each run.
+    const lasting = [...absent].filter((location) => !this.#written.has(location));
+    return { used: [...used], files: [...files], listed: [...listed], imported: [...imported], absent: lasting, withheld: [...withheld] };
   }
 }

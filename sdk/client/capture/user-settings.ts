@@ -1,8 +1,8 @@
-import { readFileSync } from 'node:fs';
+import { readFileSync, realpathSync } from 'node:fs';
 import { homedir, userInfo } from 'node:os';
 import path from 'node:path';
 
-import { Capture, MIN_STACK_BYTES } from '#contract/environments/capture.ts';
+import { Capture, captureVariable, MIN_STACK_BYTES } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { VariableName } from '#contract/jobs/process-fields.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
@@ -20,21 +20,26 @@ const OF_THIS_MACHINE = new RegExp(
     /KRB5CCNAME|(WAYLAND_)?DISPLAY|XAUTHORITY|HOSTNAME|MAIL|MOTD_SHOWN|SESSION_MANAGER|DESKTOP_SESSION|INVOCATION_ID|JOURNAL_STREAM/,
     /_|SHLVL|(OLD)?PWD|TMPDIR|HIST(CONTROL|FILE|(FILE)?SIZE|IGNORE|TIMEFORMAT)|PS[0-4]|PROMPT_COMMAND/,
     // The terminal.
-    /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID)?|COLORTERM|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOWID|(VTE|VSCODE|KITTY|KONSOLE|ITERM|WT)_\w+/,
+    /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID)?|COLORTERM|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOWID/,
+    /(VTE|VSCODE|KITTY|KONSOLE|ITERM)_\w+|WT_(SESSION|PROFILE_ID)/,
     /(npm_config_)?(https?|ftp|all|no)_proxy|(HTTPS?|FTP|ALL|NO)_PROXY/,
-    /(CUDA|HIP|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|(NVIDIA|VK|__NV|__GLX?)_\w+/,
+    /(CUDA|HIP|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|TRITON_LIBCUDA_PATH|(__NV|__GLX?)_\w+/,
+    /NVIDIA_(VISIBLE_DEVICES|DRIVER_CAPABILITIES|REQUIRE_\w+)|VK_(ICD_FILENAMES|(ADD_)?(DRIVER_FILES|LAYER_PATH)|(INSTANCE|LOADER)_\w+)/,
     // CorpGrid, and the npm that may have started it.
-    /GRID_(CAPTURE|(OUTER_)?INPUTS)|npm_(lifecycle_\w+|package_\w+|command|(node_)?execpath|config_(local_prefix|user_agent))|INIT_CWD/,
+    /CORPGRID_\w*|GRID_(CAPTURE|(OUTER_)?INPUTS)|npm_(lifecycle_\w+|package_\w+|command|(node_)?execpath|config_(local_prefix|user_agent))|INIT_CWD/,
   ]
     .map(({ source }) => `^(${source})$`)
     .join('|'),
 );
 
+/** The variables with unusual names share one, which Linux limits to 128 KiB. */
+const MAX_UNUSUAL_BYTES = 100_000;
+
 export interface UserSettings {
   readonly capture: Capture;
   readonly variables: Readonly<Record<string, string>>;
-  /** The names of the variables that look secret. */
-  readonly withheld: readonly string[];
+  /** The names of the variables that are not sent, by the reason. */
+  readonly leftOut: ReadonlyMap<string, readonly string[]>;
 }
 
 function stackBytes(): number | null {
@@ -57,7 +62,6 @@ export function userSettings(workdir: string, { env = {}, secrets = [], network 
     });
   const isOwn = (name: string, value: string): boolean =>
     OF_THIS_MACHINE.test(name) ||
-    !VariableName.safeParse(name).success ||
     name in env ||
     secrets.includes(name) ||
     (name.startsWith('OPENAI_') && network?.grid === true) ||
@@ -69,6 +73,25 @@ export function userSettings(workdir: string, { env = {}, secrets = [], network 
   const PATH = searchedFolders(local)
     .filter((folder) => folder !== path.join(ROOT, 'node_modules/.bin'))
     .join(':');
-  const variables = Object.fromEntries(given.filter(([name]) => !withheld.includes(name)).sort(([a], [b]) => (a < b ? -1 : 1)));
-  return { capture, withheld, variables: { ...variables, HOME: home, PATH } };
+  const sent = given.filter(([name]) => !withheld.includes(name)).sort(([a], [b]) => (a < b ? -1 : 1));
+  const variables: Record<string, string> = {};
+  const unusual: [string, string][] = [];
+  const tooLarge: string[] = [];
+  for (const [name, value] of sent) {
+    if (VariableName.safeParse(name).success) variables[name] = value;
+    else if (Buffer.byteLength(JSON.stringify(captureVariable({ ...capture, variables: [...unusual, [name, value]] }))) > MAX_UNUSUAL_BYTES)
+      tooLarge.push(name);
+    else unusual.push([name, value]);
+  }
+  const { PWD = workdir } = local;
+  const reasons = [
+    ['looks secret; --secret gives a job one', withheld],
+    ['is too large; define it in the script', tooLarge],
+    ['leads through a link; shards get the real path', PWD !== workdir && ifPossible(() => realpathSync(PWD)) === workdir ? ['PWD'] : []],
+  ] as const;
+  return {
+    capture: { ...capture, ...(unusual.length > 0 && { variables: unusual }) },
+    variables: { ...variables, HOME: home, PATH },
+    leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),
+  };
 }

@@ -22,6 +22,8 @@ const SECRET_ASSIGNMENT = sharedPattern('secretAssignment');
 const SECRET_VALUES = [sharedPattern('secretValue'), sharedPattern('secretParameter'), ACCESS_TOKEN];
 /** Each match of `ACCESS_TOKEN` or `SECRET_SETTING` has one of these. Most data files have none, which is much faster to find out. */
 const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza', '.eyJ', '.com/'];
+/** A long word with a letter and a digit. */
+const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const SETTING_MARKS = [':', '=', '<'];
 
 /** Whether a file may be secret by its path alone, for callers that do not inspect its contents. */
@@ -57,7 +59,10 @@ export function isSecretFile(path: string, start: string, isExecutable = false):
   if (CREDENTIAL_FILE.test(path) || (name.startsWith('.') && isSecretPath(name)) || PRIVATE_KEY.test(start)) return true;
   if (!isPackageFile(path) && !start.includes('\0') && TOKEN_MARKS.some(has) && ACCESS_TOKEN.test(start)) return true;
   if ((isExecutable && start.startsWith('#!')) || !SETTINGS_FILE.test(path)) return false;
-  if (SECRET_WORD.test(parts.slice(-2).join('/'))) return true;
+  // In the name of a table, a token is usually a unit of text.
+  const isAboutText = /\.csv$/i.test(name) && !KEY_LIKE.test(start);
+  const words = parts.slice(-2).join('/');
+  if (SECRET_WORD.test(isAboutText ? words.replaceAll(/token/gi, '') : words)) return true;
   if (!SETTING_MARKS.some(has)) return false;
   const settings = start.replaceAll(/<!--[^]*?(-->|$)/g, '').replaceAll(/^[ \t]*#.*/gm, '');
   return SECRET_SETTING.test(settings);

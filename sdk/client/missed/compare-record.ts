@@ -7,7 +7,6 @@ import type { Mounts } from '#runtime/os/mounts.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 
-import { tryNext, unneededPaths } from '../capture/capture-list.ts';
 import { searchedFolders } from '../installed/locate-program.ts';
 import { listed } from '../pack/amounts.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
@@ -15,20 +14,14 @@ import { adviseOnMisses, describeMisses, mayBring } from './describe-misses.ts';
 import { MissFinder, SYSTEM_PATH } from './find-misses.ts';
 import { omissionFinder } from './left-out.ts';
 import { LocalDisk } from './local-disk.ts';
-import type { Miss, Surroundings } from './miss.ts';
+import type { Missed, Surroundings } from './miss.ts';
 import { timeZoneNotes, variableWarnings } from './unsent-settings.ts';
-
-/** What a job's shards lacked that this machine has. Each text is one line without control characters. */
-export interface Missed {
-  /** What has probably changed a result, or caused a failure. */
-  readonly warnings: readonly string[];
-  /** Differences that are usually harmless, and the limits of the record. */
-  readonly notes: readonly string[];
-}
 
 export interface Compared extends Missed {
   /** Further notes, which a run does not print. */
   readonly details?: readonly string[];
+  /** A warning recommends `--capture`. */
+  readonly needsCapture?: true;
 }
 
 export function withDetails({ warnings, notes, details = [] }: Compared): Missed {
@@ -43,29 +36,25 @@ interface Machine {
 
 /**
  * Compares the record of the files and programs that a job's shards looked for with this machine. The comparison only reads the user's files,
- * and its result stays on this machine. For a captured job, it chooses the shard of the next trial.
+ * and its result stays on this machine. Captured jobs have ../capture/check-shards.ts instead.
  */
 export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine: Machine = {}): Compared {
   const { home = homedir(), mounts, variables = process.env } = machine;
   const disk = new LocalDisk(origin.root, mounts);
   const around = { origin, disk, home, omissionOf: omissionFinder(origin, disk) };
   const finder = new MissFinder(record.observations, around);
-  const all = finder.all();
-  const unneeded = unneededAmong(all, origin);
-  const misses = all.filter((miss) => !unneeded.includes(miss));
+  const misses = finder.all();
   const likely = misses.filter(({ isDoubtful }) => !isDoubtful);
   const doubtful = misses.filter(({ isDoubtful }) => isDoubtful);
   const unchecked = finder.onNetwork();
   const advice = likely.length === 0 ? undefined : adviseOnMisses(likely, around);
-  const first = likely.find(({ isSecret }) => !isSecret);
   const details = describeMisses([...(advice?.hasMore === true ? likely : []), ...doubtful], around).map(printable);
-  if (first !== undefined && origin.captureList !== undefined) tryNext(origin.captureList, first.observation.shard, origin.packedAt);
   return {
     ...(details.length > 0 && { details }),
+    ...(advice?.needsCapture === true && { needsCapture: true }),
     warnings: [...(advice === undefined ? [] : [advice.text]), ...variableWarnings(record.observations, around)].map(printable),
     notes: [
       ...(unchecked.length === 0 ? [] : [`the shards did not find ${listed(unchecked)}. Paths on a network drive are not compared`]),
-      ...describeMisses(unneeded, around).map((text) => `${text}; --input sends a folder`),
       ...otherPrograms(record.observations, around, searchedFolders(variables)),
       ...timeZoneNotes(record.observations, around),
       ...recordNotes(record),
@@ -73,14 +62,7 @@ export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine
   };
 }
 
-function unneededAmong(misses: readonly Miss[], { captureList, packedAt }: JobOrigin): readonly Miss[] {
-  if (captureList === undefined) return [];
-  const folders = misses.filter(({ observation, name, stats }) => !observation.failed && stats.isDirectory() && SYSTEM_PATH.test(name));
-  const unneeded = unneededPaths(captureList, folders, packedAt);
-  return folders.filter(({ location }) => unneeded.includes(location));
-}
-
-function printable(text: string): string {
+export function printable(text: string): string {
   return text.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, '\ufffd');
 }
 

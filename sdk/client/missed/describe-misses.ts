@@ -14,10 +14,10 @@ import type { Miss, Surroundings } from './miss.ts';
 
 /** Describes the local files that shards looked for but did not have: why they were not sent, and which options send them. */
 
-const MAX_NAMED_FILES = 8;
+export const MAX_NAMED_FILES = 8;
 /** The warning of a run names the files of this many causes. */
 const MAX_CAUSES = 2;
-const MAX_OPTIONS = 32;
+export const MAX_OPTIONS = 32;
 /** A larger folder is not searched for secrets, and so is not recommended. */
 const MAX_FOLDER_ENTRIES = 50_000;
 /** A larger folder is recommended only if many of its files were missed. */
@@ -39,7 +39,10 @@ export function describeMisses(misses: readonly Miss[], surroundings: Surroundin
 }
 
 /** The one warning about these files, with the options that send them. `hasMore` says that it leaves some causes out. */
-export function adviseOnMisses(misses: readonly Miss[], surroundings: Surroundings): { readonly text: string; readonly hasMore: boolean } {
+export function adviseOnMisses(
+  misses: readonly Miss[],
+  surroundings: Surroundings,
+): { readonly text: string; readonly hasMore: boolean; readonly needsCapture: boolean } {
   const groups = groupsOf(misses, surroundings);
   const further = groups.slice(MAX_CAUSES).flatMap(({ group }) => group).length;
   const texts = groups.slice(0, MAX_CAUSES).map(({ text }) => text);
@@ -48,7 +51,8 @@ export function adviseOnMisses(misses: readonly Miss[], surroundings: Surroundin
     groups.flatMap(({ group }) => group),
     surroundings,
   );
-  return { text: texts.join('; ') + options, hasMore: further > 0 };
+  const advice = options.length === 0 ? '' : `. Add ${options.join(' ')}`;
+  return { text: texts.join('; ') + advice, hasMore: further > 0, needsCapture: options.includes('--capture') };
 }
 
 function groupsOf(misses: readonly Miss[], surroundings: Surroundings): { readonly group: readonly Explained[]; readonly text: string }[] {
@@ -82,7 +86,7 @@ export function mayBring({ software }: Surroundings['origin']): boolean {
 }
 
 /** Whether a file must not be recommended for sending. A dishonest device could report it as missing to make the user send it. */
-function isPrivate(location: string, { origin: { root }, disk }: Surroundings): boolean {
+function isPrivate(location: string, { origin: { root }, disk }: Pick<Surroundings, 'origin' | 'disk'>): boolean {
   return [location, disk.find(location)?.real ?? location].some((file) => {
     const name = path.relative(root, file).split(path.sep).join('/');
     return (isSecretPath(name) && !isPackageFile(name)) || (pathBelow(root, file) === null && /(^|\/)\.(?!\.(\/|$))/.test(name));
@@ -106,7 +110,6 @@ function explain(miss: Miss, { origin, omissionOf }: Surroundings): Explained {
     const top = path.resolve(location, '../'.repeat(name.split('/').length - 1));
     return { miss, cause: 'which is beside an input and was not sent', inputs: [top] };
   }
-  if (origin.captureList !== undefined) return { miss, cause: 'which the trial did not use', needsCapture: true };
   const cause = 'which is outside the working directory';
   if (area === 'above' && mountPointOf(name) !== null) return { miss, cause, inputs: [path.dirname(location), location] };
   return {
@@ -122,7 +125,10 @@ function isProgram({ real, stats }: LocalFile): boolean {
 }
 
 /** What an `--input` would send. Null if some of it may be private. */
-function contentsOf(top: string, surroundings: Surroundings): { readonly bytes: number; readonly hasPrograms: boolean } | null {
+export function contentsOf(
+  top: string,
+  surroundings: Omit<Surroundings, 'omissionOf'>,
+): { readonly bytes: number; readonly hasPrograms: boolean } | null {
   const { disk, origin, home } = surroundings;
   const real = disk.find(top)?.real ?? top;
   if ([origin.root, home].some((folder) => pathBelow(real, folder) !== null) || /\p{C}/u.test(top)) return null;
@@ -141,7 +147,7 @@ function contentsOf(top: string, surroundings: Surroundings): { readonly bytes: 
   return found;
 }
 
-function optionsFor(all: readonly Explained[], surroundings: Surroundings): string {
+function optionsFor(all: readonly Explained[], surroundings: Surroundings): string[] {
   const { origin } = surroundings;
   const known = new Map<string, ReturnType<typeof contentsOf>>();
   function contentsAt(location: string): ReturnType<typeof contentsOf> {
@@ -164,8 +170,6 @@ function optionsFor(all: readonly Explained[], surroundings: Surroundings): stri
     .map((location) => `--input ${shellWord(path.relative(origin.folder, location).replace(/^-/, './-'))}`);
   const programs = uncaptured.filter(({ location }) => /\/s?bin\/[^/]+$/.test(location) && !isPrivate(location, surroundings));
   if (origin.mayCapture !== true && mayBring(origin)) options.push(...programs.map(({ location }) => `--bring ${shellWord(location)}`));
-  if (origin.mayCapture === true && origin.captureList === undefined && uncaptured.length > 0) options.unshift('--capture');
-  const tried = origin.captureList && all.find(({ miss }) => !miss.isSecret);
-  const next = tried ? `. The next run with --capture tries shard ${tried.miss.observation.shard}` : '';
-  return next + (options.length === 0 ? '' : `. Add ${options.join(' ')}`);
+  if (origin.mayCapture === true && uncaptured.length > 0) options.unshift('--capture');
+  return options;
 }

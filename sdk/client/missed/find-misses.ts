@@ -5,8 +5,6 @@ import type { JobObservation } from '#contract/agent/watch-record.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { GPU_DRIVER } from '../capture/gpu-driver.ts';
-import { SecretFiles } from '../capture/secret-files.ts';
 import { sharedPattern } from '../file-rules/patterns.ts';
 import { isPackageFile, isSecretPath } from '../file-rules/secrets.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
@@ -14,7 +12,7 @@ import { Listings, stemOf } from './listings.ts';
 import type { LocalFile } from './local-disk.ts';
 import type { Miss, Place, Surroundings, Weight } from './miss.ts';
 
-/** Finds the files of this machine that a job's shards looked for in vain, or would have seen in a listing. */
+/** Finds the files of this machine that the shards of a job without a capture looked for in vain, or would have seen in a listing. */
 
 const CACHE = sharedPattern('toolCache');
 const MACHINE_STATE = sharedPattern('machineState');
@@ -78,7 +76,6 @@ export class MissFinder {
       location: path.resolve(path.join(...parts)),
     });
     const absolute = (name: string): Place[] => (path.sep === '/' ? [at('absolute', name, name)] : []);
-    if (origin.captureList !== undefined && subject.startsWith('/')) return absolute(subject);
     if (subject.startsWith('~/')) return [at('home', subject, home, subject.slice(1)), ...absolute(`/tmp${subject.slice(1)}`)];
     if (subject.startsWith('/'))
       return [...absolute(subject), ...LEVELS_ABOVE.map((up) => at('above', up + subject, origin.root, up, subject))];
@@ -93,8 +90,7 @@ export class MissFinder {
   #missOf(observation: JobObservation, subject: string): Miss | undefined {
     const { disk, origin } = this.#surroundings;
     // Some programs keep their downloads among the caches, and fail without them.
-    const isCaptured = origin.captureList !== undefined;
-    const isDownload = observation.failed && (isCaptured ? /\/\.cache\// : /(^~|^\/.*)\/\.cache\/[^/]+$/).test(subject);
+    const isDownload = observation.failed && /(^~|^\/.*)\/\.cache\/[^/]+$/.test(subject);
     if ((CACHE.test(subject) && !isDownload) || MACHINE_STATE.test(subject)) return undefined;
     const place = this.#placesOf(subject).find(({ location }) => disk.find(location) !== undefined);
     const file = place && disk.find(place.location);
@@ -103,10 +99,8 @@ export class MissFinder {
       return undefined;
     const weight = this.#weightOf({ ...place, ...file }, observation);
     if (weight === 'none') return undefined;
-    const isSecret = isCaptured ? new SecretFiles([], []).hasAt(file.real) : isSecretPath(place.name) && !isPackageFile(place.name);
-    // A capture has named the secrets that it withholds.
-    const isDoubtful = weight === 'doubtful' || (isCaptured && isSecret && !observation.failed);
-    return { ...place, ...file, observation, isSecret, isDoubtful };
+    const isSecret = isSecretPath(place.name) && !isPackageFile(place.name);
+    return { ...place, ...file, observation, isSecret, isDoubtful: weight === 'doubtful' };
   }
 
   #weightOf({ area, name, location, stats }: Place & LocalFile, { kind, failed }: JobObservation): Weight {
@@ -116,12 +110,9 @@ export class MissFinder {
     if (kind !== 'missing' && (isResult || has('pyvenv.cfg') || has('CACHEDIR.TAG'))) return 'none';
     const parents = area === 'project' ? parentsOf(name) : [];
     const isTagged = (folder: string): boolean => disk.find(path.join(origin.root, folder, 'CACHEDIR.TAG')) !== undefined;
-    if (!failed && origin.captureList !== undefined && parents.some(isTagged) && !isPackageFile(name)) return 'none';
     // A program that only makes sure that a folder exists, and finds it empty, has probably lacked its contents.
     const isFilled = kind === 'missing' || kind === 'created' || this.#listings.hadFileBeside(name) || parents.some(isTagged);
     if (!failed && isFilled && [...parents, name].some((each) => this.#made.has(each))) return stats.isDirectory() ? 'none' : 'doubtful';
-    // The trial did not look for it, so this shard has taken another branch.
-    if (origin.captureList !== undefined && area === 'absolute') return GPU_DRIVER.test(name) ? 'none' : 'likely';
     // Compiled Python files have the absolute path of their source, which a traceback or a warning tries to quote.
     if (area === 'absolute' && name.endsWith('.py') && has('../__pycache__') && !failed) return 'doubtful';
     if (origin.software === 'image' && SYSTEM_PATH.test(name)) return 'none';

@@ -36,6 +36,15 @@ export class LocalDisk {
     return found !== 'remote' && (found?.stats.isFile() === true || found?.stats.isDirectory() === true) ? found : undefined;
   }
 
+  /** The entry of any type at such a path. If it is a link, that is not followed. */
+  entryAt(location: string): Answer {
+    const parent = this.#resolve(path.dirname(location), 0);
+    if (typeof parent !== 'object') return parent;
+    const real = path.join(parent.real, path.basename(location));
+    const stats = this.#mayLookUp(real) ? ifPossible(() => lstatSync(real, { throwIfNoEntry: false })) : 'remote';
+    return typeof stats === 'object' ? { real, stats } : stats;
+  }
+
   isRemote(location: string): boolean {
     return this.#resolve(location, 0) === 'remote';
   }

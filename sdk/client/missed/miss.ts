@@ -32,3 +32,11 @@ export interface Surroundings {
   readonly home: string;
   readonly omissionOf: (name: string) => Omission | undefined;
 }
+
+/** What a job's shards lacked that this machine has. Each text is one line without control characters. */
+export interface Missed {
+  /** What has probably changed a result, or caused a failure. */
+  readonly warnings: readonly string[];
+  /** Differences that are usually harmless, and the limits of the record. */
+  readonly notes: readonly string[];
+}

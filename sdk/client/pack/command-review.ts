@@ -68,7 +68,9 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const isCaptured = job.environment !== false && job.environment?.capture === true;
   const ofSyntax = [
     ...values,
-    ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')))) : []),
+    ...(isForLinux
+      ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')), isCaptured))
+      : []),
     ...(isCaptured ? [] : unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})], programsOf(job.run, []))),
     ...foreignSyntaxWarnings(job, text),
     ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start)),
@@ -183,14 +185,15 @@ function importWarnings({ packing, job }: ReviewedJob, shardFiles: readonly Foun
 }
 
 /** `isRepaired`: the command changes modes or line ends itself. */
-function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean): string[] {
+function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean, isCaptured: boolean): string[] {
   const interpreter = startedBy === 'system' ? interpreterOf(start) : undefined;
   const shellProblem = startedBy === 'shell' && /^[^\n]*\r\n/.test(start) ? CRLF_PROBLEM : null;
   const problem = isRepaired ? null : startedBy === 'system' ? startProblem(start, mayStart) : shellProblem;
   const directive = DIRECTIVE.exec(start)?.[1];
   return [
     problem !== null && `${name} ${problem}`,
-    USER_PATH.test(interpreter ?? '') &&
+    !isCaptured &&
+      USER_PATH.test(interpreter ?? '') &&
       `${name} starts with #!${interpreter}, which a shard does not have. Write #!/usr/bin/env and a program’s name`,
     directive !== undefined &&
       `the #${directive} lines of ${name} are ignored. The options for them are --array, --cpus, --gpus, --memory and --time`,

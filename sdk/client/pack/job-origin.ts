@@ -39,6 +39,8 @@ export const JobOrigin = z.object({
   commandHash: z.string().optional(),
   /** For a captured job: the name of its list in the client's cache. */
   captureList: z.string().optional(),
+  /** For a captured job with `watch: false`. */
+  isUnwatched: z.literal(true).optional(),
   /** Whether the job could be submitted with `capture`. */
   mayCapture: z.boolean().optional(),
   /** Wall clock, ms. */
@@ -70,6 +72,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     unsent: captureIn(spec.env) ? undefined : unsentSettings(packing, spec),
     ...(!sharedPattern('usesLocalTime').test(String(job.run)) && { commandHash: sha256Of(Buffer.from(String(job.run))) }),
     mayCapture: captureObstacle(packing, job) === undefined && (!environment || (environment.bring ?? environment.capture) !== undefined),
+    ...(captureIn(spec.env) && spec.watch === false && { isUnwatched: true }),
     packedAt: startedAt,
   };
 }

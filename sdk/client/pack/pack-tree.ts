@@ -1,6 +1,6 @@
 import { cutEntries } from '#contract/data/cut-tree.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
-import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { type Bundle, MAX_BUNDLE_PARTS } from '#contract/jobs/process-fields.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { refOfParts } from '#runtime/files/file-set-parts.ts';
@@ -38,19 +38,24 @@ export interface PlacedSet {
   readonly object: PackedObject;
 }
 
-/** Adds a tree to the job. The files of a part that an earlier call has packed unchanged are read only if the grid lacks that part. */
-export async function packTree(packing: Packing, label: string, tree: Tree): Promise<Bundle> {
+/**
+ * Adds a tree to the job. The files of a part that an earlier call has packed unchanged are read only if the grid lacks that part.
+ *
+ * @param last further parts, whose paths come after those of the tree
+ */
+export async function packTree(packing: Packing, label: string, tree: Tree, last: readonly PackedObject[] = []): Promise<Bundle> {
   packing.step = `reading ${label}`;
   for (const { location } of tree.files) packing.locations.push(location);
   packing.treeFiles.push(tree.files);
   findHardLinks(packing, tree);
   const group = new ScanGroup(tree.files);
   const sets: PlacedSet[] = [];
-  for (const { folder, entries } of cutEntries([...tree.files, ...tree.others].sort(byPath))) {
+  for (const { folder, entries } of cutEntries([...tree.files, ...tree.others].sort(byPath), MAX_BUNDLE_PARTS - last.length)) {
     const part = { files: entries.filter((entry) => 'size' in entry), others: entries.filter((entry) => 'type' in entry) };
     sets.push({ folder, object: await packFileSet(packing, label, part, group) });
   }
   group.save();
+  sets.push(...last.map((object) => ({ folder: '', object })));
   const bundle = addBundle(packing, { label, contents: counted(tree.files.length, 'file') }, sets, () => packFileSet(packing, label, tree));
   if (bundle.parts !== undefined) await checkListing(label, tree, bundle, sets);
   return bundle;

@@ -26,15 +26,18 @@ export interface TrialOrder {
   readonly named: readonly string[];
 }
 
+/** All paths are real ones. */
 export interface TrialResult {
-  /** The existing paths that the command has used, as it gave them. */
+  /** The files, links and folders that the command has used, and the regular files among them. */
   readonly used: readonly string[];
-  /** By their real paths: the regular files among them, the folders that it has listed, and the files that it was refused. */
   readonly files: readonly string[];
+  /** The folders that it has listed, and those of the project in which Python has searched for modules. */
   readonly listed: readonly string[];
+  readonly imported: readonly string[];
+  /** What it has looked for, and this machine lacks. */
+  readonly absent: readonly string[];
+  /** The files that it was refused. */
   readonly withheld: readonly string[];
-  /** What it has looked for or would have listed, but the sandbox has left out of a crowded folder. */
-  readonly unseen: readonly string[];
   readonly wasCut: boolean;
   readonly failure?: string;
 }
@@ -42,7 +45,13 @@ export interface TrialResult {
 /** What a job with `capture` needs of the program that packs it. */
 export interface CaptureHost {
   /** Runs a shard on this machine's files. @throws GridError if this machine cannot */
-  tryShard(job: { readonly spec: JobSpec; readonly objects: readonly PackedObject[] }, order: TrialOrder): Promise<TrialResult>;
+  tryShard(
+    job: { readonly spec: JobSpec; readonly objects: readonly PackedObject[] },
+    order: TrialOrder,
+    signal?: AbortSignal,
+  ): Promise<TrialResult>;
+  /** The one shard that will run, which is then always tried. */
+  readonly onlyShard?: number | undefined;
   note(text: string): void;
   /** Called if folders or variables are sent for the first time. @throws GridError if the user declines */
   confirm(added: readonly string[]): Promise<void>;

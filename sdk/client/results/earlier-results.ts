@@ -8,7 +8,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { downloadsIn, type KeptFile } from './folder-history.ts';
+import { type Download, downloadsIn, type KeptFile } from './folder-history.ts';
 import { sourcesOf } from './used-results.ts';
 
 const CONCURRENT_READS = 8;
@@ -17,8 +17,8 @@ const CONCURRENT_READS = 8;
 export interface EarlierResults {
   /** Relative paths of the outputs that it deletes. It may replace or delete no other file. */
   readonly files: ReadonlySet<string>;
-  /** Those of `files` that are moved aside instead, because they may be the only copy of a session's work: their jobs, by path. */
-  readonly ofSessions: ReadonlyMap<string, string>;
+  /** Those of `files` that are moved aside instead, because they may be the only copy: their downloads, by path. */
+  readonly movedAside: ReadonlyMap<string, Download>;
   /** The latest other job whose outputs are in `files`. */
   readonly job: string | null;
   /** Outputs that were edited since their download. They are the user's now. */
@@ -34,8 +34,11 @@ export interface NewResults {
   /** The ids and hashes under which `protectInputs` may have recorded this job as a reader of the folder's files. */
   readonly users: readonly string[];
   readonly hasFiles: boolean;
-  /** For a session: the hashes of its files. */
-  readonly sessionHashes?: ReadonlySet<string> | undefined;
+  /** The hashes of its files, and whether it is a session. */
+  readonly hashes: ReadonlySet<string>;
+  readonly isSession: boolean;
+  /** Whether the grid still has all outputs of a job. A local run has no grid, and replaces only other local runs. */
+  readonly isOnGrid: ((job: string) => Promise<boolean>) | undefined;
 }
 
 /**
@@ -44,17 +47,21 @@ export interface NewResults {
  *
  * @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it
  */
-export async function readEarlierResults(folder: string, { job, users, hasFiles, sessionHashes }: NewResults): Promise<EarlierResults> {
+export async function readEarlierResults(folder: string, results: NewResults): Promise<EarlierResults> {
+  const { job, users, hasFiles, hashes, isSession, isOnGrid } = results;
   const downloads = await downloadsIn(folder);
   const used = await sourcesOf(folder, users);
   const keptUpTo = hasFiles ? downloads.findLastIndex((download) => used.has(download.job)) : downloads.length;
   const isFolder = realFolders(folder);
   const files = new Set<string>();
-  const ofSessions = new Map<string, string>();
+  const movedAside = new Map<string, Download>();
   const edited = new Set<string>();
   const kept = [] as KeptFile[];
   let replaced: string | null = null;
   for (const [n, download] of downloads.entries()) {
+    let asked: Promise<boolean> | undefined;
+    const mayDelete = async (): Promise<boolean> =>
+      download.job === job || (isOnGrid === undefined ? download.isLocal : !download.isLocal && (asked ??= isOnGrid(download.job)));
     await mapBounded([...download.files], CONCURRENT_READS, async ([savedAs, sha256]) => {
       const file = path.join(folder, savedAs);
       if (!(await isFolder(parentsOf(savedAs))) || (await lstat(file).catch(() => null))?.isFile() !== true) return;
@@ -63,14 +70,16 @@ export async function readEarlierResults(folder: string, { job, users, hasFiles,
       else if (sha256 !== null && (await describeFile(file, savedAs).catch(() => null))?.sha256 !== sha256) edited.add(savedAs);
       else {
         files.add(savedAs);
-        if (download.isSession && sessionHashes?.has(sha256 ?? '') !== true) ofSessions.set(savedAs, download.job);
+        const isWrittenAgain = hashes.has(sha256 ?? '');
+        if (download.isSession ? !(isSession && isWrittenAgain) : !isWrittenAgain && !(await mayDelete()))
+          movedAside.set(savedAs, download);
         if (download.job !== job && n > keptUpTo) replaced = download.job;
       }
     });
   }
   return {
     files,
-    ofSessions,
+    movedAside,
     job: replaced,
     edited,
     kept,
@@ -90,24 +99,24 @@ function realFolders(folder: string): (names: readonly string[]) => Promise<bool
   };
 }
 
-/** Deletes the earlier outputs, and the folders that this leaves empty. Returns the new folders with the files of sessions. */
+/** Deletes the earlier outputs, and the folders that this leaves empty. Returns the new folders with the files that were moved aside. */
 export async function removeEarlierResults(
   folder: string,
-  { files, ofSessions }: EarlierResults,
+  { files, movedAside }: EarlierResults,
   newNames: readonly string[],
-): Promise<string[]> {
-  const places = new Map<string, string>();
-  for (const [name, job] of ofSessions) {
-    const place =
-      places.get(job) ?? path.join(folder, freeName(`session-${fileNameOf(shortId(job))}`, [...(await readdir(folder)), ...newNames]));
-    places.set(job, place);
+): Promise<ReadonlyMap<Download, string>> {
+  const places = new Map<Download, string>();
+  for (const [name, download] of movedAside) {
+    const wanted = `${download.isSession ? 'session' : 'job'}-${fileNameOf(shortId(download.job))}`;
+    const place = places.get(download) ?? path.join(folder, freeName(wanted, [...(await readdir(folder)), ...newNames]));
+    places.set(download, place);
     await mkdir(path.dirname(path.join(place, name)), { recursive: true });
     await rename(path.join(folder, name), path.join(place, name));
   }
   for (const name of files) await rm(path.join(folder, name), { force: true });
   const parents = new Set([...files].flatMap(parentsOf));
   for (const name of [...parents].sort((a, b) => b.length - a.length)) await rmdir(path.join(folder, name)).catch(() => {});
-  return [...places.values()];
+  return places;
 }
 
 function freeName(wanted: string, paths: readonly string[]): string {

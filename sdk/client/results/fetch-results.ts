@@ -19,7 +19,10 @@ import { saveSourceReceipts } from './source-receipts.ts';
 import type { Staging } from './staging.ts';
 
 export interface FetchedResults extends Partial<
-  Pick<SavedResults, 'files' | 'relocated' | 'renamed' | 'empty' | 'emptyShards' | 'kept' | 'edited' | 'failedFiles' | 'sessionFolders'>
+  Pick<
+    SavedResults,
+    'files' | 'relocated' | 'renamed' | 'empty' | 'emptyShards' | 'kept' | 'edited' | 'failedFiles' | 'sessionFolders' | 'movedFolders'
+  >
 > {
   readonly folder: string;
   /** Shards with a result. */
@@ -90,18 +93,24 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
       signal,
       link: client.downlink,
     }),
+    // Any doubt keeps the earlier files.
+    isOnGrid: (other) =>
+      client.lostOutputs(other).then(
+        ({ shards }) => shards.length === 0,
+        () => false,
+      ),
+    finish: () => saveSourceReceipts(client, job, folder, signal),
     record(outputs, missing, hasLost) {
       if (hasReceipts && !hasLost) return { name: 'receipts', write: writeReceipts };
       return { name: 'partial', write: (file) => writeFile(file, partialRecord(job, outputs, missing)) };
     },
   };
   const total = job.counts.provisional + job.counts.sealed;
-  const { outputs, missing, replaced, kept, edited, sessionFolders, ...files } = await saveResults(folder, source, {
+  const { outputs, missing, replaced, kept, edited, sessionFolders, movedFolders, ...files } = await saveResults(folder, source, {
     signal,
     staging,
     onOutput: (number) => options.onOutput?.(number, total),
   });
-  await saveSourceReceipts(client, job, folder, signal);
   return {
     folder,
     outputs,
@@ -113,6 +122,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     ...(replaced !== null && { replaced }),
     ...(kept && { kept }),
     ...(sessionFolders && { sessionFolders }),
+    ...(movedFolders && { movedFolders }),
     ...(edited !== undefined && { edited }),
   };
 }

@@ -23,6 +23,8 @@ export interface Download {
   readonly job: string;
   /** A person has made the files. Version 0.3.0 recorded only that someone had entered the job. */
   readonly isSession: boolean;
+  /** `run --local` has made the files. */
+  readonly isLocal: boolean;
   /** The SHA-256 of each output by its relative path. It is null where a client up to data format 2 recorded none. */
   readonly files: ReadonlyMap<string, string | null>;
 }
@@ -48,6 +50,7 @@ export async function* keptFilesIn(folder: string): AsyncGenerator<KeptFile> {
 export async function downloadsIn(folder: string): Promise<Download[]> {
   const jobs = new Map<string, Map<string, string | null>>();
   const sessions = new Set<string>();
+  const onGrid = new Set<string>();
   const filesOf = (job: string): Map<string, string | null> => jobs.get(job) ?? jobs.set(job, new Map()).get(job) ?? new Map();
 
   async function read(name: string, consume: (file: string) => Promise<void>): Promise<void> {
@@ -67,9 +70,12 @@ export async function downloadsIn(folder: string): Promise<Download[]> {
     }
   });
   let hasShards = false;
+  let latest: string | undefined;
   await read(RECORDS.shards, async () => {
-    for await (const { job, shard, stdout, output, files = [], failedFiles = [], session, entered } of savedShardsIn(folder)) {
+    for await (const { job, shard, stdout, output, files = [], failedFiles = [], session, entered, device } of savedShardsIn(folder)) {
       hasShards = true;
+      if (device !== null) onGrid.add(job);
+      latest = job;
       // A session has one shard.
       if ((session ?? entered) === true && shard === 0 && stdout === undefined) sessions.add(job);
       else sessions.delete(job);
@@ -91,5 +97,5 @@ export async function downloadsIn(folder: string): Promise<Download[]> {
       if (!hasShards) for (const name of outputs) filesOf(job).set(name, null);
     }
   });
-  return Array.from(jobs, ([job, files]) => ({ job, files, isSession: sessions.has(job) }));
+  return Array.from(jobs, ([job, files]) => ({ job, files, isSession: sessions.has(job), isLocal: job === latest && !onGrid.has(job) }));
 }

@@ -40,6 +40,7 @@ const SavedShard = z.object({
   job: z.string(),
   session: z.boolean().optional(),
   entered: z.boolean().optional(),
+  device: z.string().nullish(),
   shard: z.number().int().nonnegative(),
   output: z.object({ sha256: Sha256 }).nullish(),
   stdout: z.string().regex(STDOUT_NAME).optional(),

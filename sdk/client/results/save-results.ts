@@ -39,6 +39,10 @@ export interface ResultSource {
   readonly open: OpenOutput;
   /** Opens the `failedOutput` of a shard. Default: `open`. */
   readonly openFailed?: OpenOutput;
+  /** See `NewResults.isOnGrid`. */
+  readonly isOnGrid?: (job: string) => Promise<boolean>;
+  /** Writes further records, while no other download changes the folder. */
+  readonly finish?: () => Promise<void>;
   /** Writes receipts.json or partial.json, once the names of the standard outputs and the shards without a result are known. */
   readonly record?: (
     stdouts: readonly string[],
@@ -75,6 +79,8 @@ export interface SavedResults {
   readonly edited?: number;
   /** The folders to which the files of earlier sessions were moved. */
   readonly sessionFolders?: readonly string[];
+  /** The folders to which the outputs of earlier jobs were moved, because the grid does not have them. */
+  readonly movedFolders?: readonly string[];
   /** The declared files that failed shards left, and the folder of the first such shard. */
   readonly failedFiles?: { readonly files: number; readonly shards: number; readonly first: string };
 }
@@ -97,23 +103,12 @@ interface Staged {
 export async function saveResults(folder: string, source: ResultSource, options: SaveOptions = {}): Promise<SavedResults> {
   try {
     await mkdir(folder, { recursive: true });
-    // Refuses an unsuitable folder before the download.
-    const holdsSameJob = (await downloadsIn(folder)).some(({ job }) => jobNamesOf(source).includes(job));
     const staging = options.staging ?? new Staging(folder);
     try {
+      // Refuses an unsuitable folder before the download.
+      await staging.exclusively(() => downloadsIn(folder), options.signal);
       const shards = await download(staging, source, options);
-      const hasFiles = shards.some(({ stdout, files = [] }) => stdout !== undefined || files.length > 0);
-      const session = shards.length === 1 ? shards.find(({ entry }) => entry.session ?? entry.entered) : undefined;
-      const sessionHashes = new Set((session?.files ?? session?.failedFiles)?.map(({ sha256 }) => sha256));
-      // The folder is read after the download, during which the user may edit a file.
-      const earlier = await readEarlierResults(folder, { job: source.job, users: jobNamesOf(source), hasFiles, sessionHashes });
-      const lost = shards.filter(({ isLost }) => isLost);
-      if (lost.length > 0 && holdsSameJob && earlier.files.size > 0)
-        throw lostError(source.job, lost, `${folder} may hold the only copy and is unchanged; choose an empty folder for the others`);
-      const saved = await install({ folder, staging: await staging.folder(), earlier }, source, shards);
-      await staging.removeLarge();
-      if (lost.length > 0) throw lostError(source.job, lost, `${folder} has the intact ones (${saved.outputs})`);
-      return saved;
+      return await staging.exclusively(() => replaceResults(folder, staging, source, shards), options.signal);
     } finally {
       await staging.remove();
     }
@@ -125,6 +120,31 @@ export async function saveResults(folder: string, source: ResultSource, options:
       cause,
     });
   }
+}
+
+async function replaceResults(folder: string, staging: Staging, source: ResultSource, shards: readonly Staged[]): Promise<SavedResults> {
+  const { job, isOnGrid } = source;
+  const users = jobNamesOf(source);
+  const hasFiles = shards.some(({ stdout, files = [] }) => stdout !== undefined || files.length > 0);
+  const isSession = shards.length === 1 && shards.some(({ entry }) => entry.session ?? entry.entered);
+  const outputs = shards.flatMap<Pick<SavedFile, 'sha256'>>(({ entry, files, failedFiles }) => files ?? failedFiles ?? entry.output ?? []);
+  // The folder is read after the download, during which the user may edit a file.
+  const earlier = await readEarlierResults(folder, {
+    job,
+    users,
+    hasFiles,
+    hashes: new Set(outputs.map(({ sha256 }) => sha256)),
+    isSession,
+    isOnGrid,
+  });
+  const lost = shards.filter(({ isLost }) => isLost);
+  if (lost.length > 0 && earlier.files.size > 0 && (await downloadsIn(folder)).some((each) => users.includes(each.job)))
+    throw lostError(job, lost, `${folder} may hold the only copy and is unchanged; choose an empty folder for the others`);
+  const saved = await install({ folder, staging: await staging.folder(), earlier }, source, shards);
+  await staging.removeLarge();
+  if (lost.length > 0) throw lostError(job, lost, `${folder} has the intact ones (${saved.outputs})`);
+  await source.finish?.();
+  return saved;
 }
 
 function lostError(job: string, lost: readonly Staged[], outcome: string): GridError {
@@ -193,7 +213,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   await record?.write(path.join(staging, RECORDS[record.name]));
   await writeFile(path.join(staging, RECORDS.shards), inBlocks(jsonArrayLines(elementsOf(source.job, shards))));
 
-  const sessionFolders = await removeEarlierResults(
+  const aside = await removeEarlierResults(
     folder,
     earlier,
     moves.map(({ name }) => name),
@@ -219,6 +239,10 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   const files = shards.flatMap((shard) => shard.files ?? []);
   const renamed = files.filter((file) => file.name !== file.path).length;
   const empty = shards.flatMap((shard) => (shard.files?.length === 0 ? shardLabel(shard.entry) : []));
+  const foldersOf = (ofSessions: boolean): string[] =>
+    [...aside].flatMap(([{ isSession }, place]) => (isSession === ofSessions ? place : []));
+  const sessionFolders = foldersOf(true);
+  const movedFolders = foldersOf(false);
   const lastKept = earlier.kept.at(-1);
   const failed = shards.filter(({ failedFiles }) => failedFiles !== undefined);
   const failedCount = failed.reduce((total, { failedFiles = [] }) => total + failedFiles.length, 0);
@@ -233,6 +257,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
     ...(empty.length > 0 && { emptyShards: listed(empty) }),
     replaced: earlier.job,
     ...(sessionFolders.length > 0 && { sessionFolders }),
+    ...(movedFolders.length > 0 && { movedFolders }),
     ...(lastKept && { kept: { job: lastKept.job, files: earlier.kept.length, reason } }),
     ...(earlier.edited.size > 0 && { edited: earlier.edited.size }),
     ...(failed[0] && {

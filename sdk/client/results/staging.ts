@@ -1,13 +1,14 @@
 import { createHash, randomUUID } from 'node:crypto';
-import { existsSync, readlinkSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readlinkSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { lstat, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -23,6 +24,8 @@ const PARALLEL_BATCHES = 3;
 const UNUSABLE_OUTPUT_CODES: ReadonlySet<string> = new Set(['NOT_FOUND', 'OBJECT_MISSING', 'HASH_MISMATCH', 'BAD_BUNDLE']);
 /** Whether a process of another machine still runs is unknown, so its folder counts as abandoned after this long without a new file. */
 const ABANDONED_AFTER_MS = 24 * 3_600_000;
+/** A download that changes the results folder has this file in its staging folder, and writes it again and again. */
+const LOCK = { name: 'lock', renewMs: 5_000, staleMs: 120_000, retryMs: 100 };
 
 /** The verified output of a shard: the file with its standard output, or its declared files. */
 export interface StagedOutput {
@@ -62,6 +65,15 @@ async function removeAbandoned(parent: string): Promise<void> {
   }
 }
 
+/** Whether the download with this staging folder holds the lock, or is taking it. */
+function holdsLock(folder: string): boolean {
+  const renewedAt = ifPossible(() => statSync(path.join(folder, LOCK.name)).mtimeMs);
+  const [machine, pid] = path.basename(folder).slice(STAGING_PREFIX.length).split('-');
+  // A suspended process of this machine keeps the lock. A process id that is used again does so for a day at most.
+  const maxAge = machine === machineTag() ? (isAlive(Number(pid)) ? ABANDONED_AFTER_MS : -Infinity) : LOCK.staleMs;
+  return renewedAt !== undefined && Date.now() - renewedAt < maxAge;
+}
+
 /** The folders to delete if the process exits in the middle of a download, as it does at a second Ctrl-C. */
 const inUse = new Set<string>();
 process.once('exit', () => {
@@ -95,6 +107,28 @@ export class Staging {
     inUse.add(this.#folder);
     await removeAbandoned(path.dirname(this.#folder));
     return this.#folder;
+  }
+
+  /** Runs `work` while no other download changes the results folder. Each announces itself before it looks for others, so two never meet. */
+  async exclusively<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const parent = path.dirname(this.#folder);
+    const lock = path.join(this.#folder, LOCK.name);
+    const isOther = (name: string): boolean => name.startsWith(STAGING_PREFIX) && name !== path.basename(this.#folder);
+    for (;;) {
+      await this.folder();
+      writeFileSync(lock, '');
+      if (!readdirSync(parent).some((name) => isOther(name) && holdsLock(path.join(parent, name)))) break;
+      rmSync(lock, { force: true });
+      await sleep(Math.random() * LOCK.retryMs);
+      signal?.throwIfAborted();
+    }
+    const timer = setInterval(() => ifPossible(() => writeFileSync(lock, '.')), LOCK.renewMs);
+    try {
+      return await work();
+    } finally {
+      clearInterval(timer);
+      rmSync(lock, { force: true });
+    }
   }
 
   /** Downloads the outputs that are not staged yet, or were staged with other bytes. Returns the output of each report that has one. */
@@ -152,7 +186,14 @@ export class Staging {
 
   /** Call this when the outputs are in place. */
   async removeLarge(): Promise<void> {
-    for (const folder of this.#largeOutputFolders) await rm(folder, { recursive: true, force: true });
+    for (const folder of this.#largeOutputFolders) {
+      for (const name of await readdir(folder).catch(() => [])) {
+        // Another download may have the same output, and names its try after its staging folder.
+        const owner = path.join(path.dirname(folder), name.replace(/\.[^.]*$/, ''));
+        if (owner === this.#folder || !existsSync(owner)) await rm(path.join(folder, name), { recursive: true, force: true });
+      }
+      await rmdir(folder).catch(() => {});
+    }
   }
 
   async remove(): Promise<void> {
@@ -179,7 +220,7 @@ export class Staging {
   async #writeLarge(report: AcceptedShard, open: OpenOutput): Promise<StagedOutput> {
     const resumeFolder = path.join(path.dirname(this.#folder), STAGING_PREFIX + report.output.sha256);
     const earlier = [await interruptedIn(resumeFolder), await this.#savedOutput(report.shard)].filter(({ size }) => size > 0);
-    const own = path.join(resumeFolder, randomUUID());
+    const own = path.join(resumeFolder, `${path.basename(this.#folder)}.${randomUUID()}`);
     await mkdir(own, { recursive: true, mode: 0o700 });
     this.#largeOutputFolders.add(resumeFolder);
     try {

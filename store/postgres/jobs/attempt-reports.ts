@@ -1,7 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
-import { NO_RECORD } from '#contract/agent/watch-record.ts';
+import { NO_RECORD, type ShardRecord } from '#contract/agent/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import {
@@ -51,6 +51,15 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
     },
     readLogs: async (job, query) => (isJobId(job) ? readLogs(db, job, query) : []),
     watchRecord: async (job, bounds) => (isJobId(job) ? mergeRecords(db, job, bounds) : NO_RECORD),
+    async shardRecords(job, { from, to }) {
+      if (!isJobId(job)) return [];
+      const { rows } = await sql<ShardRecord>`
+        select shard_index as shard, device, record -> 'observations' as observations, record -> 'failed' as failed from attempt_reports
+        where job_id = ${job} and shard_index >= ${from}::bigint and shard_index < ${to}::bigint and record is not null
+        order by shard_index, attempt
+      `.execute(db);
+      return rows;
+    },
   };
 }
 

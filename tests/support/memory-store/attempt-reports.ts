@@ -88,6 +88,14 @@ export function attemptReportMethods(connection: Connection, tables: Tables): At
         const job = tables.jobs.get(id);
         return job === undefined ? NO_RECORD : mergeRecords(job, bounds);
       }),
+    shardRecords: (id, { from, to }) =>
+      connection.read('shardRecords', () =>
+        [...(tables.jobs.get(id)?.reports.values() ?? [])]
+          .sort((a, b) => a.index - b.index || a.attempt - b.attempt)
+          .flatMap(({ index: shard, device, record }) =>
+            record && shard >= from && shard < to ? { shard, device, observations: record.observations, failed: record.failed } : [],
+          ),
+      ),
     readLogs: (job, { index, streams, after }) =>
       connection.read('readLogs', () => {
         const all = (tables.jobs.get(job)?.logs ?? []).filter((row) => streams.includes(row.stream) && (index ?? row.index) === row.index);

@@ -7,9 +7,10 @@ import type { CaptureHost } from '#sdk/client/pack/packing.ts';
 /** The CLI's part of `--capture`. `beforePrint` ends the progress line. */
 export function captureHost(beforePrint: () => void): CaptureHost {
   return {
-    async tryShard(job, order) {
+    async tryShard(job, order, signal) {
+      signal?.throwIfAborted();
       beforePrint();
-      return (await import('./capture-trial.ts')).tryShard(job, order);
+      return (await import('./capture-trial.ts')).tryShard(job, order, signal);
     },
     note(text) {
       beforePrint();

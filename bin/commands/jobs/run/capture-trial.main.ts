@@ -1,4 +1,4 @@
-import { totalmem } from 'node:os';
+import { homedir, totalmem } from 'node:os';
 import path from 'node:path';
 import { json } from 'node:stream/consumers';
 
@@ -7,12 +7,14 @@ import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
+import { captureIn } from '#contract/environments/capture.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { MIB } from '#contract/primitives.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { SecretFiles } from '#sdk/client/capture/secret-files.ts';
 import { TrialObserver } from '#sdk/client/capture/trial-observer.ts';
+import { UserDisk } from '#sdk/client/capture/user-disk.ts';
 import type { TrialOrder, TrialResult } from '#sdk/client/pack/packing.ts';
 
 import type { ShardFiles } from './local-files.ts';
@@ -29,7 +31,7 @@ export interface TrialRequest extends ShardFiles, Omit<TrialOrder, 'shard'> {
   readonly folder: string;
 }
 
-/** A trial that has looked for entries which its sandbox left out is repeated with them, until it has asked for this many. */
+/** A trial that has lacked entries or writable folders is repeated with them, until it has asked for this many. */
 const MAX_WANTED = 8;
 
 async function runTrial(request: TrialRequest, wanted: readonly string[] = []): Promise<TrialResult> {
@@ -39,7 +41,8 @@ async function runTrial(request: TrialRequest, wanted: readonly string[] = []): 
     throw new Error(problem?.reason ?? 'it lacks the full sandbox');
   const overlayProblem = await sandbox.overlays.problemIn(folder);
   if (overlayProblem !== null) throw new Error(overlayProblem);
-  const observer = new TrialObserver(new SecretFiles([], named), wanted);
+  const { workdir = process.cwd(), home = homedir() } = captureIn(command.env) ?? {};
+  const observer = new TrialObserver(new SecretFiles([], named), new UserDisk(workdir, home), wanted);
   const driver = createProcessDriver({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder });
   const result = await driver.run({
     modulePath: '',
@@ -54,8 +57,9 @@ async function runTrial(request: TrialRequest, wanted: readonly string[] = []): 
   await driver.close();
   if (!result.ok && result.machineFailed === true) throw new Error(result.reason);
   const left = Math.floor(seconds - (result.seconds ?? 0));
-  if (observer.missed.size > 0 && wanted.length < MAX_WANTED && left >= seconds / 2)
-    return runTrial({ ...request, seconds: left }, [...wanted, ...observer.missed]);
+  const lacked = observer.lacked(!result.ok);
+  if (lacked.length > 0 && wanted.length < MAX_WANTED && left >= seconds / 2)
+    return runTrial({ ...request, seconds: left }, [...wanted, ...lacked]);
   const wasCut = !result.ok && (result.seconds ?? 0) >= seconds;
   return { ...observer.findings, wasCut, ...(!result.ok && !wasCut && { failure: result.reason }) };
 }

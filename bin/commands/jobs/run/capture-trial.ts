@@ -16,7 +16,7 @@ import { rowAt, writeShardFiles } from './local-files.ts';
 /** The trial needs the agent's code, which the CLI's bundle lacks, so it runs in a process of its own. */
 const PROGRAM = fileURLToPath(new URL('./capture-trial.main.ts', import.meta.url));
 
-export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { shard, seconds, named }) => {
+export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { shard, seconds, named }, signal) => {
   note(`trying shard ${shard} on this machine${seconds === undefined ? ' to its end' : ''}, without changing your files`);
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-trial-'));
   // Ctrl-C ends the process at once during the packing.
@@ -30,7 +30,8 @@ export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { sha
     const { limits, okExitCodes = [0], resources = {} } = spec;
     const command = { argv, env, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     const request: TrialRequest = { ...files, command, limits, folder, seconds, named };
-    const printed = await runUnderNode24(PROGRAM, request).catch((cause: unknown) => {
+    const printed = await runUnderNode24(PROGRAM, request, signal).catch((cause: unknown) => {
+      signal?.throwIfAborted();
       throw new GridError('BAD_CONFIGURATION', `this machine cannot run the trial: ${messageOf(cause)}`, {
         fix: 'see `corpgrid doctor`, or name the data with --input and the programs with --bring',
         cause,

@@ -6,6 +6,7 @@ import { finishRun } from '#bin/commands/jobs/finish-run.ts';
 import { prefixOf } from '#bin/commands/jobs/way-back.ts';
 import { clientOf } from '#bin/commands/settings.ts';
 import { showPacking, showSubmission } from '#bin/commands/jobs/submit-packed.ts';
+import { canAsk, confirm } from '#bin/terminal/confirm.ts';
 import { note, printJson } from '#bin/terminal/print.ts';
 import { isBucketUrl } from '#contract/data/buckets.ts';
 import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
@@ -24,6 +25,7 @@ import { localCommand } from './local-command.ts';
 import { planTerminal } from './local-terminal.ts';
 import type { RunOptions } from './run-options.ts';
 import { standardInput, warnOfUnreadInput } from './standard-input.ts';
+import { withRepairer } from './with-repairer.ts';
 
 const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
 
@@ -56,6 +58,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
   const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options);
   // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
+  let needsCapture = false;
   try {
     if (options.local === true) {
       const { runLocally } = await import('#bin/commands/jobs/run-locally.ts');
@@ -65,24 +68,34 @@ export async function runJob(operands: readonly string[], typed: readonly string
       );
     }
     const client = clientOf(options);
-    const { submitted, upload } = await showSubmission(client, await pack(), wait);
-    for (const summary of submitted)
-      await whileUploading(upload, () =>
-        finishRun(client, summary, {
-          out: options.out,
-          table: options.table,
-          json,
-          wait,
-          ports,
-          upload,
-          localCommand: (shard) => (ports === undefined ? localCommand(typed, shard) : undefined),
-        }),
-      );
+    await withRepairer(client, await pack(), async (jobs, repairerOf) => {
+      const { submitted, upload } = await showSubmission(client, jobs, wait);
+      for (const summary of submitted)
+        await whileUploading(upload, async () =>
+          finishRun(client, summary, {
+            out: options.out,
+            table: options.table,
+            json,
+            wait,
+            ports,
+            upload,
+            repairer: await repairerOf(summary),
+            localCommand: (shard) => (ports === undefined ? localCommand(typed, shard) : undefined),
+            onNeedsCapture: () => (needsCapture = true),
+          }),
+        );
+    });
   } catch (error) {
     throw namingFlags(error);
   } finally {
     ports?.close();
   }
+  // A second run of a job with a network or secrets could repeat its effects.
+  const mayOffer = needsCapture && !json && (job.network ?? job.secrets ?? job.publish) === undefined && canAsk();
+  if (!mayOffer || (await confirm('Run it again with --capture?')) !== true) return;
+  process.exitCode = undefined;
+  const { bring: _bring, environment: _environment, ...others } = options;
+  await runJob(operands, typed.toSpliced(typed.indexOf('--'), 0, '--capture'), { ...others, capture: true });
 }
 
 /** Packs the job of a command line in the current folder, with a progress line. */
@@ -95,7 +108,10 @@ export function packCommand(job: Parameters<typeof packJob>[0], options: RunOpti
           fromFlags: true,
           variables: process.env,
           builder: gridBuilder(options, endProgress),
-          captureHost: captureHost(endProgress),
+          captureHost: {
+            ...captureHost(endProgress),
+            onlyShard: options.local === true && /^\d+$/.test(options.shard ?? '') ? Number(options.shard) : undefined,
+          },
           standardInput,
           onProgress,
         }),

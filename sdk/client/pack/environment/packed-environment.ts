@@ -1,9 +1,12 @@
+import type { RepairRequest } from '#contract/api/retry.ts';
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 
+import type { CheckedShard } from '../../capture/checked-shard.ts';
+import type { PackedObject } from '../packed-object.ts';
 import type { FoundFile } from '../walk-files.ts';
 
 export const DEFAULT_CUDA = '12';
@@ -23,6 +26,17 @@ export interface Captured {
   readonly bundles: readonly Bundle[];
   /** These replace the fields of the job. */
   readonly changes: Pick<JobSpec, 'env' | 'constraints'>;
+  /** The destinations of the CLI that shards do not see. */
+  readonly outFolders: string[];
+  /** Tries marked shards of the job or its last repair. Returns the next repair, or why there is none. Throws like `complete`. */
+  readonly repair: (marked: readonly CheckedShard[], signal: AbortSignal) => Promise<Repair | string>;
+}
+
+export interface Repair {
+  readonly request: RepairRequest;
+  /** To be uploaded first. */
+  readonly objects: readonly PackedObject[];
+  readonly warnings: readonly string[];
 }
 
 export interface PackedEnvironment {

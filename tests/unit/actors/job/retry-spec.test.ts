@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { withChanges } from '#actors/job/retry-spec.ts';
+import { withChanges } from '#actors/job/retry/retry-spec.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 it('does not replace a table that was made from the outputs of sources', () => {

@@ -108,7 +108,7 @@ describe('a job file', () => {
       { ...LEAST, shards: { each: '*.txt' } },
     ],
     ['shards.array: the range 9-1 ends before it starts', { ...COMMAND, shards: { array: '9-1' } }],
-    ['outputs[0]: expected a path inside the working directory', { ...COMMAND, outputs: '../*' }],
+    ['outputs[0]: expected a path inside the working directory, unless the job has --capture', { ...COMMAND, outputs: '../*' }],
     ['quorum: Too big: expected number to be <=9', { ...LEAST, quorum: 10 }],
     ['trust: replaces quorum: remove one of the two', { ...LEAST, quorum: 2, trust: { maxError: 0.001 } }],
     ['kernel: is missing: give the launch settings, as in `kernel: { workgroups: [64], outputBytes: 4096 }`', { ...LEAST, kind: 'kernel' }],

@@ -130,7 +130,7 @@
       </Section>
     {/if}
     <JobFailure {summary} {report} />
-    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} />{/if}
+    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} isCaptured={summary.isCaptured} />{/if}
     <StepGraph {summary} />
   {/if}
   {#if summary?.shardsUnknown}

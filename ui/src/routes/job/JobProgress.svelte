@@ -82,6 +82,8 @@
   {/if}
   {#if upload}<Notice tone={summary.upload?.stopped ? 'warn' : 'note'}><p><Sentence text={upload} /></p></Notice>{/if}
   {#if summary.warning}<Notice tone="warn">{#each summary.warning.split('\n') as line (line)}<p><Sentence text={namingFields(line)} /></p>{/each}</Notice>{/if}
+  {#if summary.repairedBy}<Notice tone="warn"><p>Some shards lacked files of their submitter, and were repeated. <a href={jobHref(summary.repairedBy)}>The repair</a> has this job’s results.</p></Notice>{/if}
+  {#if summary.repairOf}<p class="quiet">This job repeats the shards of <a href={jobHref(summary.repairOf)}>an earlier job</a> that lacked files.</p>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
   {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={namingFields(line)} /></p>{/each}

@@ -10,7 +10,7 @@
   import { loaded } from './loaded.svelte.ts';
 
   /** What the sandboxes observed of a finished command. */
-  const { job }: { job: string } = $props();
+  const { job, isCaptured = false }: { job: string; isCaptured?: boolean | undefined } = $props();
   const { http } = useSession();
   const MAX_PATHS = 200;
   /** What the Python client's worker looks for in every job. */
@@ -20,7 +20,7 @@
   const notes = $derived(record.value ? recordNotes(record.value, 'turning off “Watch for missing files”') : []);
   const missing = $derived(
     (record.value?.observations ?? [])
-      .filter(({ kind, subject }) => kind === 'missing' && !/^[/~]/.test(subject) && !WORKER_FILE.test(subject))
+      .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^[/~]/.test(subject)) && !WORKER_FILE.test(subject)))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
 
@@ -36,7 +36,7 @@
 {#each notes as note (note)}<p class="quiet"><Sentence text={namingFields(visible(note))} /></p>{/each}
 {#if missing.length > 0}
   <details class="secondary">
-    <summary>The command did not find {counted(missing.length, 'path')} in its working directory</summary>
+    <summary>The command did not find {counted(missing.length, 'path')}{isCaptured ? '' : ' in its working directory'}</summary>
     <p>Programs also look for files that they do not need. If your folder has one of these, send it with the job.</p>
     <ul aria-label="Paths that were not found">
       {#each missing.slice(0, MAX_PATHS) as { subject, shard, failed }, index (index)}

@@ -7,9 +7,12 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { CAPTURED_ROOT, captureVariable } from '#contract/environments/capture.ts';
+import { CAPTURE_INDEX, CAPTURED_ROOT, captureVariable, STAND_INS } from '#contract/environments/capture.ts';
+import { comparedListing } from '#contract/environments/machine-paths.ts';
+import { sha256Of } from '#runtime/files/file-platform.ts';
 import { SecretFiles } from '#sdk/client/capture/secret-files.ts';
 import { TrialObserver } from '#sdk/client/capture/trial-observer.ts';
+import { UserDisk } from '#sdk/client/capture/user-disk.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
 import { describeTree, writeTree } from '#tests/support/environments.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
@@ -24,10 +27,13 @@ const envOf = (workdir: string, home = '/home/ana') => ({
 });
 
 /** A root with nothing but the shell and these files. */
-function rootLayer(folder: string, files: Record<string, string | null>) {
+function rootLayer(folder: string, files: Record<string, string | null>, others: Record<string, string | null> = {}) {
   const programs = [['/bin/sh', SHELL], ...LIBRARIES.map((file) => [file, file])];
   const all = { ...Object.fromEntries(programs.map(([name]) => [name, '#!'])), ...files };
-  const layer = writeLayer(folder, Object.fromEntries(Object.entries(all).map(([name, text]) => [CAPTURED_ROOT + name, text])));
+  const layer = writeLayer(folder, {
+    ...Object.fromEntries(Object.entries(all).map(([name, text]) => [CAPTURED_ROOT + name, text])),
+    ...others,
+  });
   for (const [name, source] of programs) copyFileSync(source, path.join(layer.folder, CAPTURED_ROOT, name));
   return layer;
 }
@@ -56,6 +62,45 @@ describe.runIf(hasFullSandbox).each([true, false])('a captured command, with ove
     expect([readdirSync(outside), readdirSync(folder).length]).toEqual([[], before.length + 1]);
   });
 
+  describe('and an index', () => {
+    const H = '/home/ana';
+    async function checked(run: string, isWatched = true) {
+      const index = { complete: [`${H}/data`, `${H}/p`], importable: [], absent: [`${H}/none`], links: [[`${H}/link`, `${H}/data`]] };
+      const standIns = { [`${STAND_INS}${H}/data/b`]: '', [`${STAND_INS}${H}/data/sub`]: null, [`${STAND_INS}${H}/p/.env`]: '' };
+      const files = { [`${H}/data/a`]: 'sent\n', [`${H}/link`]: '-> data', [`${H}/lib/x`]: '#!/home/ana/perl' };
+      const layers = [rootLayer(folder, files, { [CAPTURE_INDEX]: JSON.stringify(index), ...standIns })];
+      const seen: string[] = [];
+      const record = ({ observations }: { observations: string[][] }) =>
+        void seen.push(
+          ...observations
+            .filter(([kind, subject]) => subject.startsWith(H) || kind === 'incomplete')
+            .map((each) => each.join(' ').replace(H, '~').trim()),
+        );
+      const output = await outputOf({ run: `${run}; true`, process: { env: envOf(`${H}/p`), layers, ...(isWatched && { record }) } });
+      return [output, ...seen];
+    }
+
+    it.each([
+      ['cd ~/data; echo * .[a-z]*; cd ../p; echo .[a-z]*; test -e ~/none/x', ['a b sub .[a-z]*\n.env\n']],
+      ['read a < ~/link/b || read a < .env || echo refused', ['refused\n', 'unsent ~/data/b', 'unsent ~/p/.env']],
+      ['echo own > ~/data/b; read a < ~/data/b; echo $a', ['own\n']],
+      ['test -e ~/link/sub/x; true > ~/out/y', ['', 'missing ~/data/sub/x', 'missing ~/out']],
+      ['true >> ~/log; true > ~/new', ['', 'created ~/log', 'replaced ~/new']],
+      ['~/lib/x', ['', 'missing ~/perl']],
+      ['echo ~/lib/*', [`${H}/lib/x\n`, `listing ~/lib ${sha256Of(comparedListing(`${H}/lib`, ['x']))}`]],
+      [
+        'n=0; while [ $((n += 1)) -le 5000 ]; do test -e ~/lib/$n; done',
+        ['', `listing ~/lib ${sha256Of(comparedListing(`${H}/lib`, ['x']))}`],
+      ],
+    ])('reports what the user’s disk may answer differently: %s', async (run, expected) => {
+      expect(await checked(run)).toEqual(expected);
+    });
+
+    it('gets no stand-ins if it is not watched', async () => {
+      expect(await checked('cd ~/data; echo *', false)).toEqual(['a\n']);
+    });
+  });
+
   it('fails by its own fault without its files', async () => {
     expect(await reasonOf({ run: 'true', process: { env: envOf('/p') } })).toContain('needs its captured files');
   });
@@ -80,7 +125,7 @@ describe.runIf(hasFullSandbox)('a trial', async () => {
     const server = createServer(() => expect.unreachable('the trial has connected')).listen(`${home}/socket`);
     onTestFinished(() => rmSync(home, { recursive: true }));
     await once(server, 'listening');
-    const trial = new TrialObserver(new SecretFiles([], []));
+    const trial = new TrialObserver(new SecretFiles([], []), new UserDisk(`${home}/p`, home));
     const connect = `perl -e 'socket S, 1, 1, 0; print connect(S, pack "S a108", 1, "$ENV{HOME}/socket") ? "connected" : "refused"'`;
     const run = `echo new >>kept; rm gone; : >../made; ln -s ../notes own; cat kept ~/data alias own ~/notes 2>/dev/null; ${connect}`;
     const output = await outputOf({ run, process: { env: envOf(`${home}/p`, home), trial, record() {} } });

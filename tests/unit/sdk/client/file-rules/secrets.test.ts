@@ -29,6 +29,8 @@ it.each([
   ['account.json', JSON.stringify({ private_key: pem('PRIVATE KEY') })],
   ['train.py', `login("${TOKEN}")\n`],
   ['.cache/huggingface/token', 'abc'],
+  ['tokens/token.csv', 'user,token\nana,9f8e7d6c5b4a39281706\n'],
+  ['passwords.csv', 'site,password\nbank,horse\n'],
   ['terraform.tfstate', '{}'],
   ['db.ini', '[db]\npassword = hunter22\n'],
   ['.config/tool/hosts.yml', 'host:\n  token: 0123456789abcdef\n'],
@@ -43,6 +45,7 @@ it.each([
   ['site-packages/hub/example.py', `login("${TOKEN}")\n`],
   ['notes.md', 'AKIAIOSFODNN7EXAMPLE\n'],
   ['db.yml', '# password: hunter22\npassword: ${PASSWORD}\nuse_secret: false\n'],
+  ['data/token_counts.csv', 'token,count\nthe,7\n'],
   ['vocab.json', '{\n  "password": 123456,\n  "token": 7\n}'],
   ['tokenizer_config.json', '{\n  "eos_token": "<|endoftext|>",\n  "unk_token": "UNKNOWN",\n  "add_bos_token": false\n}'],
 ])('%s does not look secret', (name, start) => expect(isSecretFile(name, start)).toBe(false));

@@ -7,9 +7,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { captureHost } from '#bin/commands/jobs/run/capture-host.ts';
 import { recordOfShard } from '#contract/agent/watch-record.ts';
-import { removeScan } from '#runtime/files/scan-cache.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
-import { readCaptureList, writeCaptureList } from '#sdk/client/capture/capture-list.ts';
 import { compareRecord } from '#sdk/client/missed/compare-record.ts';
 import { packDefinition } from '#sdk/client/pack-job.ts';
 
@@ -58,7 +56,8 @@ describe('a file that a shard missed', () => {
       'linked.png': '-> ../textures/a.png',
       '../home/.sqliterc': '',
     });
-    expect(compare([`missing ${subject}`])).toEqual({ warnings: [`shard 3 looked for ${text}`], notes: [] });
+    const needsCapture = text.endsWith('--capture') || undefined;
+    expect(compare([`missing ${subject}`])).toEqual({ warnings: [`shard 3 looked for ${text}`], notes: [], needsCapture });
   });
 
   it.each([
@@ -196,17 +195,6 @@ describe('a record that lies', () => {
     const { compare, top } = await project({ '../nfs/there': '', drive: '-> ../nfs' });
     for (const subject of [`${top}/nfs/there`, `${top}/nfs/absent`, 'drive/there', '/nfs/there'])
       expect(compare([`missing ${subject}`])).toEqual({ warnings: [], notes: [expect.stringContaining('network drive')] });
-  });
-
-  it('chooses the shard of the next trial, but no file', async () => {
-    const { compare, top, origin } = await project(files);
-    const name = `capture-test-${randomUUID()}`;
-    onTestFinished(() => removeScan(name));
-    const list = { system: [], used: [], packages: [], listed: [], withheld: [], cleared: [], shown: [], triedAt: 0, wasCut: false };
-    writeCaptureList(name, list);
-    Object.assign(origin, { captureList: name });
-    expect(compare([`missing ${top}/home/.notes`]).warnings).toEqual([expect.stringMatching(/tries shard 3$/)]);
-    expect(readCaptureList(name)).toEqual({ ...list, nextShard: 3 });
   });
 
   it('cannot write to the terminal', async () => {

@@ -19,6 +19,8 @@ const doneJob = (name: string, shards: number): InventedJob =>
   inventJob({ name, shards, state: 'done', shardState: () => 'sealed', devices: [inventDevice(0), inventDevice(1)] });
 const picture = doneJob('picture', 3);
 const { id } = picture.summary;
+/** The grid still has the outputs of this earlier job. */
+const stillHas = ({ summary }: InventedJob) => ({ [`/api/jobs/${summary.id}/lost-outputs`]: json({ shards: [] }) });
 const receiptsOf = (job: InventedJob) => Array.from(job.states, (_, index) => receiptOf(job, index));
 const receipts = receiptsOf(picture);
 const refOf = (bytes: Uint8Array) => ({ sha256: sha256Hex(bytes), size: bytes.length });
@@ -82,7 +84,7 @@ it('files left by a larger job are not taken for part of the next one', async ()
   for (const mine of ['result', 'shard-000009', 'notes']) await writeFile(path.join(folder, mine), 'mine');
   const large = doneJob('large', 5);
   await fetchResults(await gridWith({}, large), large.summary.id, folder);
-  await fetchResults(await gridWith(), id, folder);
+  await fetchResults(await gridWith(stillHas(large)), id, folder);
   const outputs = ['shard-000000', 'shard-000001', 'shard-000002'];
   // No receipt names the other files, so they belong to the user.
   expect((await readdir(folder)).sort()).toEqual(['notes', 'receipts.json', 'result', ...outputs, 'shard-000009', 'shards.json']);
@@ -155,7 +157,7 @@ it('`--partial` fetches the good outputs of a failed job, and reports what is mi
   });
   const of = `/api/jobs/${failed.summary.id}`;
   const client = await gridWith(
-    { [`${of}/receipts`]: (response) => void response.writeHead(404).end('{"code":"NOT_FOUND","message":"none"}') },
+    { ...stillHas(picture), [`${of}/receipts`]: (response) => void response.writeHead(404).end('{"code":"NOT_FOUND","message":"none"}') },
     failed,
   );
   await expect(fetchResults(client, failed.summary.id, folder)).rejects.toMatchObject({
@@ -176,6 +178,6 @@ it('`--partial` fetches the good outputs of a failed job, and reports what is mi
     missing: [0, 1, 3],
   });
   const small = doneJob('small', 1);
-  await fetchResults(await gridWith({}, small), small.summary.id, folder);
+  await fetchResults(await gridWith(stillHas(failed), small), small.summary.id, folder);
   expect((await readdir(folder)).sort()).toEqual(['receipts.json', 'shard-000000', 'shards.json']);
 });

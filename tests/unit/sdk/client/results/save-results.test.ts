@@ -21,7 +21,13 @@ function reportOf(bytes: Buffer, shard: number, outputPatterns: string[] | undef
 }
 
 const saveReports = (folder: string, reports: ShardReport[], job = 'first') =>
-  saveResults(folder, { job, mergeShard: null, pages: [reports], open: () => Promise.reject(new Error('all outputs are small')) });
+  saveResults(folder, {
+    job,
+    mergeShard: null,
+    isOnGrid: async (other) => other !== 'deleted',
+    pages: [reports],
+    open: () => Promise.reject(new Error('all outputs are small')),
+  });
 const save = (folder: string, shards: Files[], job?: string) =>
   saveReports(
     folder,
@@ -48,6 +54,28 @@ it('keeps names, and puts only colliding paths below a folder per shard', async 
   });
   const [first] = JSON.parse(await readFile(path.join(folder, 'shards.json'), 'utf8')) as unknown[];
   expect(first).toMatchObject({ shard: 0, input: { file: 'in/0' }, exitCode: 0, deviceName: 'desk', seconds: 1.5, peakMemoryBytes: 1024 });
+});
+
+it('moves the outputs of a job that the grid no longer has aside, unless it writes the same again', async () => {
+  const folder = await temporaryFolder('results');
+  await save(folder, [{ january: '1', total: '1', legend: 'same' }], 'deleted');
+  const saved = await save(folder, [{ february: '2', total: '2', legend: 'same' }], 'second');
+  expect(saved).toMatchObject({ replaced: 'deleted', movedFolders: [path.join(folder, 'job-deleted')] });
+  expect(await readFiles(folder)).toEqual({
+    february: '2',
+    total: '2',
+    legend: 'same',
+    'job-deleted/january': '1',
+    'job-deleted/total': '1',
+  });
+});
+
+it('does not mix two downloads into one folder', async () => {
+  const folder = await temporaryFolder('results');
+  const filesOf = (job: string) => Object.fromEntries(Array.from({ length: 50 }, (_, n) => [n, job]));
+  await Promise.all(['a', 'b', 'c'].map((job) => save(folder, [filesOf(job)], job)));
+  const [{ job }] = JSON.parse(await readFile(path.join(folder, 'shards.json'), 'utf8'));
+  expect(await readFiles(folder)).toEqual(filesOf(job));
 });
 
 it('replaces its own files, and neither a file of the user nor one that the user has edited', async () => {
@@ -140,6 +168,7 @@ describe('steps that share a results folder', () => {
     await saveResults(folder, {
       job: 'retry',
       aliases: ['program'],
+      isOnGrid: async () => true,
       mergeShard: null,
       pages,
       open: () => Promise.reject(new Error('small')),

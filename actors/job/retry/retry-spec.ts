@@ -12,10 +12,10 @@ import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
-import { earlierRunOf } from './earlier-runs.ts';
-import { inheritableResults, missingOutputs } from './inheritance.ts';
-import { inputKeys } from './reuse.ts';
-import { ownVariables } from './same-spec.ts';
+import { earlierRunOf } from '../earlier-runs.ts';
+import { inheritableResults, missingOutputs } from '../inheritance.ts';
+import { inputKeys } from '../reuse.ts';
+import { ownVariables } from '../same-spec.ts';
 
 /** The spec of a retry: what it changes, and which results it inherits. */
 
@@ -99,8 +99,17 @@ function tableOf({ shards }: JobSpec): EarlierRun['table'] {
   return 'table' in shards ? shards.table.object : undefined;
 }
 
-/** Adds the results of `job` that remain valid under `spec`, and records each job that computed some of them with other files or limits. */
-export async function withInheritance(services: Services, job: JobRow, spec: JobSpec, at: number): Promise<Inheritance> {
+/**
+ * Adds the results of `job` that remain valid under `spec` and are not to be `repeated`, and records each job that computed some of them
+ * with other files or limits.
+ */
+export async function withInheritance(
+  services: Services,
+  job: JobRow,
+  spec: JobSpec,
+  at: number,
+  repeated?: ReadonlySet<number>,
+): Promise<Inheritance> {
   const before = job.spec;
   // Results are inherited only together with the environment that computed them.
   const idsOf = (of: JobSpec): string[] => environmentsOf(of).map(({ id }) => id);
@@ -120,7 +129,7 @@ export async function withInheritance(services: Services, job: JobRow, spec: Job
       at,
     );
     for (const { votes, ...shard } of results) {
-      if (missing.has(shard.output.sha256)) continue;
+      if (missing.has(shard.output.sha256) || repeated?.has(shard.index) === true) continue;
       if (hasOtherRows && (await keyBefore(shard.index)) !== (await keyNow(shard.index))) continue;
       inherited.push(shard);
       for (const vote of votes) computedBy.add(vote.job);

@@ -1,0 +1,201 @@
+# Follows each path that a captured command uses, name by name, as the kernel will (decision 0113). A shard and its trial (trial.pl) share
+# these handlers, which replace those of record.pl, so the trial finds exactly what a shard reports.
+
+# STAND_IN_TIME of ../process-tree.ts, in seconds.
+my $STAND_IN_TIME = 31_622_399;
+my ($O_EXCL, $O_TRUNC, $O_NOFOLLOW, $EXCHANGES) = (0x80, 0x200, $ARCH eq 'x64' ? 0x20000 : 0x8000, 2);
+my ($MAX_LINKS, $MAX_CHECK_BYTES, $CHECK_BATCH) = (40, 16_000_000, 256);
+my $OF_MACHINE = qr{^/(?:proc|sys|dev|corpgrid|run(?!/media/))(?:/|\z)};
+# The position of a call's flags after its path, or -1 if the call never follows a last link.
+my %FLAGS_AT = (newfstatat => 1, statx => 0, faccessat2 => 1, utimensat => 1, fchownat => 2,
+  map { $_ => -1 } qw(lstat readlink readlinkat lchown lgetxattr llistxattr));
+
+# $on_use gets a kind and a path without links. $on_file gets a file before it is used, and returns whether the command may use it.
+my ($on_use, $on_file);
+# By path: the known folders, those that the command has made, the calls that need no further look, and the uses that were passed on.
+my (%is_folder, %made, %followed, %told, $followed_bytes);
+my (@checks, $check_bytes);
+
+sub is_own { $made{ $_[0] =~ s{/[^/]*\z}{}r } }
+
+sub tell_use {
+  my ($kind, $path) = @_;
+  $on_use->($kind, $path) unless $path =~ $OF_MACHINE || is_own($path) || $told{"$kind $path"}++;
+  return;
+}
+
+sub forget_paths { %is_folder = %followed = () }
+
+# Returns the type of the entry at which the path ends, its path without links, and the names that follow a missing one.
+sub resolve {
+  my ($pid, $path, $follows) = @_;
+  my ($real, $links, @names) = ('', 0, split m{/+}, $path);
+  while (defined(my $name = shift @names)) {
+    next if $name eq '' || $name eq '.';
+    if ($name eq '..') { $real =~ s{/[^/]*\z}{}; next }
+    my $next = $real eq '/proc' && $name =~ /^(?:thread-)?self\z/ ? "/proc/$pid" : "$real/$name";
+    if ($is_folder{$next}) { $real = $next; next }
+    return if $unvisited && $next =~ $unvisited;
+    lstat $next or return $! == $ENOENT ? ('missing', $next, grep { $_ ne '' && $_ ne '.' } @names) : ();
+    return 'file', $next unless -d _ || -l _;
+    my $target = -l _ ? readlink $next : undef;
+    tell_use('passed', $next);
+    if (!defined $target) { $is_folder{ $real = $next } = 1; next }
+    return 'link', $next if !@names && !$follows;
+    return if ++$links > $MAX_LINKS;
+    $real = '' if $target =~ m{^/};
+    unshift @names, split m{/+}, $target;
+  }
+  return 'folder', $real || '/';
+}
+
+# $use is `missing` for a call that needs the entry, and otherwise `created`, `replaced` or `removed`. Returns whether the call may
+# continue, and what `resolve` has found.
+sub use_path {
+  my ($pid, $path, $use, $follows) = @_;
+  my ($type, $real, @rest) = resolve($pid, $path, $follows || $path =~ m{/\.?\z}) or return 1;
+  if ($type eq 'file') {
+    return $real =~ $OF_MACHINE || is_own($real) || $on_file->($use, $real), $type, $real;
+  }
+  return 1, $type, $real if $type ne 'missing' || is_own($real);
+  if (!@rest) { tell_use($use eq 'removed' ? 'missing' : $use, $real); return 1, $type, $real }
+  # A new entry needs only its folder. What follows `..` depends on where the names before it lead.
+  pop @rest if $use eq 'created' || $use eq 'replaced';
+  tell_use('missing', join('/', $real, @rest) =~ s{/\.\.(?:/.*)?\z}{}sr);
+  return 1;
+}
+
+# For the calls that a program repeats. Returns the answer of a handler.
+sub use_once {
+  my ($pid, $path, $use, $follows) = @_;
+  my $key = "$use $follows $path";
+  return if $followed{$key};
+  my ($may, $type) = use_path(@_);
+  return -$ENOENT unless $may;
+  if (($followed_bytes += 300 + 3 * length $key) > $MAX_SEEN_BYTES) { forget_paths(); %told = (); $followed_bytes = 0 }
+  # A path through /proc depends on the caller, and one that fails early may lead further later.
+  $followed{$key} = 1 if $type && $path !~ m{^/(?:proc|dev)/};
+  return;
+}
+
+# The kernel opens the interpreter of a script or of an ELF program by itself.
+sub interpreter_of {
+  open my $file, '<', $_[0] or return;
+  my $read = sub { sysseek $file, $_[0], 0; sysread $file, my $bytes, $_[1]; $bytes . "\0" x ($_[1] - length $bytes) };
+  my $start = $read->(0, 256);
+  return $start =~ m{^#![ \t]*([^ \t\n\0]+)} if $start !~ /^\x7fELF\x02/;
+  my ($headers, $count) = unpack 'x32 Q x16 S', $start;
+  my %offsets = unpack '(L x4 Q x40)*', $read->($headers, 56 * ($count & 0xff));
+  return $offsets{3} ? unpack 'Z*', $read->($offsets{3}, $MAX_PATH) : ();
+}
+
+sub use_program {
+  my ($pid, $path, $depth) = @_;
+  my ($may, $type, $real) = use_path($pid, $path, 'missing', 1);
+  return $may if !$may || $type ne 'file' || $depth > 4 || !-f $real;
+  my ($interpreter) = interpreter_of($real) or return 1;
+  return use_program($pid, $interpreter =~ m{^/} ? $interpreter : "/proc/$pid/cwd/$interpreter", $depth + 1);
+}
+
+# What is moved can later be used under a path that the user's disk does not have, so all of it counts as used now.
+sub use_moved {
+  my ($pid, $path) = @_;
+  my ($may, $type, $real) = use_path($pid, $path, 'missing', 0);
+  return $may, $type if $type ne 'folder' || $made{$real} || $real =~ $OF_MACHINE;
+  tell_use('listed', $real);
+  my @refused = grep { !(use_moved($pid, "$real/$_"))[0] } names($real);
+  return !@refused, $type;
+}
+
+sub open_captured {
+  my ($pid, $path, $flags) = @_;
+  follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
+  my $use = !($flags & $O_CREAT) ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';
+  return use_once($pid, $path, $use, 0 + !($flags & $O_NOFOLLOW || $use eq 'created' && $flags & $O_EXCL));
+}
+
+sub move_captured {
+  my ($pid, $has_folder) = @_;
+  my ($from, @rest) = take_path(@_) or return;
+  my ($to, $flags) = take_path($pid, $has_folder, @rest) or return;
+  my $name = $CALLS[$call_number][2];
+  $flags = 0 if $name ne 'renameat2';
+  my ($may, $type) = use_moved($pid, $from);
+  my $replaces = $name =~ /^rename/ && !$flags && $type eq 'file';
+  my ($may_too, $type_there) = $flags & $EXCHANGES ? use_moved($pid, $to) : use_path($pid, $to, $replaces ? 'replaced' : 'created', 0);
+  forget_paths() if grep { $_ eq 'folder' || $_ eq 'link' } $type, $type_there;
+  return $may && $may_too ? () : -$ENOENT;
+}
+
+my %CAPTURE_HANDLERS = (
+  open => sub { my ($path, $flags) = take_path(@_) or return; open_captured($_[0], $path, $flags) },
+  open_how => sub { my ($path, $how) = take_path(@_) or return; open_captured($_[0], $path, unpack 'Q', read_memory($_[0], $how, 8)) },
+  look => sub {
+    my ($path, @later) = take_path(@_) or return;
+    count_check($_[0], $path);
+    my $at = $FLAGS_AT{ $CALLS[$call_number][2] };
+    return use_once($_[0], $path, 'missing', 0 + !(defined $at && ($at < 0 || $later[$at] & $AT_SYMLINK_NOFOLLOW)));
+  },
+  execute => sub {
+    my ($path) = take_path(@_) or return;
+    note('ran', $path) if in_work($path) && -f $path && $area_bytes{ran} < $AREA_BYTES / 2;
+    return use_program($_[0], $path, 0) ? () : -$ENOENT;
+  },
+  list => sub {
+    my $link = folder_link($_[0], $_[2]);
+    my $folder = readlink $link // return;
+    return if $made{$folder} || $told{"listed $folder"};
+    return tell_use('listed', $folder) unless in_work($folder) && is_python($_[0]);
+    return defined flags_at_start($link) ? tell_use(is_import($_[0], $folder) ? 'imported' : 'listed', $folder) : ();
+  },
+  create => sub {
+    my ($path) = take_path(@_) or return;
+    my (undef, $type, $real) = use_path($_[0], $path, 'created', 0);
+    $made{$real} = 1 if $type eq 'missing' && keys %made < 20_000;
+    return;
+  },
+  symlink => sub {
+    my ($pid, $has_folder, undef, @later) = @_;
+    my ($path) = take_path($pid, $has_folder, @later) or return;
+    use_path($pid, $path, 'created', 0);
+    forget_paths();
+    return;
+  },
+  remove => sub {
+    my ($path) = take_path(@_) or return;
+    my (undef, $type, $real) = use_path($_[0], $path, 'removed', 0);
+    # Only an empty folder can be removed.
+    tell_use('listed', $real) if $type eq 'folder' && !$made{$real};
+    delete $is_folder{$real};
+    forget_paths() if $type eq 'link';
+    return;
+  },
+);
+
+# The first argument is a handler that must also get the renames and links, if there is one.
+sub follow_paths {
+  (my $then, $on_use, $on_file) = @_;
+  $CAPTURE_HANDLERS{move} = sub { my @refusal = move_captured(@_); @refusal || !$then ? $refusal[0] : $then->(@_) };
+  $_->[0] = $CAPTURE_HANDLERS{ $_->[3] } // $_->[0] for grep { $_ } @CALLS;
+}
+
+sub take_checks { map { ('w', $_) } splice @checks }
+
+# For a shard. The agent knows which paths it has provided, and makes the record (../../drivers/process/capture-record.ts).
+sub set_up_checks {
+  my $check = sub {
+    my ($kind, $path) = @_;
+    return if $kind eq 'passed';
+    return $is_bounded = 1 if length $path > 4 * $MAX_PATH || ($check_bytes += $ENTRY_BYTES + length $path) > $MAX_CHECK_BYTES;
+    report(take_checks()) if push(@checks, "$kind\0$path") >= $CHECK_BATCH;
+  };
+  # A stand-in is refused, so that no program takes it for an empty file.
+  my $file = sub {
+    my ($use, $path) = @_;
+    my ($size, $time) = (lstat $path)[7, 9];
+    return 1 if $size || $time != $STAND_IN_TIME || $use eq 'replaced' || $use eq 'removed';
+    tell_use('unsent', $path);
+    return 0;
+  };
+  follow_paths(shift, $check, $file);
+}

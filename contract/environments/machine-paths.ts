@@ -1,0 +1,21 @@
+/** What belongs to the machine. A captured shard has its own machine's, so it is neither sent nor compared. docs/jobs/capture.md lists it. */
+
+const KERNEL_AND_SANDBOX = /^\/(proc|sys|dev|corpgrid|run(?!\/media\/))(\/|$)/;
+const IDENTITY =
+  /^\/(etc\/(passwd|group|hosts|nsswitch\.conf|resolv\.conf|hostname|machine-id|ld\.so\.preload)|var\/lib\/dbus\/machine-id|\.dockerenv)$/;
+const GPU_DRIVER = /\/(lib(cuda(debugger)?|nvcuvid|nvoptix|nvidia-[\w-]+|\w+_nvidia)\.so[\d.]*|nvidia-smi)$|^\/usr\/lib\/wsl(\/|$)/;
+
+export function belongsToMachine(location: string): boolean {
+  return KERNEL_AND_SANDBOX.test(location) || IDENTITY.test(location) || GPU_DRIVER.test(location);
+}
+
+/** The absolute path of an entry of a folder. */
+export function pathIn(folder: string, name: string): string {
+  return folder === '/' ? `/${name}` : `${folder}/${name}`;
+}
+
+/** Equal for a shard and the user's disk if a folder has the same entries in both. */
+export function comparedListing(folder: string, names: Iterable<string>): Uint8Array {
+  const compared = [...names].filter((name) => !belongsToMachine(pathIn(folder, name)));
+  return new TextEncoder().encode(compared.sort().join('/'));
+}

@@ -1,0 +1,111 @@
+import path from 'node:path';
+
+import type { Capture } from '#contract/environments/capture.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import type { SystemTree } from '../installed/system-tree.ts';
+import { packTree } from '../pack/pack-tree.ts';
+import type { Packing } from '../pack/packing.ts';
+import type { FoundFile } from '../pack/walk-files.ts';
+import { bundleLimit } from '../pack/walk-tree.ts';
+import type { CaptureList } from './capture-list.ts';
+import { type CapturedTrees, selectFiles, treesOf } from './captured-tree.ts';
+import type { Difference } from './checked-shard.ts';
+import type { SecretFiles } from './secret-files.ts';
+import { NO_STAND_INS, packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
+import type { UserDisk } from './user-disk.ts';
+
+/** What a job is without its capture, and what does not change between its repairs. */
+export interface CaptureBase {
+  readonly packing: Packing;
+  readonly spec: JobSpec;
+  readonly capture: Capture;
+  /** The inputs outside the working directory. */
+  readonly inputs: readonly string[];
+  readonly secrets: SecretFiles;
+  readonly disk: UserDisk;
+  /** The files that its own bundles have at their local paths, and the folders above them. */
+  readonly sent: ReadonlySet<string>;
+  /** The other paths of those bundles, among which are their links. */
+  readonly others: readonly string[];
+  /** Job files with the URL of a webhook. */
+  readonly unsendable: readonly string[];
+}
+
+/** Call it before anything is captured. */
+export function sentPaths(
+  { treeFiles, times }: Packing,
+  shardFiles: readonly FoundFile[],
+  workdir: string,
+): Pick<CaptureBase, 'sent' | 'others'> {
+  const own = new Set(shardFiles.map(({ location }) => location));
+  const sent = new Set<string>();
+  for (const { path: name, location } of treeFiles.flat()) {
+    const steps = parentsOf(`${location}/`);
+    if (location === path.join(workdir, name) && !steps.some((step) => own.has(step))) for (const step of steps) sent.add(step);
+  }
+  return { sent, others: Array.from(times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !own.has(each)) };
+}
+
+/** The files and names that a list stands for at one moment. */
+export class CapturedFiles {
+  readonly list: CaptureList;
+  readonly tree: SystemTree;
+  readonly standIns: StandIns;
+  readonly trees: CapturedTrees;
+  readonly #base: CaptureBase;
+  readonly #complete: ReadonlySet<string>;
+
+  /** @throws GridError BAD_SPEC, TOO_LARGE */
+  static async select(base: CaptureBase, list: CaptureList): Promise<CapturedFiles> {
+    const { packing, disk, unsendable } = base;
+    packing.step = 'listing the captured files';
+    const isLeftOut = (location: string): boolean => disk.isWrittenByCli(location) || unsendable.includes(location);
+    return new CapturedFiles(base, list, await selectFiles(packing, list, { ...base, isLeftOut }));
+  }
+
+  private constructor(base: CaptureBase, list: CaptureList, tree: SystemTree) {
+    const { packing, spec, capture, sent } = base;
+    this.#base = base;
+    this.list = list;
+    this.tree = tree;
+    // Only a watched command is refused a stand-in, and a session would save one as an empty file.
+    const hasStandIns = spec.watch !== false && spec.publish === undefined;
+    this.standIns = hasStandIns ? selectStandIns(list, tree, { ...base, isCached: spec.cache === true }) : NO_STAND_INS;
+    this.#complete = new Set(this.standIns.complete);
+    this.trees = treesOf(packing, tree, capture, (location) => tree.files.has(location) && sent.has(location));
+    for (const { files, others } of [this.trees.project, this.trees.root]) bundleLimit('the capture')(files.length + others.length, 0);
+  }
+
+  /** Whether a shard with these files would not have this miss. */
+  readonly provides = ({ kind, location, named }: Difference): boolean => {
+    if (kind === 'listing') return this.#complete.has(location);
+    const has = (entry: ReturnType<UserDisk['entryAt']>): boolean =>
+      typeof entry === 'object' && (this.tree.has(entry.real) || this.standIns.entries.get(entry.real) === 'folder');
+    return parentsOf(`${named}/`).every((step) => step === '' || has(this.#base.disk.entryAt(step)));
+  };
+
+  /** The major version of the CUDA runtime that the trial has loaded, or else of those that are sent. */
+  get cuda(): number | undefined {
+    const versionsIn = (locations: readonly string[]): number[] =>
+      locations.flatMap((each) => /\/libcudart(?:-\w+)?\.so\.(\d+)/.exec(each)?.[1] ?? []).map(Number);
+    const versions = [versionsIn(this.list.used), versionsIn([...this.tree.files.keys()])].find(({ length }) => length > 0);
+    return versions && Math.max(...versions);
+  }
+
+  async pack(): Promise<Bundle[]> {
+    const { packing, capture, disk, others } = this.#base;
+    const { project, root } = this.trees;
+    const isEmpty = project.files.length + project.others.length === 0;
+    const inProject = isEmpty ? [] : [await packTree(packing, 'captured files of the project', project)];
+    const absent = this.list.absent.filter((location) => !disk.isWrittenByCli(location)).sort();
+    const links = restoredLinks(new Set([...this.tree.links.keys(), ...others]), capture.workdir);
+    const { length } = packing.locations;
+    const outside = await packTree(packing, 'captured files', root, [packStandIns(packing, this.standIns, { absent, links })]);
+    // No download can overwrite these, and they were checked for secrets.
+    packing.locations.length = length;
+    return [...inProject, { ...outside, readOnly: true }];
+  }
+}

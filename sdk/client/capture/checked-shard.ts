@@ -1,0 +1,28 @@
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+
+/** What check-shards.ts has found. */
+
+export interface Difference {
+  /**
+   * `entry`: the shard lacked it. `listing`: it lacked entries of this folder. `remote`: it is on a network drive, and was not compared.
+   * `beside`: it is beside the original of the shard's own file. `results`: the shard has created the folder of earlier downloads anew.
+   */
+  readonly kind: 'entry' | 'listing' | 'remote' | 'secret' | 'unreadable' | 'beside' | 'results';
+  /** The real path, and the one that the shard has reported, which may lead through links that it lacked. */
+  readonly location: string;
+  readonly named: string;
+}
+
+export interface CheckedShard extends Pick<ShardReport, 'shard' | 'seconds'> {
+  readonly failed: boolean;
+  readonly misses: readonly Difference[];
+  readonly withheld: readonly Difference[];
+  /** Why its record may lack a miss: the subject of an `incomplete` observation, or `unrecorded`. */
+  readonly gap: string | undefined;
+  /** An agent or a client of version 0.4.0 has made it, so its record has no listings. */
+  readonly isPartial: boolean;
+}
+
+export function isMarked({ misses, gap }: CheckedShard): boolean {
+  return misses.length > 0 || gap !== undefined;
+}

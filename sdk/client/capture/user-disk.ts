@@ -1,0 +1,45 @@
+import { type Dirent, readdirSync, realpathSync, type Stats } from 'node:fs';
+
+import { belongsToMachine, pathIn } from '#contract/environments/machine-paths.ts';
+import { isClientRecord } from '#contract/jobs/results-layout.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { type Mounts, mountsOfSystem } from '#runtime/os/mounts.ts';
+import { clientCache } from '#runtime/programs/locations.js';
+
+import { LocalDisk } from '../missed/local-disk.ts';
+import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
+
+/** Sockets, FIFOs and devices belong to the machine. */
+export function isOrdinary(entry: Dirent | Stats): boolean {
+  return entry.isFile() || entry.isDirectory() || entry.isSymbolicLink();
+}
+
+/** The disk whose answers a captured shard must get: all local drives, and those of the project and the home folder. */
+export class UserDisk extends LocalDisk {
+  readonly #written: readonly string[];
+
+  /** @param written the folders and files to which the CLI writes */
+  constructor(workdir: string, home: string, written: readonly string[] = [], mounts: Mounts = mountsOfSystem()) {
+    const own = [workdir, ifPossible(() => realpathSync(home)) ?? home];
+    super(
+      workdir,
+      new Map(Array.from(mounts, ([point, isLocal]) => [point, isLocal || own.some((each) => pathBelow(point, each) !== null)])),
+    );
+    this.#written = [...written.filter((location) => pathBelow(workdir, location)), withRealParent(clientCache('scans'))];
+  }
+
+  /** Whether this path is in the CLI's own results in the project, or in its cache. Neither is captured. */
+  isWrittenByCli(location: string): boolean {
+    return this.#written.some((each) => location === each || location.startsWith(`${each}/`));
+  }
+
+  /** The entries of a real folder that a shard must see. Undefined if it cannot be listed. */
+  entriesIn(folder: string): Dirent[] | undefined {
+    const isCompared = (entry: Dirent, location = pathIn(folder, entry.name)): boolean =>
+      isOrdinary(entry) &&
+      !belongsToMachine(location) &&
+      !isClientRecord(entry.name) &&
+      (!this.isWrittenByCli(location) || this.isWrittenByCli(folder));
+    return ifPossible(() => readdirSync(folder, { withFileTypes: true }))?.filter((entry) => isCompared(entry));
+  }
+}

@@ -1,0 +1,153 @@
+import path from 'node:path';
+
+import fc from 'fast-check';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import { type TreeFiles, writeTree } from '#tests/support/environments.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { installRelease } from '#tests/support/release.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+/** Generated home folders and programs, each run here and with `--capture`, while the disk changes between the runs. */
+
+const HOMES = Number(process.env['TEST_CAPTURE_HOMES'] ?? 6);
+const SHARDS = 3;
+const LONG = { timeout: 3_600_000 };
+
+/** The project, its parent, hidden and ignored folders, caches, and a folder with a module. */
+const FOLDERS = [
+  'project',
+  'project/data',
+  'project/build',
+  'project/.git',
+  'project/.cache',
+  '.',
+  'data',
+  'data/sub',
+  '.cache/tool',
+  '.config',
+  'lib',
+];
+const folder = fc.constantFrom(...FOLDERS);
+const file = fc.tuple(folder, fc.constantFrom('a.csv', 'b.csv', 'README', '.hidden', 'tool', 'm.py')).map((names) => path.join(...names));
+const link = fc.tuple(folder, fc.constantFrom('link', '.link')).map((names) => path.join(...names));
+const anyPath = fc.oneof(
+  file,
+  link,
+  folder,
+  link.map((name) => `${name}/a.csv`),
+  link.map((name) => `${name}/../b.csv`),
+);
+
+const contentsOf = (name: string, n: number): string =>
+  name.endsWith('tool') ? `#!/bin/sh\necho tool ${n}\n` : name.endsWith('.py') ? `print("module ${n}")\n` : `text ${n}\n`;
+
+/** Shell text that changes the disk, with paths from the home folder. */
+const change = fc.oneof(
+  fc
+    .tuple(file, fc.nat(999))
+    .map(
+      ([name, n]) =>
+        `mkdir -p ${path.dirname(name)}; rm -rf ${name}; printf '${contentsOf(name, n)}' > ${name}; ${name.endsWith('tool') ? `chmod +x ${name}` : ''}`,
+    ),
+  fc.tuple(link, fc.oneof(file, folder), fc.boolean()).map(([name, target, isAbsolute]) => {
+    const text = isAbsolute ? `~/${target}` : path.relative(path.dirname(name), target) || '.';
+    return `mkdir -p ${path.dirname(name)}; ln -sfn ${text} ${name}`;
+  }),
+);
+const laterChange = fc.oneof(
+  change,
+  fc.oneof(file, link).map((name) => `rm -f ${name}`),
+  fc.tuple(file, file).map(([a, b]) => `mv ${a} ${b}`),
+);
+
+const spelled = (name: fc.Arbitrary<string>): fc.Arbitrary<string> =>
+  fc.tuple(fc.constantFrom('~/', '../'), name).map((parts) => parts.join(''));
+const using = (name: fc.Arbitrary<string>, ...templates: string[]): fc.Arbitrary<string> =>
+  fc.tuple(fc.constantFrom(...templates), spelled(name)).map(([template, word]) => template.replaceAll('@', word));
+
+const step = fc.oneof(
+  using(anyPath, 'cat @', 'test -e @', 'test -f @', 'test -d @', 'test -L @', 'readlink @', 'realpath -e @', 'wc -c < @'),
+  using(
+    fc.oneof(folder, link),
+    'ls -A @/',
+    'ls -AF @/',
+    'echo @/*.csv',
+    'cat @/*.csv',
+    'find @/ -maxdepth 1 -type f | sort',
+    '(cd @ && pwd -P)',
+  ),
+  using(folder, 'PYTHONPATH=@ python3 -B -c "import m"', 'PATH=@:$PATH tool', 'mkdir @', 'rmdir @', 'true > @/new'),
+  using(
+    file,
+    '@',
+    'test -s @',
+    'echo more >> @ && cat @',
+    'echo new > @ && cat @',
+    '(set -C; : > @)',
+    'unlink @',
+    'mv @ @.old && cat @.old',
+    'ln -s @ own && cat own',
+  ),
+  using(fc.constantFrom('data/sub', 'project/build', 'project/data'), 'find @ | sort', 'mv @ @.old && cat @.old/*'),
+);
+
+const scenario = fc.record({
+  start: fc.array(change, { minLength: 30, maxLength: 40 }),
+  shards: fc.array(fc.array(step, { minLength: 8, maxLength: 12 }), { minLength: SHARDS, maxLength: SHARDS }),
+  changes: fc.array(fc.array(laterChange, { minLength: 4, maxLength: 8 }), { minLength: 2, maxLength: 2 }),
+});
+type Scenario = typeof scenario extends fc.Arbitrary<infer Value> ? Value : never;
+
+/** Files that a shard has written are not returned, which needs a warning. */
+const OF_WRITES = /the command (wrote|deleted)/;
+
+/** Yields each run beside its local control. */
+async function* runsOf({ start, shards, changes }: Scenario, grid: Grid, programs?: string) {
+  const program = (steps: readonly string[]): string => steps.map((each) => `{ ${each}; } 2>/dev/null; echo "$?"\n`).join('');
+  const files: TreeFiles = {
+    // The CLI refuses a command that reads most of a home folder.
+    ...Object.fromEntries(Array.from({ length: 25 }, (_, n) => [`other-${n}`, null])),
+    'project/.gitignore': 'build/\n*.py\n',
+    ...Object.fromEntries(shards.map((steps, n) => [`project/${n}.sh`, program(steps)])),
+  };
+  const { shell } = await capturedHome(files, grid, programs);
+  for (const edits of [start, ...changes]) {
+    await shell(`set +e; cd; ${edits.join('\n')}`);
+    const each = 'cd ~/project; sh $n.sh; cd /; rm -rf ~; cp -a $HOME.kept ~';
+    const local = await shell(`cp -a ~ $HOME.kept; for n in $(seq 0 ${SHARDS - 1}); do ${each}; done; rm -rf $HOME.kept`);
+    expect(local.code, local.stderr).toBe(0);
+    const run = await shell(`corpgrid run --capture --array 0-${SHARDS - 1} -- sh {index}.sh`);
+    yield { ...run, local: local.stdout, warnings: run.warnings.filter((text) => !OF_WRITES.test(text)) };
+  }
+}
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await untilPresent(grid, [(await grid.startAgent('desk', { slots: 2 })).device]);
+});
+afterAll(() => grid.end());
+
+it('every captured run prints what the local run prints, without a warning', LONG, async () => {
+  const property = fc.asyncProperty(scenario, async (generated) => {
+    for await (const { code, stdout, warnings, local, stderr } of runsOf(generated, grid))
+      expect({ code, stdout, warnings }, stderr).toEqual({ code: 0, stdout: local, warnings: [] });
+  });
+  await fc.assert(property, { numRuns: HOMES, endOnFailure: true });
+});
+
+it('the same cases find a wrong result without a warning in version 0.4.0', LONG, async () => {
+  const program = installRelease('a21b99013');
+  const released = await startGrid({ program });
+  onTestFinished(() => released.end());
+  await untilPresent(released, [(await released.startAgent('desk', { program, slots: 2 })).device]);
+  const programs = await temporaryFolder('programs');
+  writeTree(programs, { corpgrid: `#!/bin/sh\nexec ${process.execPath} ${program} "$@"\n` });
+  for (const generated of fc.sample(scenario, { numRuns: 20, seed: 1 }))
+    for await (const { code, stdout, warnings, local } of runsOf(generated, released, programs))
+      if (code === 0 && warnings.length === 0 && stdout !== local) return expect(stdout).not.toBe(local);
+  expect.unreachable('version 0.4.0 has kept the rule');
+});
