@@ -115,8 +115,30 @@ it('sends the user’s own file in the results folder, and names a folder of dow
 it.for(['../store/*.txt', 'data/*.txt'])('warns if a shard of --each %s lacks what is beside the original of its file', async (pattern) => {
   const { shell } = await home({ 'store/a.txt': '', 'store/a.txt.idx': '', 'project/data/b.txt': '-> ../../store/a.txt' });
   const run = (suffix: string) => shell(`corpgrid run --capture --each '${pattern}' -- sh -c 'cat $(realpath {file}).${suffix}; true'`);
-  expect((await run('idx')).warnings).toEqual([expect.stringContaining('did not find ~/store/a.txt.idx beside')]);
+  expect((await run('idx')).warnings).toEqual([expect.stringContaining('lacked ~/store/a.txt.idx beside')]);
   expect((await run('other')).warnings).toEqual([]);
+});
+
+it.for([
+  ["'../store/*/x'", 'ls $(dirname {file})', 'lacked ~/store/a beside'],
+  ["'../store/*/x'", 'cat $(dirname {file})/../meta', 'lacked ~/store/meta beside'],
+  ["'s/*/'", 'realpath {file}/ref', 'no link that leads out of their folders (s/a/ref)'],
+])('--each %s with `%s` warns that the shard %s', async ([pattern, script, text]) => {
+  const { shell } = await home({ 'store/a/x': '', 'store/a/y': '', 'store/meta': '', 'project/s/a/ref': '-> ../../../store/meta' });
+  expect((await shell(`corpgrid run --capture --each ${pattern} -- sh -c '${script}; true'`)).warnings).toEqual([
+    expect.stringContaining(text),
+  ]);
+});
+
+it('--cache warns of a script outside the project that reads the times of files', async () => {
+  const { shell } = await home({ 'bin/newest.sh': 'ls -t', 'project/a': '' });
+  expect((await shell('corpgrid run --capture --cache -- sh ../bin/newest.sh')).warnings).toEqual([expect.stringContaining('ls -t')]);
+});
+
+it('a second step reads the download of the first', async () => {
+  const { shell } = await home({});
+  await shell("corpgrid run --capture --array 0-1 --output 'o*' -- sh -c 'echo {index} > o{index}'");
+  expect(await shell("corpgrid run --capture -- sh -c 'cat results/o*'")).toMatchObject({ stdout: lines(2), warnings: [] });
 });
 
 it('--each below a link to a folder gives no warning', async () => {

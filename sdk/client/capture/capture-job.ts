@@ -20,6 +20,7 @@ import { shortPath, summaryOf } from './capture-summary.ts';
 import { type CaptureBase, CapturedFiles, sentPaths } from './captured-files.ts';
 import type { CheckedShard } from './checked-shard.ts';
 import { chooseRepair } from './choose-repair.ts';
+import { INSTEAD_OF_EACH } from './describe-checks.ts';
 import { besideOriginal, type MovedFile, movedFile } from './moved-files.ts';
 import { outputPatternOf } from './outer-outputs.ts';
 import { ownResults } from './own-results.ts';
@@ -138,6 +139,10 @@ class JobCapture implements Capturing {
       unsendable: stillOut.flatMap((entry) => (entry.reason.includes('webhook') ? path.join(capture.workdir, entry.path) : [])),
       shardFiles,
     };
+    base.disk.treatAsInputs([
+      ...(this.#earlier?.listed ?? []),
+      ...(this.#earlier?.used ?? []).filter((each) => !outFolders.includes(each)),
+    ]);
     let files = await CapturedFiles.select(base, await this.#currentList(base));
     const { list, tree } = files;
     const usedSecrets = [...list.withheld, ...tree.refused.keys()].filter(
@@ -147,6 +152,8 @@ class JobCapture implements Capturing {
     for (const [name, value] of Object.entries(variables))
       if (/(?<!\$)\{\w+\}/.test(value))
         packing.warnings.push(`the value of ${name} has braces, which shards take for a placeholder if the job has that name`);
+    if (packing.outerLinks.length > 0)
+      packing.warnings.push(`shards get no link that leads out of their folders (${listed(packing.outerLinks)}), ${INSTEAD_OF_EACH}`);
     await this.#confirm(files);
     const moved = shardFiles.flatMap((_, shard) => (movedFileOf(base, shard) === undefined ? [] : (shardFiles[shard]?.path ?? [])));
     if (moved.length > 0) this.#host.note(`note: shards get copies of ${listed(moved)}, whose originals have other real paths`);
@@ -156,7 +163,7 @@ class JobCapture implements Capturing {
     return {
       bundles: await files.pack(),
       changes: { env, constraints },
-      outFolders,
+      outFolders: [...base.disk.written],
       repair: async (marked, signal) => {
         const before = files;
         const tryShard = async (shard: CheckedShard, missed: readonly string[]): Promise<CapturedFiles['provides']> => {
@@ -223,9 +230,11 @@ class JobCapture implements Capturing {
     const { packing, spec, capture, sent } = base;
     const triedAt = Date.now();
     const objects = packing.parts.flatMap((part) => part.objects);
-    const all = await this.#host.tryShard({ spec, objects }, { shard, seconds, named: this.#named }, base.signal);
-    // Each shard brings its own file or folder.
+    // Each shard brings its own file or folder, with any secrets in it.
     const own = ownFileOf(base, shard);
+    const named = own === undefined ? this.#named : [...this.#named, own.location, `${own.location}/`];
+    const all = await this.#host.tryShard({ spec, objects }, { shard, seconds, named }, base.signal);
+    base.disk.treatAsInputs([...all.files, ...all.listed]);
     const moved = movedFileOf(base, shard);
     const shared = (locations: readonly string[]): readonly string[] =>
       own === undefined ? locations : locations.filter((location) => pathBelow(path.join(capture.workdir, own.path), location) === null);

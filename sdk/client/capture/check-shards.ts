@@ -81,14 +81,14 @@ export class ShardChecker {
 
   /** No repair can put these where the shard looks for them. */
   #beside(shard: number, observations: readonly Observation[]): Difference[] {
-    const missing = observations.flatMap(([kind, subject]) => (kind === 'missing' ? subject : []));
-    const name = missing.length === 0 ? undefined : this.#origin.shardFiles[shard];
+    const lookups = observations.filter(([kind]) => kind === 'missing' || kind === 'listing');
+    const name = lookups.length === 0 ? undefined : this.#origin.shardFiles[shard];
     if (name === undefined) return [];
     const placed = path.join(this.#origin.root, name);
     const moved = movedFile(placed, this.#originals.get(name) ?? placed);
-    return missing.flatMap((named): Difference[] => {
-      const location = moved && besideOriginal(moved, named);
-      const isMissed = location !== undefined && this.disk.find(location) !== undefined && this.disk.find(named) === undefined;
+    return lookups.flatMap(([kind, named, detail]): Difference[] => {
+      const location = moved && this.disk.find(named) === undefined ? besideOriginal(moved, named) : undefined;
+      const isMissed = location !== undefined && this.#differenceOf([kind, location, detail]) !== undefined;
       return isMissed ? [{ kind: 'beside', location, named }] : [];
     });
   }

@@ -25,14 +25,15 @@ const GAPS: Readonly<Record<string, string>> = {
   unrecorded: 'was not watched, or a restart lost the record',
 };
 
+export const INSTEAD_OF_EACH = 'so the results may differ from a local run. Put the paths into a table, instead of using --each';
+
 const MISSES = {
   entry: (names: string) => `looked for ${names}, which the capture lacks`,
   listing: (names: string) => `listed ${names} without some entries`,
   remote: (names: string) => `did not find ${names} on a network drive, which is not compared`,
   secret: (names: string) =>
     `tried to read ${names}, which was withheld because it looks secret. If the program needs credentials, use --secret`,
-  beside: (names: string) =>
-    `did not find ${names} beside the copy of its file, so the results may differ from a local run. Put the paths into a table, instead of using --each`,
+  beside: (names: string) => `lacked ${names} beside the copy of its file, ${INSTEAD_OF_EACH}`,
   results: (names: string) => `created ${names} anew, without the results of earlier jobs that you have there`,
   unreadable: (names: string) => `looked for ${names}, which you may not read, and which was not sent`,
 };

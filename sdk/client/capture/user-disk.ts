@@ -8,6 +8,9 @@ import { clientCache } from '#runtime/programs/locations.js';
 
 import { LocalDisk } from '../missed/local-disk.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
+import { isFolder } from '../pack/walk-files.ts';
+
+const SCANS = withRealParent(clientCache('scans'));
 
 /** Sockets, FIFOs and devices belong to the machine. */
 export function isOrdinary(entry: Dirent | Stats): boolean {
@@ -16,7 +19,7 @@ export function isOrdinary(entry: Dirent | Stats): boolean {
 
 /** The disk whose answers a captured shard must get: all local drives, and those of the project and the home folder. */
 export class UserDisk extends LocalDisk {
-  readonly #written: readonly string[];
+  #written: readonly string[];
 
   /** @param written the folders and files to which the CLI writes */
   constructor(workdir: string, home: string, written: readonly string[] = [], mounts: Mounts = mountsOfSystem()) {
@@ -25,12 +28,22 @@ export class UserDisk extends LocalDisk {
       workdir,
       new Map(Array.from(mounts, ([point, isLocal]) => [point, isLocal || own.some((each) => pathBelow(point, each) !== null)])),
     );
-    this.#written = [...written.filter((location) => pathBelow(workdir, location)), withRealParent(clientCache('scans'))];
+    this.#written = [...written.filter((location) => pathBelow(workdir, location)), SCANS];
   }
 
   /** Whether this path is in the CLI's own results in the project, or in its cache. Neither is captured. */
   isWrittenByCli(location: string): boolean {
     return this.#written.some((each) => location === each || location.startsWith(`${each}/`));
+  }
+
+  get written(): readonly string[] {
+    return this.#written;
+  }
+
+  /** Earlier results that a trial has read or listed are the program's input, like any other file. */
+  treatAsInputs(locations: readonly string[]): void {
+    const isUsed = (each: string): boolean => isFolder(each) && locations.some((location) => `${location}/`.startsWith(`${each}/`));
+    this.#written = this.#written.filter((each) => each === SCANS || !isUsed(each));
   }
 
   /** The entries of a real folder that a shard must see. Undefined if it cannot be listed. */

@@ -83,10 +83,11 @@ export function userSettings(workdir: string, { env = {}, secrets = [], network 
       tooLarge.push(name);
     else unusual.push([name, value]);
   }
-  const { PWD = workdir } = local;
+  const { PWD = workdir, TMPDIR = '/tmp' } = local;
   const reasons = [
     ['looks secret; --secret gives a job one', withheld],
     ['is too large; define it in the script', tooLarge],
+    ['names a folder of this machine; shards use /tmp', TMPDIR === '/tmp' || 'TMPDIR' in env ? [] : ['TMPDIR']],
     ['leads through a link; shards get the real path', PWD !== workdir && ifPossible(() => realpathSync(PWD)) === workdir ? ['PWD'] : []],
   ] as const;
   return {

@@ -61,11 +61,14 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const reviewed = { packing, job, root, sent: new Set([...packing.locations, ...shardFiles.map(({ location }) => location)]) };
   const commands = isFolder(root) ? commandsOf(job.run) : [];
   const scripts = commands.flatMap((words) => scriptOf(reviewed, words) ?? []);
-  const text = [...templatesOf(job).slice(0, MAX_WORDS), ...scripts.map(({ start }) => start)].join('\n');
-  packing.timeReader = TIME_READER.exec(text.replaceAll(/^\s*#.*/gm, ''))?.[0].replace(/\s+/, ' ');
-  const isForLinux = job.constraints?.os?.includes('win32') !== true;
   // A captured command has its user's files and settings.
   const isCaptured = job.environment !== false && job.environment?.capture === true;
+  const started = isCaptured
+    ? commands.flatMap((words) => scriptOf({ root }, words) ?? []).filter(({ start }) => !start.includes('\0'))
+    : scripts;
+  const text = [...templatesOf(job).slice(0, MAX_WORDS), ...started.map(({ start }) => start)].join('\n');
+  packing.timeReader = TIME_READER.exec(text.replaceAll(/^\s*#.*/gm, ''))?.[0].replace(/\s+/, ' ');
+  const isForLinux = job.constraints?.os?.includes('win32') !== true;
   const ofSyntax = [
     ...values,
     ...(isForLinux

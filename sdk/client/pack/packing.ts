@@ -137,6 +137,8 @@ export class Packing {
   readonly options: PackOptions;
   readonly parts: PackedPart[] = [];
   readonly leftOut: LeftOut[] = [];
+  /** The links that lead out of a shard's folder. It gets a copy of such a file, and nothing for such a folder. */
+  readonly outerLinks: string[] = [];
   readonly warnings: string[] = [];
   /** The inputs outside the working directory that a shard also has at their relative paths, such as `../data`. */
   readonly outerInputs: OuterInput[] = [];

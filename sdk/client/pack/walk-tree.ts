@@ -91,6 +91,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
       keepTime(prefix + name, lstatSync(location).mtimeMs);
       return null;
     }
+    if (isLink && rules.followsOuterLinks === true) packing.outerLinks.push(prefix + name);
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
     if (file === null) return isLink ? 'is a symbolic link that leads out of the folder' : REASONS.special;
     if (rules.withholds?.(location) === true) return null;
