@@ -32,7 +32,7 @@ async function disk() {
     alias: '-> data',
     'nfs/there': '',
   });
-  const origin = { root: `${top}/p`, folder: `${top}/p`, outFolders: [`${top}/p/results`], packedAt: 0 };
+  const origin = { root: `${top}/p`, folder: `${top}/p`, outFolders: [`${top}/p/results`], shardFiles: [], moved: [], packedAt: 0 };
   const checker = new ShardChecker(origin, top, new Map([[`${top}/nfs`, false]]));
   const recordOf = (lines: readonly string[], device = 'a') => ({
     device,
