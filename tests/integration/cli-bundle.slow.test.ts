@@ -88,7 +88,9 @@ it.each(SERVER_COMMANDS)('can evaluate each chunk of the bundle of `%s` on its o
   const code = findBundle(server, true)?.code ?? expect.unreachable('the bundle could not be built');
   const script = `const [chunks, { pathToFileURL }] = [eval(fs.readFileSync(0, 'latin1')), require('node:url')];
     const metaOf = (name) => ({ url: pathToFileURL(name).href, filename: path.resolve(name), dirname: path.resolve(name, '..') });
-    for (const first of Object.keys(chunks).filter((name) => !name.includes('optional-peer-dep'))) {
+    // The stub of an optional package that is not installed only throws, as its import would.
+    const isStub = (text) => text.length < 1000 && text.includes('Could not resolve');
+    for (const first of Object.keys(chunks).filter((name) => !isStub(String(chunks[name])))) {
       const loaded = new Map();
       const load = (name) => (!loaded.has(name) && chunks[name]?.(loaded.set(name, {}).get(name), load, metaOf), loaded.get(name) ?? require(name));
       load(first);

@@ -5,6 +5,7 @@ import { charge } from '#actors/placement/fleet-node.ts';
 import { roomBlock, eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import type { AttemptSpec, Gpu } from '#contract/agent/agent-link.ts';
 import { gpuTraitsOf } from '#contract/agent/gpu-choice.ts';
+import { captureVariable } from '#contract/environments/capture.ts';
 import { cudaOfImage, cudaOfLock } from '#contract/environments/cuda-version.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { UNPOOLED } from '#contract/pools/pool-rules.ts';
@@ -120,6 +121,12 @@ describe('the GPU of a command', () => {
   it('must be NVIDIA’s for an image that is built on NVIDIA’s', () => {
     const images = [{ CUDA_VERSION: '12.4.1' }, { CUDA_VERSION: '' }, { ROCM_VERSION: '6.2' }];
     expect(images.map(cudaOfImage)).toEqual([12, undefined, undefined]);
+  });
+
+  it('must be NVIDIA’s, with a fitting driver, for a captured CUDA runtime', () => {
+    const env = (cuda?: number) => captureVariable({ workdir: '/home/a/p', home: '/home/a', user: 'a', stackBytes: null, cuda });
+    const demands = [undefined, 13].map((cuda) => job('j', { kind: 'process', resources: { gpu: {} }, env: env(cuda) } as object).demand);
+    expect(demands).toMatchObject([{ backend: null }, { backend: 'cuda', minDriver: 580 }]);
   });
 
   it('is not one of an agent of version 0.2.0 in the grade "own"', () => {
