@@ -20,11 +20,13 @@ export async function capturedHome(files: TreeFiles, grid: Grid, programs = `${R
     const child = spawn('bash', ['-ec', script], { cwd: `${HOME}/project`, env, stdio: ['ignore', 'pipe', 'pipe'] });
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
     const trials = stderr.match(/^trying shard/gm)?.length ?? 0;
+    const warnings: string[] = stderr.match(/^ *warning: .*/gm) ?? [];
     return {
       code: child.exitCode,
       stdout,
       stderr,
-      warnings: stderr.match(/^ *warning: .*/gm) ?? [],
+      // The summary repeats, with an indent, what was printed while the job ran.
+      warnings: warnings.filter((line) => !line.startsWith(' ') || !warnings.includes(line.trimStart())),
       trials,
       hasTried: trials > 0,
       /** The submitted job, and then its repairs. */
