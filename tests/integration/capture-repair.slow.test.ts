@@ -102,12 +102,12 @@ it('a job that uses marked results has their warning', async () => {
   expect(warnings).toEqual([expect.stringMatching(/whose results this job uses, shard 1 looked for ~\/lib\/1/)]);
 });
 
-it('sends the user’s own file in the results folder, and names a folder of downloads that a shard makes anew', async () => {
+it('sends the user’s own file in the results folder, and names a folder of downloads that a shard creates again', async () => {
   const { shell } = await home({});
   const run = (script: string) =>
     shell(`corpgrid run --capture --output out -- sh -c 'mkdir -p results; (${script}) > out; true'; cat results/out`);
   await run('echo 1');
-  expect((await run('echo 2')).stderr).toContain('note: shard 0 created results anew');
+  expect((await run('echo 2')).stderr).toContain('note: shard 0 created results as a new folder');
   await shell('echo 41 > results/baseline');
   expect(await run('cat results/baseline')).toMatchObject({ stdout: expect.stringMatching(/41\n$/), warnings: [] });
 });

@@ -5,7 +5,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 export interface Difference {
   /**
    * `entry`: the shard lacked it. `listing`: it lacked entries of this folder. `remote`: it is on a network drive, and was not compared.
-   * `beside`: it is beside the original of the shard's own file. `results`: the shard has created the folder of earlier downloads anew.
+   * `beside`: it is beside the original of the shard's own file. `results`: the shard has created a folder in which the user has earlier downloads.
    */
   readonly kind: 'entry' | 'listing' | 'remote' | 'secret' | 'unreadable' | 'beside' | 'results';
   /** The real path, and the one that the shard has reported, which may lead through links that it lacked. */

@@ -34,7 +34,7 @@ const MISSES = {
   secret: (names: string) =>
     `tried to read ${names}, which was withheld because it looks secret. If the program needs credentials, use --secret`,
   beside: (names: string) => `lacked ${names} beside the copy of its file, ${INSTEAD_OF_EACH}`,
-  results: (names: string) => `created ${names} anew, without the results of earlier jobs that you have there`,
+  results: (names: string) => `created ${names} as a new folder, without the results of earlier jobs that you have there`,
   unreadable: (names: string) => `looked for ${names}, which you may not read, and which was not sent`,
 };
 
