@@ -118,8 +118,6 @@ export interface CapturedFiles {
   readonly folders: readonly string[];
   /** By their paths from the root. */
   readonly entries: ReadonlyMap<string, WorkEntry>;
-  /** The paths of the links among them that have other targets in `folders`. */
-  readonly restoredLinks: readonly string[];
   /** The machine has no overlays. Otherwise the files must be prepared like those of `TreeOptions.overlay`. */
   readonly isCopied: boolean;
   /** The sandbox refuses stand-ins, and observes as calls/capture.pl does. It needs `TreeOptions.isWatched`. */

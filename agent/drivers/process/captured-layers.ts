@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { SHARED_FOLDERS_PATH, STAND_IN_TIME } from '#agent/sandbox/process-tree.ts';
+import { SHARED_FOLDERS_PATH, STAND_IN_TIME, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { type Capture, CAPTURE_INDEX, CAPTURED_ROOT, CaptureIndex, isCapturedRoot, STAND_INS } from '#contract/environments/capture.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -23,6 +23,8 @@ export interface CapturedRoot {
   readonly standIns: readonly Layer[];
   /** The links in the working directory that its own bundles cannot have. */
   readonly links: Layer;
+  /** The working directory itself, with its time. */
+  readonly workFolder: WorkEntry;
   /** Present if the command is checked. */
   readonly known: Readonly<Record<'complete' | 'importable' | 'absent', ReadonlySet<string>>> | undefined;
 }
@@ -96,6 +98,7 @@ function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatch
     restoredLinks: files.entries.flatMap(({ type, path: name }) => (type === 'link' && isRestored(`/${name}`) ? name : [])),
     standIns: standInsBelow(workdir),
     links: withTargets({ ...inWork, entries: [...inWork.entries, ...restored].filter(({ type }) => type === 'link') }, workdir),
+    workFolder: { kind: 'folder', path: '.', time: given.timeOf?.(CAPTURED_ROOT + workdir) },
     known:
       index && isWatched
         ? { complete: new Set(index.complete), importable: new Set(index.importable), absent: new Set(index.absent) }

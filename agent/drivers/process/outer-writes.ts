@@ -1,12 +1,10 @@
 import { lstatSync, readdirSync } from 'node:fs';
 
-import { GENERATED_ETC, hasTime } from '#agent/sandbox/process-tree.ts';
+import { GENERATED_ETC } from '#agent/sandbox/process-tree.ts';
 import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
-
-import type { WorkPlan } from './working-directory.ts';
 
 /** Finds the visible files that a captured command has left outside its working directory and outside temporary folders. */
 
@@ -19,7 +17,12 @@ export function leadsToUser({ home, workdir }: Capture, location: string): boole
 }
 
 /** Returns the absolute paths of those that no pattern collects. It follows no link. @param outside `TreeFiles.outside` */
-export async function outerWrites(outside: string, given: WorkPlan, capture: Capture, patterns: readonly string[]): Promise<string[]> {
+export async function outerWrites(
+  outside: string,
+  isInput: (location: string, mtimeMs: number) => boolean,
+  capture: Capture,
+  patterns: readonly string[],
+): Promise<string[]> {
   const isDeclared = declaredBy(capture.hasOuterOutputs ? patterns.filter((pattern) => pattern.startsWith(`${OUTER_OUTPUTS}/`)) : []);
   const written: string[] = [];
   const folders = [''];
@@ -31,8 +34,7 @@ export async function outerWrites(outside: string, given: WorkPlan, capture: Cap
       if (entry.isDirectory()) folders.push(location);
       if (!entry.isFile() || GENERATED_ETC.some((name) => location === `/etc/${name}`)) continue;
       await shareEventLoop();
-      const original = given.entries.get(location.slice(1));
-      const isUnchanged = original !== undefined && hasTime(ifPossible(() => lstatSync(outside + location).mtimeMs) ?? NaN, original.time);
+      const isUnchanged = isInput(location, ifPossible(() => lstatSync(outside + location).mtimeMs) ?? NaN);
       if (!isUnchanged && !isDeclared(OUTER_OUTPUTS + location) && written.push(location) >= MAX_FOUND_FILES) return written;
     }
   }

@@ -12,6 +12,7 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
+import { LinkLayers } from './link-layers.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { outerTreesOf } from './outer-inputs.ts';
@@ -67,8 +68,10 @@ interface OpenSandbox extends Pick<BorrowedSandbox, 'copied'> {
   readonly oomKills: OomKills | null;
 }
 
-function filesOf({ layers, plan, restoredLinks, known }: CapturedLayers, isCopied: boolean): CapturedFiles {
-  return { folders: layers.map(({ folder }) => folder), entries: plan.entries, restoredLinks, isCopied, isChecked: known !== undefined };
+/** @param links the folder of the layer of links, which only an overlay needs */
+function filesOf({ layers, plan, known }: CapturedLayers, links: string | undefined): CapturedFiles {
+  const folders = [...layers.map(({ folder }) => folder), ...(links === undefined ? [] : [links])];
+  return { folders, entries: plan.entries, isCopied: links === undefined, isChecked: known !== undefined };
 }
 
 export function createSandboxPool({
@@ -83,6 +86,7 @@ export function createSandboxPool({
   const idle = new Map<OpenSandbox, Cancellable>();
   const closing = new Set<Promise<void>>();
   const room = new CopyRoom(trialFolder);
+  const linkLayers = new LinkLayers(trialFolder, sandbox.overlays?.owner);
   /** A machine may have more slots than cores. Its shards then end in waves, which must not close the sandboxes of the next wave. */
   let maxIdle = MAX_IDLE_SANDBOXES;
   const lent = new Set<OpenSandbox>();
@@ -190,8 +194,16 @@ export function createSandboxPool({
     const isCopied = !(await hasOverlays());
     if (!isCopied) await prepareOverlay([bundle], sandbox.overlays?.owner);
     const copied = isCopied ? await room.reserve(plan) : undefined;
-    const opened = await open(needs, work, planLayers(work), null, { ...capture, files: filesOf(captured, isCopied) }).finally(copied);
-    return { ...lend(opened, planLayers([links]), false), captured, ...(isCopied && { copiedRoot: plan }) };
+    const linkLayer = isCopied ? undefined : await linkLayers.acquire(captured);
+    try {
+      const root = { ...capture, files: filesOf(captured, linkLayer?.folder) };
+      const borrowed = lend(await open(needs, work, planLayers(work), null, root).finally(copied), planLayers([links]), false);
+      const release: BorrowedSandbox['release'] = (how) => borrowed.release(how).finally(() => linkLayer?.release());
+      return { ...borrowed, release, captured, ...(isCopied && { copiedRoot: plan }) };
+    } catch (error) {
+      linkLayer?.release();
+      throw error;
+    }
   }
 
   return {
@@ -215,9 +227,10 @@ export function createSandboxPool({
       return lend(warm, own, true);
     },
     closeIdle,
-    close() {
+    async close() {
       isClosed = true;
-      return closeIdle();
+      await closeIdle();
+      await linkLayers.removeUnused();
     },
   };
 }

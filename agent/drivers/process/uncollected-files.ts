@@ -58,13 +58,17 @@ function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
 async function outerWarnings(borrowed: BorrowedSandbox, { outputs = [] }: PreparedProcess, capture: Capture): Promise<ShardWarning[]> {
   const { tree, captured, shared } = borrowed;
   const { outside } = tree.files();
-  const found = outside && captured ? await outerWrites(outside, captured.plan, capture, outputs) : [];
-  const moved = found.length === 0 ? [] : [...shared.entries.values()].filter((entry) => isBelowLink(borrowed, entry.path));
-  const byName = Map.groupBy(moved, (entry) => path.posix.basename(entry.path));
-  const isInput = (name: string): boolean =>
-    byName.get(path.posix.basename(name))?.some(({ time }) => hasTime(ifPossible(() => lstatSync(outside + name).mtimeMs) ?? NaN, time)) ===
-    true;
-  const names = found.filter((name) => !isInput(name));
+  let movedByName: Map<string, WorkEntry[]> | undefined;
+  function isInput(location: string, mtimeMs: number): boolean {
+    const original = captured?.plan.entries.get(location.slice(1));
+    if (original !== undefined && hasTime(mtimeMs, original.time)) return true;
+    movedByName ??= Map.groupBy(
+      [...shared.entries.values()].filter((entry) => isBelowLink(borrowed, entry.path)),
+      (entry) => path.posix.basename(entry.path),
+    );
+    return movedByName.get(path.posix.basename(location))?.some(({ time }) => hasTime(mtimeMs, time)) === true;
+  }
+  const names = outside && captured ? await outerWrites(outside, isInput, capture, outputs) : [];
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
   const text = `the command wrote ${listOf(names)} outside the working directory, where a shard’s files are discarded. Add ${flags.join(' ')}`;

@@ -5,7 +5,6 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { RESERVED_PATH } from '#contract/environments/capture.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { type CapturedFiles, secondsOf, SHARED_FOLDERS_PATH, type TreeOptions, type WorkEntry } from '../process-tree.ts';
@@ -58,7 +57,7 @@ export function overlayOptions(lower: readonly string[], upper: string, state: s
  */
 export async function planCapturedRoot(
   workdir: string,
-  { folders: layers, entries, restoredLinks, isCopied }: CapturedFiles,
+  { folders: layers, entries, isCopied }: CapturedFiles,
   { stage, work, etc, owner }: RootFolders,
   { gpus, sharedFolders = [] }: TreeOptions,
 ): Promise<RootPlan> {
@@ -94,9 +93,8 @@ export async function planCapturedRoot(
     (name) => name.lastIndexOf('/') === 0 && isFree(name),
   );
   const isReplaced = (name: string): boolean => name.startsWith('etc/') && Object.hasOwn(etc, name.split('/', 2)[1] ?? '');
-  const created = isCopied ? entries.keys() : restoredLinks.flatMap((name) => parentsOf(`${name}/`));
   // A file set has no entry below a file or a link.
-  for (const name of created) {
+  for (const name of isCopied ? entries.keys() : []) {
     const entry = isReplaced(name) ? undefined : entries.get(name);
     if (entry !== undefined) await (entry.kind === 'folder' ? createFolder(`/${name}`) : create(`/${name}`, (at) => copyEntry(entry, at)));
   }

@@ -258,8 +258,10 @@ class JobCapture implements Capturing {
   }
 
   /** Shows what will be sent, and asks if that has grown. */
-  async #confirm({ list, trees, standIns }: CapturedFiles): Promise<void> {
-    const { lines, items } = summaryOf(trees, standIns, list.widened, this.#settings);
+  async #confirm(files: CapturedFiles): Promise<void> {
+    const { list, trees, standIns } = files;
+    const { lines: summary, items } = summaryOf(trees, standIns, list.widened, this.#settings);
+    const lines = [...summary, ...files.lostAttributes()];
     const added = items.filter((item) => !list.shown.includes(item));
     for (const line of lines.filter((each) => !this.#shownLines.has(each))) this.#host.note(line);
     for (const line of lines) this.#shownLines.add(line);

@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import type { Capture } from '#contract/environments/capture.ts';
+import { type Capture, CAPTURED_ROOT } from '#contract/environments/capture.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -13,6 +13,7 @@ import { bundleLimit } from '../pack/walk-tree.ts';
 import type { CaptureList } from './capture-list.ts';
 import { type CapturedTrees, selectFiles, treesOf } from './captured-tree.ts';
 import type { Difference } from './checked-shard.ts';
+import { lostAttributes } from './lost-attributes.ts';
 import type { SecretFiles } from './secret-files.ts';
 import { NO_STAND_INS, packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
 import type { UserDisk } from './user-disk.ts';
@@ -30,6 +31,8 @@ export interface CaptureBase {
   readonly sent: ReadonlySet<string>;
   /** The other paths of those bundles, among which are their links. */
   readonly others: readonly string[];
+  /** The files of those bundles, and each shard's own file. */
+  readonly ownFiles: readonly FoundFile[];
   /** Job files with the URL of a webhook. */
   readonly unsendable: readonly string[];
 }
@@ -39,14 +42,15 @@ export function sentPaths(
   { treeFiles, times }: Packing,
   shardFiles: readonly FoundFile[],
   workdir: string,
-): Pick<CaptureBase, 'sent' | 'others'> {
+): Pick<CaptureBase, 'sent' | 'others' | 'ownFiles'> {
   const own = new Set(shardFiles.map(({ location }) => location));
   const sent = new Set<string>();
   for (const { path: name, location } of treeFiles.flat()) {
     const steps = parentsOf(`${location}/`);
     if (location === path.join(workdir, name) && !steps.some((step) => own.has(step))) for (const step of steps) sent.add(step);
   }
-  return { sent, others: Array.from(times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !own.has(each)) };
+  const others = Array.from(times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !own.has(each));
+  return { sent, others, ownFiles: [...treeFiles.flat(), ...shardFiles] };
 }
 
 /** The files and names that a list stands for at one moment. */
@@ -93,6 +97,19 @@ export class CapturedFiles {
       locations.flatMap((each) => /\/libcudart(?:-\w+)?\.so\.(\d+)/.exec(each)?.[1] ?? []).map(Number);
     const versions = [versionsIn(this.list.used), versionsIn([...this.tree.files.keys()])].find(({ length }) => length > 0);
     return versions && Math.max(...versions);
+  }
+
+  /** Of a package, only the used files are examined, because many have hard links that no program notices. */
+  lostAttributes(): string[] {
+    const { packing, capture, ownFiles } = this.#base;
+    const used = new Set(this.list.used);
+    const packaged = new Set([...this.list.system, ...this.list.packages]);
+    const matters = (location: string): boolean => used.has(location) || !parentsOf(`${location}/`).some((step) => packaged.has(step));
+    const locate = (name: string): string =>
+      name.startsWith(`${CAPTURED_ROOT}/`) ? name.slice(CAPTURED_ROOT.length) : path.join(capture.workdir, name);
+    const files = [...this.tree.files.values(), ...ownFiles].filter(({ location }) => matters(location));
+    const times = Array.from(packing.times, ([name, ms]) => [locate(name), ms] as const).filter(([location]) => matters(location));
+    return lostAttributes(files, new Map(times), capture);
   }
 
   async pack(): Promise<Bundle[]> {

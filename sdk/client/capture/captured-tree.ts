@@ -96,6 +96,7 @@ export function treesOf(packing: Packing, tree: SystemTree, { workdir }: Capture
   function placeOf(location: string, mtimeMs = lstatSync(location).mtimeMs): { readonly tree: Tree; readonly path: string } | undefined {
     const isInProject = location.startsWith(`${workdir}/`);
     parents.add(location.slice(0, location.lastIndexOf('/')));
+    if (location === workdir) packing.times.set(CAPTURED_ROOT + workdir, mtimeMs);
     if (location === workdir || RESERVED_PATH.test(location) || (isInProject && isSent(location))) return undefined;
     const name = isInProject ? location.slice(workdir.length + 1) : CAPTURED_ROOT + location;
     packing.times.set(name, mtimeMs);
