@@ -254,10 +254,10 @@ it('names what copies lack, and keeps the time of the working directory', async 
   expect(first, first.stderr).toMatchObject({ stdout: '1500000000\n', stderr: expect.not.stringContaining('note: shards get') });
   const tag = `python3 -c 'import os; os.setxattr("../data/tagged", "user.origin", b"x")'`;
   const { stderr } = await shell(`ln own ~/data/b; touch -d 1960-01-01 ~/data/old; ${tag}; ${plain}`);
-  expect(stderr.match(/^note: shards get .*/gm)).toEqual([
-    expect.stringMatching(/separate copies of (~\/data\/b, own|own, ~\/data\/b), which are hard links/),
-    'note: shards get ~/data/tagged without extended attributes',
+  expect(stderr.match(/^note: shards get .*/gm)?.sort()).toEqual([
+    'note: shards get separate copies of own, ~/data/b, which are hard links here',
     expect.stringContaining('~/data/old with the time 1970-01-01'),
+    'note: shards get ~/data/tagged without extended attributes',
   ]);
 });
 

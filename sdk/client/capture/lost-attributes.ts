@@ -23,8 +23,8 @@ function withExtendedAttributes(locations: readonly string[]): string[] | undefi
 
 /** One note for each kind. `times` has the modification times of the files and folders, by their absolute paths. */
 export function lostAttributes(files: readonly FoundFile[], times: ReadonlyMap<string, number>, capture: Capture): string[] {
-  const linked = new Map(files.flatMap((file) => (file.inode === undefined ? [] : [[file.location, file]])));
-  const groups = Map.groupBy(linked.values(), ({ inode, changedMs, size }) => `${inode} ${changedMs} ${size}`);
+  const distinct = new Map(files.flatMap((file) => (file.inode === undefined ? [] : [[file.location, file]])));
+  const groups = Map.groupBy(distinct.values(), ({ inode, changedMs, size }) => `${inode} ${changedMs} ${size}`);
   const hardLinks = [...groups.values()].filter(({ length }) => length > 1).flatMap((group) => group.map(({ location }) => location));
   const attributed = withExtendedAttributes([...times.keys()]);
   const old = Array.from(times).flatMap(([location, ms]) => (ms < 0 ? location : []));
