@@ -190,7 +190,7 @@ def test_an_unpicklable_argument_is_named(worker: Worker) -> None:
 
 
 def waiting(count: int) -> deque[Call]:
-    packed = Packed((1, (b"",), ()), 10, ())
+    packed = Packed(((1, (b"",), ()), None), 10, ())
     return deque(Call(packed, packed, "kind", Future()) for _ in range(count))
 
 

@@ -16,7 +16,8 @@ from typing import Any
 import pytest
 
 from corpgrid import NotReproducibleWarning
-from corpgrid._pickling import pickle_whole, variable_names
+from corpgrid._pickler import variable_names
+from corpgrid._pickling import pickle_whole
 from corpgrid._program import process
 from corpgrid._program.changes import Changes
 from corpgrid._program.secrets import holds_secret

@@ -23,11 +23,16 @@ from test_results import travel
 
 import corpgrid
 import corpgrid.joblib
+from corpgrid._worker.kept import Unkept
 
 arrays: Any = dask.array
 bags: Any = dask.bag
 frames: Any = dask.dataframe
 library: Any = dask
+
+
+def plain(value: object) -> object:
+    return tuple(value) if type(value) is Unkept else value
 
 
 class InProcess(corpgrid.Executor):
@@ -41,7 +46,7 @@ class InProcess(corpgrid.Executor):
     def _add(self, function: Any, kind: object, args: tuple[Any, ...], kwargs: dict[str, Any], receiver: Any, *_: Any) -> None:
         future: Future[Any] = receiver
         try:
-            future.set_result(self.answer or travel(function(*pickle.loads(cloudpickle.dumps(args)))))
+            future.set_result(self.answer or travel(plain(function(*pickle.loads(cloudpickle.dumps(args))))))
         except Exception as error:
             future.set_exception(travel(error))
 

@@ -23,13 +23,14 @@ from corpgrid._outcomes import read_records
 
 WORKER = """
 import glob, os, pathlib, pickle, sys, types
-from corpgrid._worker.calls import Runner, Settings, WorkFolder
+from corpgrid._worker.calls import Control, Runner, Settings, Shard, WorkFolder
 layout, source, args, count = pickle.load(sys.stdin.buffer)
 function = eval("lambda *args: " + source)
-call = [(1, (pickle.dumps(value),), ()) for value in (types.SimpleNamespace, (args, {}), Settings())]
+call = [((1, (pickle.dumps(value),), ()), None) for value in (types.SimpleNamespace, (args, {}), Settings())]
 runner = Runner(2**20, True, WorkFolder(layout))
 runner._function = lambda *_: function
-pickle.dump([runner.run(pickle.dumps(([(*call, (0, None))], False)), {}, int) for _ in range(count)], sys.stdout.buffer)
+shards = [Shard({}, [(*call, Control(), None)], False) for _ in range(count)]
+pickle.dump([shard.records for shard in shards if runner.run(shard, int)], sys.stdout.buffer)
 """
 APPEND = "print('new', file=open('log', 'a'), flush=True)"
 

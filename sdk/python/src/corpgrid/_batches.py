@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from ._pickling import Packed, Reference, pickle_whole
-from ._worker.messages import Control, Settings
+from ._worker.messages import Control, Inputs, Settings
 
 TARGET_SECONDS = 0.1
 """Long enough that the overhead of a shard, a few milliseconds, does not matter."""
@@ -21,7 +21,8 @@ _MAX_FILES = 48
 _INLINE_BYTES = 60 * 2**10
 """With the framing of its calls, an input of this size fits into an append, and needs no upload."""
 _FRAMING_BYTES = 24
-_NO_SETTINGS = Packed((1, (pickle_whole(Settings(), "the settings"),), ()), 0, ())
+_NO_SETTINGS = Packed(((1, (pickle_whole(Settings(), "the settings"),), ()), None), 0, ())
+_NO_CONTROL = Control()
 
 
 class Receiver(Protocol):
@@ -42,7 +43,8 @@ class Call:
     """Calls of one kind are expected to take a similar time."""
     receiver: Receiver
     settings: Packed = _NO_SETTINGS
-    control: Control = (0, None)
+    control: Control = _NO_CONTROL
+    inputs: Inputs | None = None
     started: bool = False
     """It was sent once, so it can no longer be cancelled."""
     repeats: int = 0
@@ -59,7 +61,7 @@ class Call:
 def shard_of(batch: list[Call], is_whole: bool = False) -> tuple[bytes, list[Reference]]:
     """The input of a batch, and the file sets that it needs. `is_whole`: the worker must not leave any call for later."""
     files = {name: reference for call in batch for name, reference in call.function.files + call.arguments.files + call.settings.files}
-    calls = [(call.function.pickled, call.arguments.pickled, call.settings.pickled, call.control) for call in batch]
+    calls = [(call.function.pickled, call.arguments.pickled, call.settings.pickled, call.control, call.inputs) for call in batch]
     return pickle.dumps((calls, is_whole), 5), list(files.values())
 
 

@@ -193,6 +193,10 @@ class Connection:
             raise grid_error("HASH_MISMATCH", f"the downloaded data does not have the SHA-256 {sha256}", fix=fix)
         return data
 
+    def download_start(self, route: str, size: int) -> bytes:
+        """At least the first `size` bytes of an output, or all if it has fewer."""
+        return self._send("GET", route, {**self._authorization, "range": f"bytes=0-{size - 1}"}, None, TRANSFER_TIMEOUT_SECONDS)
+
     def download_into(self, received: IO[bytes], source: str | Mapping[str, Any], max_size: int = 0) -> None:
         """After an interruption it requests only the missing bytes. With `max_size`, they may cross a slow link compressed."""
         if isinstance(source, str):

@@ -1,4 +1,4 @@
-"""Runs the tasks that Dask's local schedulers submit: with `scheduler=`, with `pool=`, or through `get_async`.
+"""Runs Dask's graphs with its local scheduler. With `scheduler=`, large intermediate values stay on the grid, but not with `pool=`.
 
 Dask assumes two things of an executor that do not hold for the grid. Its default shuffle expects one temporary folder for all workers, so
 that data is kept on the client instead. Its "processes" scheduler unpickles what a worker returns, so it gets only pickles made here.
@@ -7,6 +7,7 @@ that data is kept on the client instead. Its "processes" scheduler unpickles wha
 from __future__ import annotations
 
 import functools
+import importlib
 import os
 import re
 import sys
@@ -20,8 +21,9 @@ from typing import Any
 
 from ._decode import malformed
 from ._decode.checks import exact
+from ._futures import Future as GridFuture
 from ._pickling import pickle_whole
-from ._worker.dask_tasks import Bucket, Shuffle, run_task
+from ._worker.dask_tasks import Bucket, Shuffle, run_task, task_result
 
 _STORE_KEY = re.compile(r"z?partd-[0-9a-f]{32}")
 _alive: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
@@ -95,7 +97,44 @@ class _Answers(list[tuple[Any, Any, bool]]):
         self.append((key, outcome if packed is reference else packed, has_failed))
 
 
-def submit_batch(submit: Callable[..., Future[Any]], tasks: Any) -> Future[Any]:
+class _KeptTask:
+    """Stands for the result of a task in Dask's cache."""
+
+    def __init__(self, call: Future[Any]) -> None:
+        self.call = call
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return task_result, (self.call,)
+
+
+def _downloaded(value: Any) -> Any:
+    if type(value) is not _KeptTask:
+        return value
+    returned = value.call.result()
+    if type(returned) is not tuple or len(returned) != 5 or (returned[2] is True and type(returned[1]) is not list):
+        raise malformed("the result of a task is invalid")
+    return task_result(returned)
+
+
+def compute_graph(submit: Callable[..., Future[Any]], workers: int, graph: Any, keys: Any, **options: Any) -> Any:
+    """`submit` keeps results on the grid."""
+    dask, local = sys.modules["dask"], sys.modules["dask.local"]
+    # These give the values of tasks to code in this process.
+    callbacks = options.get("callbacks") or importlib.import_module("dask.callbacks").Callback.active
+    readers = [type(getattr(each[3], "__self__", None)).__module__ for each in callbacks if each[3]]
+    reruns = options.get("rerun_exceptions_locally") or dask.config.get("rerun_exceptions_locally", False)
+    keeps = all(each.startswith(("dask.diagnostics", "tqdm")) for each in readers) and not reruns and options.get("cache") is None
+    options.pop("num_workers", None)
+    # A second task for each worker hides the round trip.
+    results = local.get_async(lambda _, tasks: submit_batch(submit, tasks, keeps), 2 * workers, graph, keys, **options)
+
+    def download(key: Any, result: Any) -> Any:
+        return tuple(map(download, key, result)) if isinstance(key, list) else _downloaded(result)
+
+    return download(keys, results)
+
+
+def submit_batch(submit: Callable[..., Future[Any]], tasks: Any, keeps: bool = False) -> Future[Any]:
     """Each task becomes a call of its own. A task that reads a shuffle is sent again with the data that it has asked for."""
     batch: Future[Any] = Future()
     batch.set_running_or_notify_cancel()
@@ -112,6 +151,8 @@ def submit_batch(submit: Callable[..., Future[Any]], tasks: Any) -> Future[Any]:
         submit(run_task, packed, loads, get_id, received).add_done_callback(functools.partial(receive, task, received))
 
     def receive(task: tuple[Any, ...], received: dict[Bucket, list[bytes]], call: Future[Any]) -> None:
+        if keeps and isinstance(call, GridFuture) and call.kept() is not None:
+            return finish(task, (_KeptTask(call), None), False)
         try:
             missing, result, is_lazy, worker, written = call.result()
             if missing is not None:

@@ -24,6 +24,7 @@ from ._files.record import Origin
 from ._open_job import OpenJob
 from ._options import Options
 from ._outcomes import ending_of, read_records
+from ._remarks import Remarks
 
 _MARK = "DETACHED_CALLS"
 _FORMAT = 1
@@ -114,6 +115,7 @@ class Collection:
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
         self._options = options
         self._outputs = Outputs(connection, options)
+        self._remarks = Remarks()
         self._missed = MissedFiles(self._job.record, origin, self._outputs, options)
         self._missed.sent_at = job["submittedAt"] / 1000
         self._finished: dict[int, Mapping[str, Any]] = {}
@@ -142,6 +144,7 @@ class Collection:
             for call, record in enumerate(records, first + 1):
                 value, raised = ending_of(record, self._options, device)
                 raised = self._outputs.deliver(record.files, result, raised) if record.files else raised
+                raised = self._remarks.deliver(record.remarks, raised) if record.remarks else raised
                 self._missed.delivered(raised)
                 self._missed.check(is_last=call == self._calls)
                 yield value, raised

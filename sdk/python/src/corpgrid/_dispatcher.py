@@ -3,13 +3,14 @@
     the dispatcher   OPEN ──close──▶ CLOSING ──no call is left──▶ STOPPED
     its job          none ──a call waits──▶ SUBMITTING ──▶ OPEN ──an append meets a conflict──▶ REFUSING
                      any ──it is aborted, lost, full or outdated──▶ none, so the executor stays usable
-    a call           waiting ──▶ in a batch of the job ──▶ held ──▶ finished
+    a call           blocked ──its futures have ended──▶ decided ──▶ waiting, or finished if one has failed
+                     waiting ──▶ in a batch of the job ──▶ held ──▶ finished
                      waiting ──▶ cancelled;  in a batch ──stop──▶ held, and dropped when it would be sent again
                      held ──its worker failed, or the job was replaced──▶ waiting
     the held calls   LIVE ──abort──▶ ABORTED ──other calls are held──▶ LIVE
 
-A call is in `_waiting`, in `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread finishes
-it or puts it back, so no call is finished twice. One thread appends shards. One receives results, holds their calls, and runs the
+A call is in `_blocked`, `_waiting` or `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread
+finishes it or puts it back, so no call is finished twice. One thread appends shards. One receives results, holds their calls, and runs the
 callbacks of futures. Both can block for long, so a third keeps the job alive.
 """
 
@@ -29,12 +30,14 @@ from ._called_job import CalledJob
 from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
+from ._dependencies import add_results, futures_of, has_failed, when_decided
 from ._errors import ConflictError, GridError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
 from ._files.missed import MissedFiles
 from ._files.record import Origin
 from ._futures import STEP_SECONDS
+from ._kept import KeptOutput
 from ._open_job import JobState, OpenJob
 from ._options import Options
 from ._outcomes import Record, ending_of, read_records
@@ -80,6 +83,9 @@ class Dispatcher:
         self._can_stop = threading.Condition(self._lock)
         self._threads: list[threading.Thread] = []
         self._waiting: deque[Call] = deque()
+        self._blocked: dict[Call, None] = {}
+        self._decided: deque[Call] = deque()
+        """Those of the blocked calls that no longer wait. The sending thread examines them, so a long chain needs no recursion."""
         self._job: OpenJob | None = None
         self._submitted = 0
         self._finished = 0
@@ -117,21 +123,32 @@ class Dispatcher:
                 self._threads = [threading.Thread(target=run, name="corpgrid", daemon=True) for run in loops]
                 for thread in self._threads:
                     thread.start()
-            # As in the standard executors, a call for which a worker is free cannot be cancelled.
-            if self._session is not None and self.unfinished < self._session.workers:
-                call.started = call.receiver.set_running_or_notify_cancel()
             self._submitted += 1
-            self._waiting.append(call)
-            if self._has_room():
-                self._can_send.notify()
+            if call.function.futures or call.arguments.futures:
+                self._blocked[call] = None
+            else:
+                # As in the standard executors, a call for which a worker is free cannot be cancelled.
+                if self._session is not None and self.unfinished - len(self._blocked) <= self._session.workers:
+                    call.started = call.receiver.set_running_or_notify_cancel()
+                self._waiting.append(call)
+                if self._has_room():
+                    self._can_send.notify()
+                return
+        when_decided(call, self._decide)
+
+    def _decide(self, call: Call) -> None:
+        with self._lock:
+            self._decided.append(call)
+            self._can_send.notify()
 
     def close(self, wait: bool, cancel_waiting: bool = False) -> None:
         """Takes no more calls, and closes the job when all have finished."""
         with self._lock:
             if self._state is _State.OPEN:
                 self._state = _State.CLOSING
-            cancelled = [call for call in self._waiting if not call.started] if cancel_waiting else []
+            cancelled = [call for call in (*self._waiting, *self._blocked) if not call.started] if cancel_waiting else []
             if cancelled:
+                self._blocked.clear()
                 self._waiting = deque(call for call in self._waiting if call.started)
             self._can_send.notify()
         self._fail(cancelled, None)
@@ -150,11 +167,12 @@ class Dispatcher:
         with self._lock:
             if only is not None and only is not self._job:
                 return
-            batches = [self._waiting, *(self._job.batches.values() if self._job else ())]
+            batches = [self._waiting, self._blocked, *(self._job.batches.values() if self._job else ())]
             if owned is not None and not (any(batches) and all(call.receiver in owned for batch in batches for call in batch)):
                 return
             job, sent = self._detach()
-            calls = [*sent, *self._waiting]
+            calls = [*sent, *self._waiting, *self._blocked]
+            self._blocked.clear()
             self._waiting.clear()
             self._held = _Held.ABORTED
         if job is not None:
@@ -266,7 +284,7 @@ class Dispatcher:
     def _send_all(self) -> None:
         while True:
             with self._lock:
-                while not self._has_room():
+                while not self._has_room() and not self._decided:
                     if self._state is _State.CLOSING and self.unfinished == 0:
                         self._state = _State.STOPPED
                         self._can_stop.notify()
@@ -274,7 +292,31 @@ class Dispatcher:
                         return
                     # Nothing announces the end of a pause after a failed start.
                     self._can_send.wait(_POLL_SECONDS if self._waiting else None)
-            self._send()
+            while self._decided:
+                self._unblock(self._decided.popleft())
+            with self._lock:
+                has_room = self._has_room()
+            if has_room:
+                self._send()
+
+    def _unblock(self, call: Call) -> None:
+        assert self._session is not None
+        failed = next(filter(has_failed, futures_of(call)), None)
+        is_cancelled = call.receiver.done() or (failed is not None and failed.cancelled())
+        error = None if is_cancelled or failed is None else failed.exception()
+        try:
+            if not is_cancelled and error is None and call in self._blocked:
+                add_results(call, self._session.packer, self)
+        except Exception as problem:
+            error = problem.with_traceback(None)
+        with self._lock:
+            if call not in self._blocked:
+                return
+            del self._blocked[call]
+            if not is_cancelled and error is None:
+                self._waiting.append(call)
+                return
+        self._fail([call], None if isinstance(error, CancelledError) else error)
 
     def _send(self) -> None:
         assert self._session is not None
@@ -290,7 +332,7 @@ class Dispatcher:
                         batches.append(batch)
                         job.batches[job.shards] = batch
                         job.shards += 1
-                is_awaited = self.unfinished == len(batches) == 1 and self._batcher.is_short(batches[0][0])
+                is_awaited = self.unfinished - len(self._blocked) == len(batches) == 1 and self._batcher.is_short(batches[0][0])
                 if not is_awaited:
                     self._can_receive.notify()
             if batches:
@@ -425,27 +467,29 @@ class Dispatcher:
             if (batch := job.batches.get(result["shard"])) is None:
                 continue
             device = printable(result.get("deviceName") or result.get("device") or "a device")
-            printed, ending = self._read(job, result, len(batch), device)
+            printed, ending, kept = self._read(job, result, len(batch), device)
             if (printed or result.get("stderrBase64")) and not has_read_log:
                 self._read_log(job)
                 has_read_log = True
             if not self._hold(job, result["shard"], ending, device):
                 continue
             if isinstance(ending, list):
-                self._deliver(job, batch[: len(ending)], ending, device, result)
+                self._deliver(job, batch[: len(ending)], ending, device, result, kept)
             elif isinstance(ending, Failure):
                 job.missed.delivered(None)
                 self._crashed(batch, ending)
             else:
                 self._fail(batch, ending)
 
-    def _read(self, job: OpenJob, result: Mapping[str, Any], calls: int, device: str) -> tuple[bool, _Ending]:
-        """Whether the shard may have printed something, and how it has ended."""
+    def _read(self, job: OpenJob, result: Mapping[str, Any], calls: int, device: str) -> tuple[bool, _Ending, KeptOutput | None]:
+        """Whether the shard may have printed something, how it has ended, and what it has kept."""
+        if result["state"] != "done":
+            return True, Failure(result, device), None
         try:
-            printed, records = read_records(job.output(result), calls) if result["state"] == "done" else (True, [])
+            output, kept = job.records(result, self._connect, self._options.pickle_results)
+            return *read_records(output, calls), kept
         except ResultError as error:
-            return True, error.with_traceback(None)
-        return printed, records or Failure(result, device)
+            return True, error.with_traceback(None), None
 
     def _hold(self, job: OpenJob, shard: int, ending: _Ending, device: str) -> bool:
         """Removes the shard from its job, and puts back the calls that did not run. Returns whether any are left to finish."""
@@ -469,24 +513,29 @@ class Dispatcher:
             self._put_back(batch[len(records) :] if records else [])
             return True
 
-    def _deliver(self, job: OpenJob, calls: list[Call], records: list[Record], device: str, result: Mapping[str, Any]) -> None:
+    def _deliver(
+        self, job: OpenJob, calls: list[Call], records: list[Record], device: str, result: Mapping[str, Any], kept: KeptOutput | None
+    ) -> None:
         assert self._session is not None
         repeated: list[Call] = []
         for call, record in zip(calls, records, strict=True):
-            value, error, may_repeat = self._ending(record, device)
+            value, error, may_repeat = self._ending(record, device, kept)
             job.missed.delivered(error)
             if may_repeat and call.repeats < MAX_REPEATS:
                 call.repeats += 1
                 repeated.append(call)
             else:
-                call.finish(value, self._session.outputs.deliver(record.files, result, error) if record.files else error)
+                error = self._session.outputs.deliver(record.files, result, error) if record.files else error
+                call.finish(value, self._session.remarks.deliver(record.remarks, error) if record.remarks else error)
+        if kept is not None:
+            kept.delivered()
         self._put_back(repeated)
         self._count_finished(len(calls) - len(repeated))
 
-    def _ending(self, record: Record, device: str) -> tuple[Any, BaseException | None, bool]:
+    def _ending(self, record: Record, device: str, kept: KeptOutput | None = None) -> tuple[Any, BaseException | None, bool]:
         """Result, exception, and whether a new environment may help. It never raises, because no other thread would finish the call."""
         try:
-            value, error = ending_of(record, self._options, device)
+            value, error = ending_of(record, self._options, device, kept)
             assert self._session is not None
             if is_lacking := error is not None and self._session.needs_new_environment(record.outcome, error):
                 self._is_outdated = True
@@ -495,7 +544,7 @@ class Dispatcher:
             return None, malformed(f"reading it raised {type(unexpected).__name__}"), False
 
     def _crashed(self, batch: list[Call], failure: Failure) -> None:
-        if any(call.receiver.done() for call in batch):
+        if failure.is_restart or any(call.receiver.done() for call in batch):
             self._put_back(batch)
             return
         if failure.item is None or failure.item >= len(batch):
@@ -503,4 +552,8 @@ class Dispatcher:
             return
         culprit = batch.pop(failure.item)
         self._put_back(batch)
+        if failure.lacked_memory and not culprit.control.needs_new_worker:
+            culprit.control = culprit.control._replace(needs_new_worker=True)
+            self._put_back([culprit])
+            return
         (self._repeat if failure.was_killed else self._fail)([culprit], failure.call_error())

@@ -74,6 +74,10 @@ class FileWarning(UserWarning):
     """A call has written a file that `outputs` does not cover, or has searched for files that `files` does not send."""
 
 
+class StateWarning(UserWarning):
+    """Calls have used copies of an object, such as a random generator or a memmap, with another result than a local run would have."""
+
+
 class OutputError(GridError):
     """A call has run, but its files were not written."""
 

@@ -22,7 +22,8 @@ from typing import Any, Literal, ParamSpec, TypeVar
 from . import _detached
 from ._batches import Call, Receiver
 from ._connection import Connection
-from ._dask import is_dask_batch, submit_batch
+from ._dask import compute_graph, is_dask_batch, submit_batch
+from ._dependencies import add_results, futures_of
 from ._dispatcher import Dispatcher
 from ._errors import AuthenticationError, TooLargeError, UnpicklableError
 from ._futures import Future, Slot
@@ -60,6 +61,7 @@ class Executor(concurrent.futures.Executor):
         watch: False does not record which files the calls' libraries and subprocesses missed.
         pool: run only in this device pool, or in these.
         initializer, initargs: called once in each worker. The globals that it sets keep their values there.
+        max_tasks_per_child: the calls after which a worker's process is replaced by a new one.
         pickle_results: accept results of any class. Loading a pickle runs code, so the calls then run on trusted devices only.
         result_limit: the size of one result.
         time_limit: the seconds after which a call is ended. By default a day.
@@ -102,6 +104,7 @@ class Executor(concurrent.futures.Executor):
         power: str | None = None,
         copies: bool = True,
         watch: bool = True,
+        max_tasks_per_child: int | None = None,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -131,10 +134,11 @@ class Executor(concurrent.futures.Executor):
             env=dict(env or {}),
             retries=retries,
             durable=durable,
+            max_tasks_per_child=max_tasks_per_child,
         )
         self._connect = functools.partial(_connect, url, key, pin)
         self._dispatcher = Dispatcher(self._connect, self._options)
-        self._control: Control = (retries, None)
+        self._control = Control(retries)
         self._parent: Executor | None = None
         self._last_function: Packed | None = None
         self._process = getpid()
@@ -149,6 +153,8 @@ class Executor(concurrent.futures.Executor):
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> concurrent.futures.Future[T]:
         """Schedules `fn(*args, **kwargs)`. The function and the arguments are pickled at once, so later changes do not reach the call.
 
+        A future among them, at any depth, is replaced by its result. The call waits for it without a worker, and inherits its exception.
+
         Raises a GridError if the grid cannot be used. The future has all other errors.
         """
         if is_dask_batch(fn):
@@ -160,14 +166,25 @@ class Executor(concurrent.futures.Executor):
             future.set_exception(error)
         return future
 
-    def with_options(self, *, retries: int | None = None, time_limit: float | None = None) -> Executor:
+    def __call__(self, graph: Any, keys: Any, **options: Any) -> Any:
+        """Computes a graph for Dask, as in `array.compute(scheduler=grid)`. Only the requested values are downloaded."""
+        return compute_graph(self.with_options(keep=self._options.durable).submit, self._max_workers, graph, keys, **options)
+
+    def with_options(self, *, retries: int | None = None, time_limit: float | None = None, keep: bool | None = None) -> Executor:
         """This executor with other options for some calls, as in `grid.with_options(retries=2).submit(fetch, url)`.
 
         It shares the workers, and its `shutdown` is that of this executor. `time_limit` is in seconds for each try, and can only be
         shorter than the executor's. A call that exceeds it ends its worker, and raises WorkerError.
+
+        With `keep`, a large result stays on the grid until `result()` asks for it. Calls that take its future read it there.
         """
-        control = (self._control[0] if retries is None else retries, self._control[1] if time_limit is None else time_limit)
-        check_control(*control)
+        given: dict[str, Any] = {"retries": retries, "time_limit": time_limit, "keeps": keep}
+        control = self._control._replace(**{name: value for name, value in given.items() if value is not None})
+        check_control(control.retries, control.time_limit)
+        if not isinstance(control.keeps, bool):
+            raise TypeError("keep must be True or False")
+        if control.keeps and not self._options.durable:
+            raise ValueError("keep needs stored results, so it cannot be combined with durable=False")
         if time_limit is not None and time_limit > (most := self._options.time_limit or 86_400):
             raise ValueError(f"time_limit exceeds the executor's limit of {most} s; raise that with Executor(time_limit=...)")
         view = copy.copy(self)
@@ -179,7 +196,7 @@ class Executor(concurrent.futures.Executor):
 
         `future.result()` then raises CancelledError. Stopping a call ends its worker, and the calls that were batched with it run again.
         """
-        if not isinstance(future, Future) or future._interrupt != self._dispatcher.abort:
+        if not isinstance(future, Future) or not future.is_of(self._dispatcher):
             raise ValueError("the future is not from this executor")
         if future.cancel():
             return True
@@ -221,6 +238,10 @@ class Executor(concurrent.futures.Executor):
             _check_name(detach)
             function, kind, slot = self._pack_function(fn, True), _kind_of(fn), Slot(threading.Condition())
             calls = [self._call(function, kind, args, {}, slot) for args in zip(*iterables, strict=False)]
+            for call in calls:
+                call.control = call.control._replace(keeps=False)
+                if futures_of(call):
+                    add_results(call, self._dispatcher.session().packer, None)
             _detached.start(self._dispatcher.session().connection, self._dispatcher.current_spec, detach, calls)
             return self.collect(detach, timeout=timeout)
         deadline = None if timeout is None else time.monotonic() + timeout
@@ -280,10 +301,11 @@ class Executor(concurrent.futures.Executor):
         if self._process != getpid():
             raise RuntimeError("an executor cannot be used after a fork; create one in this process")
         settings = self._dispatcher.settings(is_thorough)
-        packed = self._dispatcher.session().packer.pack(fn, "the function")
+        packed = self._dispatcher.session().packer.pack(fn, "the function", takes_futures=True)
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         last = self._last_function
-        self._last_function = packed = last if packed == last else packed
+        packed = last if packed == last else packed
+        self._last_function = None if packed.futures else packed
         return packed, settings
 
     def _call(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> Call:

@@ -2,7 +2,9 @@
 
 the worker did not start                      all calls are sent again, as `Starts` allows
 it was killed, or no call is marked           the marked call, or else each, is sent again up to `MAX_REPEATS` times
-it crashed or exceeded a limit at a call      that call fails, and the others are sent again
+it exceeded its memory at a call              that call runs once more, in a new process, and the others are sent again
+it crashed or exceeded another limit          the marked call fails, and the others are sent again
+it has ended to be restarted                  all calls are sent again
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from typing import Any
 from ._console import printable
 from ._errors import StartError, WorkerError
 from ._legacy.failure_texts import failure_in_text
+from ._worker.messages import RESTART_STATUS
 from ._worker.system import TIMEOUT_STATUS
 
 MAX_REPEATS = 3
@@ -51,6 +54,8 @@ class Failure:
         self.item: int | None = self._fields.get("item")
         """The call that the worker marked last."""
         self.was_killed = self._fields.get("signal") in _KILLED
+        self.lacked_memory = (self._fields.get("limit") or {}).get("name") == "memoryMiB"
+        self.is_restart = self.item is None and result.get("exitCode") == RESTART_STATUS
 
     def start_error(self) -> StartError | None:
         """Why the worker did not start. A worker that somebody has ended does not count."""

@@ -7,7 +7,9 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
+
+from ._kept import Kept
 
 T = TypeVar("T")
 
@@ -29,6 +31,13 @@ class Future(concurrent.futures.Future[T]):
         super().__init__()
         self._interrupt = interrupt
 
+    def is_of(self, dispatcher: object) -> bool:
+        return getattr(self._interrupt, "__self__", None) is dispatcher
+
+    def kept(self) -> Kept | None:
+        """Its result, if that has arrived as a reference."""
+        return self._result if type(self._result) is Kept else None
+
     def add_done_callback(self, fn: Callable[[concurrent.futures.Future[T]], object]) -> None:
         def call(future: concurrent.futures.Future[T]) -> None:
             try:
@@ -45,7 +54,8 @@ class Future(concurrent.futures.Future[T]):
     def result(self, timeout: float | None = None) -> T:
         try:
             _wait_for(self._condition, self.done, timeout)
-            return super().result(0)
+            result: Any = super().result(0)
+            return cast(T, result.value() if type(result) is Kept else result)
         except KeyboardInterrupt:
             if not self.done():
                 self._interrupt()
@@ -108,7 +118,7 @@ class Slot:
         try:
             if self._state == _RAISED:
                 raise self._value
-            return self._value
+            return self._value.value() if type(self._value) is Kept else self._value
         finally:
             self._value = None
 

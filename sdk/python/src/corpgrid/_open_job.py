@@ -19,8 +19,10 @@ from ._chunks import Content
 from ._connection import Connection
 from ._errors import BusyError, GridError, NotFoundError, UnreachableError
 from ._files.missed import MissedFiles
+from ._kept import START_BYTES, KeptOutput
 from ._object_batch import HEAD, cut_into_batches, split_batch
 from ._pickling import Reference
+from ._worker.kept import MAGIC
 
 T = TypeVar("T")
 
@@ -157,7 +159,7 @@ class OpenJob:
     def with_outputs(self, results: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
         """Yields the results, and downloads their small outputs in batches for `output`."""
         for group in cut_into_batches(results, _download_size):
-            wanted = [result for result in group if _download_size(result) > 0]
+            wanted = [result for result in group if _download_size(result) > 0 and not self._may_keep(result)]
             received = BytesIO()
             if len(wanted) > 1:
                 route = f"{self._path}/output-batch?shards={','.join(str(self._stored_index(result)) for result in wanted)}"
@@ -166,6 +168,30 @@ class OpenJob:
                     self._connection.download_into(received, route, sum(HEAD.size + _download_size(result) for result in wanted))
             downloaded = split_batch(received.getvalue())
             yield from ({**result, "downloaded": downloaded} for result in group)
+
+    def _may_keep(self, result: Mapping[str, Any]) -> bool:
+        return any(call.control.keeps for call in self.batches.get(result["shard"], ()))
+
+    def records(
+        self, result: Mapping[str, Any], connect: Callable[[], Connection], pickle_results: bool
+    ) -> tuple[bytes, KeptOutput | None]:
+        """The ordinary output of a shard, and what it has kept. That can still be downloaded after the job's connection is closed."""
+        if not self._may_keep(result):
+            return self.output(result), None
+        route = f"{self._path}/shards/{self._stored_index(result)}/output"
+        reference, is_inline = {name: result["output"][name] for name in ("sha256", "size")}, "outputBase64" in result
+
+        def read(size: int | None) -> bytes:
+            if size is not None:
+                return self._patiently(lambda: self._connection.download_start(f"{route}?checked=false", size))
+            with connect() as connection:
+                return connection.download(reference["sha256"], route, reference["size"])
+
+        start = self.output(result) if is_inline else read(START_BYTES)
+        if not start.startswith(MAGIC):
+            return start if is_inline else self.output(result), None
+        kept = KeptOutput(reference, start, read, pickle_results)
+        return kept.head, kept
 
     def output(self, result: Mapping[str, Any]) -> bytes:
         if "outputBase64" in result:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ._worker.messages import BATCH_BYTES
+from ._worker.messages import BATCH_BYTES, CALLS_VARIABLE
 
 MAX_RESULT_MIB = 4000
 _MIB_OF = {"k": 1 / 1024, "m": 1, "": 1, "g": 1024, "t": 1024**2}
@@ -93,6 +93,7 @@ class Options:
     job: Mapping[str, Any] | None = None
     progress: bool = True
     retries: int = 0
+    max_tasks_per_child: int | None = None
     durable: bool = True
     copies: bool = True
     watch: bool = True
@@ -105,6 +106,10 @@ class Options:
     def __post_init__(self) -> None:
         if self.max_workers is not None and self.max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
+        if self.max_tasks_per_child is not None and type(self.max_tasks_per_child) is not int:
+            raise TypeError("max_tasks_per_child must be an integer")
+        if self.max_tasks_per_child is not None and self.max_tasks_per_child < 1:
+            raise ValueError("max_tasks_per_child must be >= 1")
         if not self.cpus > 0:
             raise ValueError("cpus must be greater than 0")
         if not isinstance(self.gpus, int) or self.gpus < 0:
@@ -135,11 +140,15 @@ class Options:
         """`environment` has the fields that start the worker program, and `bundles` are further files, which do not replace its own."""
         spec: dict[str, Any] = {"version": 1, "name": self.name, "open": {}, "worker": {}, **(self.job or {})}
         gpu = {"count": self.gpus, "minMemoryMiB": self.gpu_mib, "type": self.gpu_type}
+        # Forked workers share the seed of their strings' hashes. A fixed one also keeps repeated runs comparable.
+        seed = spec.get("env", {}).get("PYTHONHASHSEED") or os.environ.get("PYTHONHASHSEED", "")
+        calls = self.max_tasks_per_child and str(self.max_tasks_per_child)
+        variables = {"PYTHONHASHSEED": seed if seed.isdecimal() else "0", CALLS_VARIABLE: calls}
         fields = {
             **environment,
             "run": [*environment["run"], "portable", str(self.result_mib * 2**20), "pickle" if self.pickle_results else "data"],
             "bundles": [*bundles, *environment["bundles"]],
-            "env": {**self.env, **environment.get("env", {})},
+            "env": {**variables, **self.env, **environment.get("env", {})},
             "maxParallel": self.max_workers,
             "copies": None if self.copies else False,
             "watch": None if self.watch else False,

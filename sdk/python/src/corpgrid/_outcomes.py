@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import linecache
-import pickle
 import re
 from typing import Any, NamedTuple
 
 from ._console import printable
 from ._decode import decode, malformed
 from ._errors import RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
+from ._kept import KeptOutput
 from ._options import MAX_RESULT_MIB, Options
-from ._pickling import source_files
+from ._pickler import source_files
+from ._worker.kept import unpickle_result
 from ._worker.messages import RECORD, Outcome
 
 _FRAME_WITHOUT_LINE = re.compile(r'^  File "(.{1,1000})", line (\d{1,9}), in .{1,200}\n(?!    )', re.MULTILINE)
@@ -24,6 +25,8 @@ class Record(NamedTuple):
     payload: bytes
     files: bytes = b""
     """The payload of the `Outcome.FILES` that follows it."""
+    remarks: bytes = b""
+    """That of an `Outcome.REMARKS`."""
 
 
 def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
@@ -35,6 +38,8 @@ def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
         at += RECORD.size + size
         if outcome == Outcome.FILES and records and not records[-1].files:
             records[-1] = records[-1]._replace(files=output[at - size : at])
+        elif outcome == Outcome.REMARKS and records and not records[-1].remarks:
+            records[-1] = records[-1]._replace(remarks=output[at - size : at])
         else:
             records.append(Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at]))
     if at != len(output) or not 0 < len(records) <= calls:
@@ -42,12 +47,14 @@ def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
     return output[0] != 0, records
 
 
-def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseException | None]:
+def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | None = None) -> tuple[Any, BaseException | None]:
     """The result of a call, or its exception."""
     outcome, payload = record.outcome, record.payload
     try:
         if outcome == Outcome.VALUE:
             return decode(payload), None
+        if outcome == Outcome.KEPT and kept is not None:
+            return kept.result_of(payload), None
         if outcome == Outcome.PICKLE and options.pickle_results:
             return _unpickled(payload), None
         if outcome in (Outcome.RAISED, Outcome.INITIALIZER_RAISED):
@@ -77,7 +84,7 @@ def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseE
 
 def _unpickled(payload: bytes) -> Any:
     try:
-        return pickle.loads(payload)
+        return unpickle_result(payload)
     except BaseException as error:
         raise ResultError("RESULT_MALFORMED", f"The client cannot unpickle the result: {error!r}") from error
 
@@ -89,7 +96,7 @@ def _exception(parts: Any, options: Options, device: str) -> BaseException:
     if options.pickle_results and parts[2] is not None:
         # The pickle also has the attributes that are not data, but many exceptions do not survive pickling.
         with contextlib.suppress(Exception):
-            if isinstance(whole := pickle.loads(parts[2]), BaseException) and str(whole) == str(error):
+            if isinstance(whole := unpickle_result(parts[2]), BaseException) and str(whole) == str(error):
                 error = whole
     text = _FRAME_WITHOUT_LINE.sub(_with_line, printable(parts[1][-100_000:]))
     # Not by assignment, which the class may have overridden.

@@ -6,27 +6,21 @@ value that has changed is uploaded again, and a bad cut can cost only time.
 
 from __future__ import annotations
 
-import functools
 import hashlib
 import itertools
-import marshal
-import pathlib
 import pickle
-import sys
 import threading
 import time
-import types
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import Future
 from typing import Any, NamedTuple
 
-import cloudpickle
-
 from ._chunks import changed
-from ._errors import UnpicklableError
-from ._worker.messages import MODULE_MARK, Part, Pickled
-from ._worker.paths import local_path
-from ._worker.unpickling import cached, shared_bytes
+from ._pickler import Pickler
+from ._script_globals import Dump, Global, Piece, gather, is_importable
+from ._worker.messages import Key, Part, Pickled, Script, Stream, Variable
+from ._worker.unpickling import load, shared_bytes
 
 MAX_FILES = 16
 """Of one pickled value. A shard has at most 64 bundles."""
@@ -38,18 +32,12 @@ _COPIED_BYTES = 2**30
 """A larger piece is hashed for each call, and uploaded from where it is, because a copy would double the memory in use."""
 _PAYLOAD_BYTES = 160 * 2**10
 """More than a frame of a pickle, so a write of this size is the content of one bytes object or string."""
+_PART_BYTES = 128
+"""About what describes a part and its variable."""
 _REMEMBERED_SECONDS = 600
 _REMEMBERED_PIECES = 4096
-_CachedFunction: Any = type(functools.cache(abs))
 
 Reference = dict[str, Any]
-Piece = bytes | memoryview
-
-source_files: set[str] = set()
-"""The files of the functions that were pickled by value. The workers do not have them, so their tracebacks lack the lines."""
-
-variable_names: set[str] = set()
-"""The strings in such functions that may name an environment variable. The executor removes those that it has examined."""
 
 
 class Packed(NamedTuple):
@@ -58,43 +46,8 @@ class Packed(NamedTuple):
     """Of the inline parts."""
     files: tuple[tuple[str, Reference], ...]
     """The name and the file set of each uploaded part."""
-
-
-def _keep_slots(kind: type, namespace: dict[str, Any]) -> None:
-    """cloudpickle creates a class without its slots, so the worker's instances would keep their fields where the client's cannot."""
-    if "__slots__" in vars(kind) and not issubclass(kind, tuple):
-        namespace["__slots__"] = vars(kind)["__slots__"]
-
-
-def _note_variables(code: types.CodeType) -> None:
-    uses_environment = "environ" in code.co_names or "getenv" in code.co_names
-    for constant in code.co_consts:
-        if type(constant) is types.CodeType:
-            _note_variables(constant)
-        elif uses_environment and type(constant) is str and constant.isascii() and constant.isidentifier():
-            variable_names.add(constant)
-
-
-class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    def reducer_override(self, value: Any) -> Any:
-        if type(value) is types.CodeType:
-            # cloudpickle drops the name of the file, which tracebacks need. In version 2, the bytes do not depend on reference counts.
-            return marshal.loads, (marshal.dumps(value, 2),)
-        if type(value) in (pathlib.PosixPath, pathlib.WindowsPath):
-            return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
-        if type(value) is _CachedFunction and (value.__module__ == "__main__" or "<locals>" in value.__qualname__):
-            # It would be pickled by a name that the workers do not have.
-            return cached, (value.__wrapped__, value.cache_parameters())
-        reduced = super().reducer_override(value)
-        if reduced is not NotImplemented and reduced[0] is cloudpickle.cloudpickle._make_skeleton_class:
-            _keep_slots(value, namespace=reduced[1][3])
-        if reduced is not NotImplemented and type(value) is types.FunctionType:
-            source_files.add(value.__code__.co_filename)
-            _note_variables(value.__code__)
-            name = value.__globals__.get("__name__")
-            if getattr(sys.modules.get(name), "__dict__", None) is value.__globals__:  # type: ignore[arg-type]
-                self.globals_ref[id(value.__globals__)][MODULE_MARK] = name
-        return reduced
+    futures: Sequence[Future[Any]] = ()
+    """Those in the value, whose results the worker needs to load it."""
 
 
 class _LargeBytes:
@@ -115,18 +68,66 @@ class _Writes(list[Any]):
     write = list.append
 
 
-def _dump(pickler: _Pickler, value: object, what: str) -> None:
-    try:
-        pickler.dump(value)
-    except Exception as error:
-        fix = "Pass plain values, and create locks, connections and open files inside the function or in an initializer."
-        raise UnpicklableError("UNPICKLABLE", f"Cannot pickle {what}: {error}", fix=fix) from error
+def _dump(values: list[Any], what: str, roots: tuple[str, ...], defined: Sequence[Key] = (), takes_futures: bool = False) -> Dump:
+    writes = _Writes()
+    buffers: list[Piece] = []
+
+    def is_in_band(buffer: pickle.PickleBuffer) -> bool:
+        view = buffer.raw()
+        if len(view) >= _SHARED_BYTES:
+            buffers.append(view.obj if type(view.obj) is bytes and len(view.obj) == len(view) else view)
+        return len(view) < _SHARED_BYTES
+
+    pickler = Pickler(writes, is_in_band, defined, roots)
+    pickler.futures = [] if takes_futures else None
+    stream: list[Piece] = []
+    for value in values:
+        pickler.write(value, what)
+        stream += _cut(writes)
+        writes.clear()
+    return Dump(pickler, len(values), stream, buffers)
+
+
+def _with_script(dump: Dump, what: str, roots: tuple[str, ...], parts_of: Callable[[list[Piece]], Sequence[Part]]) -> Pickled:
+    """Adds the globals that the value needs. `parts_of` decides how the pieces travel."""
+    uses = dump.pickler.uses()
+    groups = [] if uses is None else gather(uses.needs, lambda values, keys: _dump([values], what, roots, keys))
+    pieces = [piece for each in (dump, *(each for _, each in groups)) for piece in (*each.stream, *each.buffers)]
+    parts = parts_of(pieces)
+    remaining = iter(parts)
+
+    def stream_of(each: Dump) -> Stream:
+        return each.pickles, tuple(itertools.islice(remaining, len(each.stream))), tuple(itertools.islice(remaining, len(each.buffers)))
+
+    stream = stream_of(dump)
+    if uses is None:
+        return stream, None
+    # A file with one piece is named by its hash.
+    is_hashed = sum(len(piece) >= _SHARED_BYTES for piece in pieces) <= MAX_FILES
+    hashes = {id(piece): part[0] for piece, part in zip(pieces, parts, strict=True) if is_hashed and not isinstance(part, bytes)}
+
+    def variable_of(each: Global) -> Variable:
+        own = [hashes.get(id(piece)) or hashlib.sha256(piece).hexdigest() for piece in (*each.alone.stream, *each.alone.buffers)]
+        return Variable(each.key, hashlib.sha256("".join(own).encode()).digest()[:16], each.uses, each.origin)
+
+    sent = tuple((tuple(map(variable_of, members)), stream_of(each)) for members, each in groups)
+    keys = [*uses.assigns, *(each.key for members, _ in groups for each in members)]
+    return stream, Script(uses, sent, tuple(filter(is_importable, sorted({module for module, _ in keys}))))
+
+
+class _Whole(NamedTuple):
+    pickled: Pickled
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return load, (self.pickled, {})
 
 
 def pickle_whole(value: object, what: str) -> bytes:
-    writes = _Writes()
-    _dump(_Pickler(writes, 5), value, what)
-    return b"".join(map(_flat, writes))
+    """An ordinary pickle, which needs no files."""
+    dump = _dump([value], what, ())
+    if not dump.buffers and dump.pickler.uses() is None:
+        return b"".join(dump.stream)
+    return pickle.dumps(_Whole(_with_script(dump, what, (), lambda pieces: list(map(bytes, pieces)))), 5)
 
 
 def _flat(write: Any) -> Piece:
@@ -167,37 +168,36 @@ class Packer:
         """Of the pieces that travelled with a call. A false match only makes a piece a file."""
         self._copies: dict[str, bytes] = {}
         """Of the pieces that were seen twice. Comparing with a copy is several times as fast as hashing."""
+        self.roots: tuple[str, ...] = ()
+        """The client's folders that have other paths on a worker."""
 
     def pack_arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Packed:
         args, kwargs = tuple(map(_wrapped, args)), {name: _wrapped(value) for name, value in kwargs.items()}
-        return self.pack((args, kwargs), "the arguments", filter(may_be_large, (*args, *kwargs.values())))
+        return self.pack((args, kwargs), "the arguments", filter(may_be_large, (*args, *kwargs.values())), takes_futures=True)
 
-    def pack(self, value: object, what: str, first: Iterable[object] = ()) -> Packed:
+    def pack_results(self, results: list[Any], classes: list[type]) -> Packed:
+        """The results, after the classes that kept results need."""
+        wrapped = list(map(_wrapped, results))
+        return self.pack((classes, wrapped), "the result of a future", filter(may_be_large, wrapped))
+
+    def pack(self, value: object, what: str, first: Iterable[object] = (), takes_futures: bool = False) -> Packed:
         """`first` are parts of the value that may be large. Each is pickled before the rest, so its bytes do not depend on the rest."""
-        writes = _Writes()
-        buffers: list[Piece] = []
-
-        def is_in_band(buffer: pickle.PickleBuffer) -> bool:
-            view = buffer.raw()
-            if len(view) >= _SHARED_BYTES:
-                buffers.append(view.obj if type(view.obj) is bytes and len(view.obj) == len(view) else view)
-            return len(view) < _SHARED_BYTES
-
-        pickler = _Pickler(writes, 5, is_in_band)
-        stream: list[Piece] = []
-        values = [*first, value]
-        for each in values:
-            _dump(pickler, each, what)
-            stream += _cut(writes)
-            writes.clear()
-        if not buffers and sum(map(len, stream)) < _SHARED_BYTES:
-            data = b"".join(stream)
-            return Packed((len(values), (data,), ()), len(data), ())
+        dump = _dump([*first, value], what, self.roots, (), takes_futures)
+        futures = dump.pickler.futures or ()
+        if not dump.buffers and sum(map(len, dump.stream)) < _SHARED_BYTES and dump.pickler.uses() is None:
+            data = b"".join(dump.stream)
+            return Packed(((dump.pickles, (data,), ()), None), len(data), (), futures)
         files: dict[str, Reference] = {}
-        with self._lock:
-            parts = self._parts([*stream, *buffers], files)
-        size = sum(len(part) for part in parts if isinstance(part, bytes))
-        return Packed((len(values), tuple(parts[: len(stream)]), tuple(parts[len(stream) :])), size, tuple(files.items()))
+        parts: list[Part] = []
+
+        def parts_of(pieces: list[Piece]) -> list[Part]:
+            with self._lock:
+                parts.extend(self._parts(pieces, files))
+            return parts
+
+        pickled = _with_script(dump, what, self.roots, parts_of)
+        size = sum(_PART_BYTES + (len(part) if isinstance(part, bytes) else 0) for part in parts)
+        return Packed(pickled, size, tuple(files.items()), futures)
 
     def drop_copies(self) -> None:
         self._copies = {}

@@ -21,8 +21,10 @@ from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._files.project import Version, version_of
 from ._options import Options
-from ._pickling import Packed, Packer, variable_names
+from ._pickler import variable_names
+from ._pickling import Packed, Packer
 from ._program.changes import Changes
+from ._remarks import Remarks
 from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings
 
 _MOUNTED_BYTES = 256 * 2**20
@@ -36,9 +38,10 @@ class Session:
         self._options = options
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
+        self.remarks = Remarks()
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
-        self._changes = Changes({*options.env, *job.get("env", ()), *job.get("secrets", ())})
+        self._changes = Changes({"PYTHONHASHSEED", *options.env, *job.get("env", ()), *job.get("secrets", ())})
         self._lock = threading.RLock()
         self._examined_at = self._examining_seconds = 0.0
         self._settings: Settings | None = None
@@ -75,6 +78,7 @@ class Session:
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
             layout, files, links = self.inputs.place(own)
+            self.packer.roots = tuple(client for client, _ in layout.roots)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])
             bundles = upload_bundles(self.connection, files, links, is_whole)

@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import Any
 
 from . import script
-from .calls import Runner
+from .calls import Runner, Shard
 from .files import WorkFolder
-from .messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
+from .messages import CALLS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
+from .restart import restart, take_handover
 from .system import c_library
 from .times import set_times
 
@@ -52,27 +53,37 @@ def main(result_limit: str, results: str) -> None:
         replies.writelines([_SIZES.pack(len(header), sum(map(len, body))), header, *body])
         replies.flush()
 
-    setup, initializer = (Path(name).read_bytes() if Path(name).exists() else None for name in (SETUP_FILE, INITIALIZER_FILE))
-    layout, settings = pickle.loads(setup) if setup else (Layout(), Settings())
-    if Path(TIMES_FILE).exists():
-        set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
-    os.environ["STUB_WORKER_PID"] = str(os.getpid())
-    script.install()
-    runner = Runner(int(result_limit), results == "pickle", WorkFolder(layout))
-    if initializer:
-        runner.initialize(initializer, settings)
-    send(b'{"type":"ready"}')
-    while sizes := requests.read(_SIZES.size):
-        header_size, body_size = _SIZES.unpack(sizes)
-        header = json.loads(requests.read(header_size))
-        records = runner.run(requests.read(body_size), header.get("files", {}), lambda item: send(b'{"type":"mark","item":%d}' % item))
+    def serve(shard: Shard) -> None:
+        is_finished = runner.run(shard, lambda item: send(b'{"type":"mark","item":%d}' % item))
         for stream in streams:
             with contextlib.suppress(ValueError):  # A call may have closed it.
                 stream.flush()
         flush_c_streams(None)
-        send(b'{"type":"result"}', bytes([_Output.used]), records)
-        _Output.used = False
-        del records
+        shard.has_printed, _Output.used = shard.has_printed or _Output.used, False
+        if not is_finished:
+            restart(shard)
+        send(b'{"type":"result"}', *shard.output())
+
+    unfinished = take_handover()
+    setup, initializer = (Path(name).read_bytes() if Path(name).exists() else None for name in (SETUP_FILE, INITIALIZER_FILE))
+    layout, settings = pickle.loads(setup) if setup else (Layout(), Settings())
+    if unfinished is None and Path(TIMES_FILE).exists():
+        set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
+    os.environ["STUB_WORKER_PID"] = str(os.getpid())
+    script.install()
+    runner = Runner(int(result_limit), results == "pickle", WorkFolder(layout), int(os.environ.get(CALLS_VARIABLE, 0)))
+    if initializer:
+        runner.initialize(initializer, settings)
+    if unfinished is None:
+        send(b'{"type":"ready"}')
+    else:
+        serve(unfinished)
+        del unfinished
+    while sizes := requests.read(_SIZES.size):
+        header_size, body_size = _SIZES.unpack(sizes)
+        files = json.loads(requests.read(header_size)).get("files", {})
+        # An agent without leases runs an empty input in place of one.
+        serve(Shard(files, *(pickle.loads(requests.read(body_size)) if body_size else ([], False))))
 
 
 if __name__ == "__main__":

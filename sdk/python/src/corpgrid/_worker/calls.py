@@ -4,25 +4,28 @@ from __future__ import annotations
 
 import contextlib
 import os
-import pickle
 import sys
 import time
 import traceback
 import types
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import cloudpickle
 
-from .encode import OversizeError, encode
+from . import kept, script_state
+from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
-from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Outcome, Pickled, Settings
-from .paths import arguments_to_worker, check_result, take_may_differ, to_client
+from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings
+from .paths import arguments_to_worker, check_result, result_to_worker, take_may_differ, to_client
+from .remarks import ImportsKeepSeeds, owned_by, take_remarks
 from .scientific import UnsupportedError
 from .settings import AppliedSettings
 from .system import deadline
-from .unpickling import awaited, initialize, keep_bytes_of, load
+from .unpickling import awaited, file_path, keep_bytes_of, load, load_bytes, load_script
 
 BATCH_SECONDS = 0.5
 """A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
@@ -31,100 +34,170 @@ _TRACEBACK_CHARACTERS = 50_000
 _STUB_MARK = os.path.abspath(f"{__file__}/../../../{STUB_MARK}")
 
 Ending = tuple[Outcome, bytes | bytearray]
+Call = tuple[Pickled, Pickled, Pickled, Control, Inputs | None]
+
+
+@dataclass
+class Shard:
+    """A request, and its output so far."""
+
+    files: Mapping[str, str]
+    calls: list[Call]
+    is_whole: bool
+    finished: int = 0
+    has_printed: bool = False
+    records: bytearray = field(default_factory=bytearray)
+    kept_files: dict[str, list[bytes | bytearray]] = field(default_factory=dict)
+    kept_bytes: int = 0
+    last_kept_bytes: int = 0
+
+    def add(self, outcome: Outcome, seconds: float, payload: bytes | bytearray) -> None:
+        self.records += RECORD.pack(outcome, seconds, len(payload))
+        self.records += payload
+
+    def output(self) -> list[bytes | bytearray]:
+        printed = bytes([self.has_printed])
+        return kept.file_set(printed + self.records, self.kept_files) if self.kept_files else [printed, self.records]
 
 
 class Runner:
-    def __init__(self, result_limit: int, pickle_results: bool, folder: WorkFolder) -> None:
+    def __init__(self, result_limit: int, pickle_results: bool, folder: WorkFolder, max_calls: int = 0) -> None:
+        """With `max_calls`, the process runs no more calls than that."""
         self._folder = folder
         self._settings = AppliedSettings()
         self._applied: Pickled | None = None
+        self._loading = ImportsKeepSeeds()
         self._limit = result_limit
         self._pickle_results = pickle_results
+        self._max_calls = max_calls
+        self._calls = 0
         self._failed_start: Ending | None = None
         self._last: tuple[Pickled, Any] | None = None
 
     def initialize(self, data: bytes, settings: Settings) -> None:
         """A failure is reported as the outcome of every call, because only an outcome can carry the exception."""
         try:
-            self._settings.apply(settings)
-            initialize(data)
+            with self._loading, owned_by(self):
+                self._settings.apply(settings)
+                initializer, arguments = load_bytes(data)
+            self._settings.after_imports()
+            script_state.bind_to_origins()
+            with script_state.initializing():
+                awaited(initializer(*arguments))
         except BaseException as error:
             self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
 
-    def run(self, batch: bytes, files: Mapping[str, str], mark: Callable[[int], object]) -> bytearray:
-        records = bytearray()
+    def run(self, shard: Shard, mark: Callable[[int], object]) -> bool:
+        """Returns False if a new process must run the rest."""
         begin = last = time.perf_counter()
-        # An agent without leases runs an empty input in place of one.
-        calls, is_whole = pickle.loads(batch) if batch else ([], False)
-        for item, (function, arguments, settings, control) in enumerate(calls):
+        for item in range(shard.finished, len(shard.calls)):
+            call = shard.calls[item]
+            if self._calls and (self._calls == self._max_calls or call[3].needs_new_worker):
+                # Where a process cannot be replaced, a restart would lose the finished calls.
+                return item > 0 and not shard.is_whole
             mark(item)
-            outcome, payload = self._failed_start or self._call(function, arguments, settings, control, files)
+            self._calls += 1
+            outcome, payload = self._failed_start or self._call(shard, *call)
             if os.access(_STUB_MARK, os.F_OK):
                 outcome, payload = self._failed_start = Outcome.NEEDS_PACKAGES, b""
-            if outcome in (Outcome.VALUE, Outcome.PICKLE):
-                check_result(payload)
             outputs: dict[str, bytes] = {}
             bases: dict[str, bytes] = {}
             updated: list[str] = []
             if self._folder.patterns:
                 try:
-                    outputs, bases, updated = self._folder.take_outputs(max(0, self._limit - len(payload)))
+                    size = shard.last_kept_bytes if outcome == Outcome.KEPT else len(payload)
+                    outputs, bases, updated = self._folder.take_outputs(max(0, self._limit - size))
                 except OversizeError:
                     outcome, payload = Outcome.TOO_LARGE, b""
                 except OSError as error:
                     outcome, payload = Outcome.RAISED, self._describe(error)
             now = time.perf_counter()
-            records += RECORD.pack(outcome, now - last, len(payload))
-            records += payload
-            last = now
-            is_last = item + 1 == len(calls) or (not is_whole and (now - begin > BATCH_SECONDS or len(records) > BATCH_BYTES))
-            if outputs or is_last:
-                is_last = is_last or (not is_whole and len(records) + sum(map(len, outputs.values())) > BATCH_BYTES)
-                remarks = self._folder.take_remarks() if is_last else ([], [])
-                if any(parts := (outputs, *remarks, bases, updated, take_may_differ())):
-                    payload = encode(parts, 2 * self._limit + BATCH_BYTES)
-                    records += RECORD.pack(Outcome.FILES, 0, len(payload)) + payload
-                if is_last:
-                    break
-        return records
+            shard.add(outcome, now - last, payload)
+            shard.finished, last = item + 1, now
+            size = len(shard.records) + shard.kept_bytes + (sum(map(len, outputs.values())) if outputs else 0)
+            is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
+            ends_batch = is_last or self._calls == self._max_calls or shard.calls[item + 1][3].needs_new_worker
+            if outputs or ends_batch:
+                searches = self._folder.take_remarks() if ends_batch else ([], [])
+                if any(parts := (outputs, *searches, bases, updated, take_may_differ())):
+                    shard.add(Outcome.FILES, 0, encode(parts, 2 * self._limit + BATCH_BYTES))
+            if remarks := take_remarks(ends_batch):
+                shard.add(Outcome.REMARKS, 0, encode(remarks, _ERROR_BYTES))
+            if is_last:
+                break
+        return True
 
-    def _call(self, function: Pickled, arguments: Pickled, settings: Pickled, control: Control, files: Mapping[str, str]) -> Ending:
-        retries, time_limit = control
+    def _call(
+        self, shard: Shard, function: Pickled, arguments: Pickled, settings: Pickled, control: Control, inputs: Inputs | None
+    ) -> Ending:
+        retries, time_limit, keeps, _ = control
+        files = shard.files
         try:
             if settings != self._applied:
-                self._settings.apply(load(settings, files))
+                with self._loading, owned_by(self._settings):
+                    self._settings.apply(load(settings, files))
                 self._applied = settings
             keep_bytes_of(arguments)
             while True:
                 # Each try gets its own arguments, because the failed one may have changed them.
-                with self._settings.importing():
-                    target = self._function(function, files)
-                    args, kwargs = arguments_to_worker(load(arguments, files))
+                with self._settings.importing(), self._loading:
+                    in_function, in_arguments = ((), ()) if inputs is None else self._results_of(inputs, files)
+                    target = self._function(function, files, in_function)
+                    args, kwargs = arguments_to_worker(load(arguments, files, in_arguments))
                 self._settings.after_imports()
+                script_state.bind_to_origins()
                 try:
                     with deadline(time_limit) if time_limit else contextlib.nullcontext():
-                        value = to_client(awaited(target(*args, **kwargs)))
+                        value = awaited(target(*args, **kwargs))
                     break
                 except Exception as error:
                     if (retries := retries - 1) < 0:
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
-            del args, kwargs
-            if type(value) in (types.GeneratorType, types.AsyncGeneratorType):
-                return Outcome.GENERATOR, b""
-            return self._pickled(value) if self._pickle_results else self._encoded(value)
+            del args, kwargs, in_function, in_arguments
+            if type(value) is kept.Unkept:
+                value, keeps = tuple(value), False
+            return self._ending_with(to_client(value), shard if keeps else None)
         except BaseException as error:
             return Outcome.RAISED, self._describe(error)
 
-    def _function(self, pickled: Pickled, files: Mapping[str, str]) -> Any:
+    def _results_of(self, inputs: Inputs, files: Mapping[str, str]) -> list[Any]:
+        """Of the futures in the function, and of those in the arguments."""
+        _classes, results = load(inputs[0], files)
+        sent = iter(results)
+
+        def result_in(name: str | None) -> object:
+            if name is None:
+                return next(sent)
+            return result_to_worker(kept.read_result(Path(file_path(name, files)).read_bytes(), self._pickle_results))
+
+        return [[result_in(name) for name in names] for names in inputs[1:]]
+
+    def _function(self, pickled: Pickled, files: Mapping[str, str], results: Any) -> Any:
         if self._last is not None and self._last[0] == pickled:
+            load_script(pickled, files)
             return self._last[1]
         self._last = None
-        function = load(pickled, files)
-        # A closure or a callable object has state, of which each call gets its own copy.
-        if type(function) is types.FunctionType and function.__closure__ is None and _are_constants(function):
+        function = load(pickled, files, results)
+        # Only to save time: a second copy of such a function could not be told from the first.
+        if type(function) is types.FunctionType and "<" in function.__qualname__ and _has_no_state(function):
             self._last = pickled, function
         return function
+
+    def _ending_with(self, value: object, keeping: Shard | None) -> Ending:
+        if type(value) in (types.GeneratorType, types.AsyncGeneratorType):
+            return Outcome.GENERATOR, b""
+        named_classes.clear()
+        outcome, payload = self._pickled(value) if self._pickle_results else self._encoded(value)
+        if outcome not in (Outcome.VALUE, Outcome.PICKLE):
+            return outcome, payload
+        check_result(payload)
+        if keeping is None or len(payload) < kept.MIN_KEPT_BYTES:
+            return outcome, payload
+        name, keeping.kept_files[name] = kept.file_of(outcome, payload)
+        keeping.last_kept_bytes = len(payload)
+        keeping.kept_bytes += len(payload)
+        return Outcome.KEPT, encode((name, list(named_classes)), self._limit)
 
     def _encoded(self, value: object) -> Ending:
         try:
@@ -159,6 +232,7 @@ class Runner:
             return encode((RuntimeError(f"the call raised a {type(error).__name__} that cannot be sent"), text, None), limit)
 
 
-def _are_constants(function: types.FunctionType) -> bool:
+def _has_no_state(function: types.FunctionType) -> bool:
     defaults = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
-    return all(value is None or type(value) in (bool, int, float, str, bytes) for value in defaults)
+    are_constants = all(value is None or type(value) in (bool, int, float, str, bytes) for value in defaults)
+    return are_constants and function.__closure__ is None and not vars(function)

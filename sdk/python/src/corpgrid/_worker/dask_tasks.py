@@ -9,6 +9,9 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from .kept import Unkept
+from .remarks import remark
+
 Bucket = tuple[str, int]
 """The id of a shuffle, and the number of one of its output partitions."""
 
@@ -58,9 +61,25 @@ def run_task(
         is_lazy = isinstance(result, Iterator) and not isinstance(result, _NOT_SEQUENCES)
         # The tasks that fill a bag's shuffle return it, to a barrier that ignores it.
         result = list(result) if is_lazy else None if isinstance(result, Shuffle) else result
-        return None, result, is_lazy, get_id(), dict(_written)
+        return (Unkept if _written else tuple)((None, result, is_lazy, get_id(), dict(_written)))
     except _MissingBucket as missing:
         return missing.args[0], None, False, None, {}
     finally:
         _received.clear()
         _written.clear()
+
+
+def task_result(returned: tuple[Any, ...]) -> Any:
+    """Unpickles the result of a task, from what `run_task` has returned."""
+    return iter(returned[1]) if returned[2] is True else returned[1]
+
+
+def store_chunk(chunk: Any, out: Any, *args: Any, **kwargs: Any) -> Any:
+    """Takes the place of the task of `dask.array.store`."""
+    import dask.array.core
+    import numpy as np
+
+    if isinstance(out, np.ndarray) or type(getattr(out, "store", None)).__name__ == "MemoryStore":
+        remark("stored", type(out).__name__)
+    store: Any = dask.array.core.load_store_chunk
+    return store(chunk, out, *args, **kwargs)

@@ -42,6 +42,8 @@ _COLLECTIONS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"S", frozenset
 _LIBRARIES = {"numpy": numpy_parts, "scipy": scipy_parts, "pandas": pandas_parts, "pyarrow": arrow_parts, "polars": polars_parts}
 _open_errors: ContextVar[tuple[int, ...]] = ContextVar("open_errors", default=())
 """The ids of the exceptions whose attributes are being checked. An attribute may lead back to one of them."""
+named_classes: dict[tuple[str, str, str | None], None] = {}
+"""Those that encoded values have named. Whoever decodes them must have loaded these."""
 
 
 class _Output(bytearray):
@@ -197,7 +199,9 @@ def _parts(value: Any, limit: int) -> Parts:
 
 def class_name(kind: type) -> tuple[str, str, str | None]:
     """Module, name and id. The name may not be unique."""
-    return str(kind.__module__), kind.__qualname__, tracked_id(kind)
+    name = str(kind.__module__), kind.__qualname__, tracked_id(kind)
+    named_classes[name] = None
+    return name
 
 
 def builtin_base(kind: type[BaseException]) -> type[BaseException]:

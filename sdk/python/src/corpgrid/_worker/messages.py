@@ -1,9 +1,9 @@
 """What the client and the worker put into the input and the output of a shard.
 
 The input is a pickled list of calls, and whether the worker must run them all. A call has three `Pickled` values (the function,
-`(args, kwargs)` and the `Settings`), and its `Control`.
+`(args, kwargs)` and the `Settings`), its `Control`, and its `Inputs` or None.
 The output is one byte that says whether the calls printed, and a record for each call that ran: `RECORD`, then the payload. A worker may
-stop after any call; the client sends the remaining ones again.
+stop after any call; the client sends the remaining ones again. An output with kept results is wrapped in a file set (kept.py).
 """
 
 from __future__ import annotations
@@ -16,8 +16,49 @@ from typing import Any, NamedTuple
 Part = bytes | tuple[str, int, int]
 """Bytes, or the name, offset and size of a range in one of the shard's files."""
 
-Pickled = tuple[int, tuple[Part, ...], tuple[Part, ...]]
+Stream = tuple[int, tuple[Part, ...], tuple[Part, ...]]
 """The number of pickles in a stream (the last one is the value), the parts of that stream, and its out-of-band buffers."""
+
+Key = tuple[str, str]
+"""A module and one of its globals."""
+
+IMPORTED: Key = ("", "")
+"""Stands for the variables of the user's modules that the worker imports, which `Settings` changes."""
+
+
+class Uses(NamedTuple):
+    """The globals that a pickled value uses."""
+
+    needs: tuple[Key, ...]
+    changes: tuple[Key, ...]
+    """Those in which its code can store something."""
+    assigns: tuple[Key, ...]
+
+
+class Variable(NamedTuple):
+    key: Key
+    digest: bytes
+    """Of its pickle."""
+    uses: Uses
+    origin: Key | None
+    """Where an imported module has the same object."""
+
+
+class Script(NamedTuple):
+    """The globals that a value needs of the modules whose code travels in pickles, such as `__main__` (script_state.py)."""
+
+    uses: Uses
+    groups: tuple[tuple[tuple[Variable, ...], Stream], ...]
+    """Variables that share objects, with the list of their values. A group refers only to the definitions of earlier ones."""
+    importable: tuple[str, ...]
+    """The user's modules among them, whose own globals the worker uses if it can import them."""
+
+
+Pickled = tuple[Stream, Script | None]
+
+Inputs = tuple[Pickled, tuple[str | None, ...], tuple[str | None, ...]]
+"""The results of the futures in a call: the classes in kept results with a list of the other results, and then for the futures in the
+function and for those in the arguments, the name of each result's file, or None for the next item of that list."""
 
 RECORD = struct.Struct("<BfI")
 """The outcome, the seconds that the call took, and the size of the payload."""
@@ -30,12 +71,19 @@ SETUP_FILE = ".corpgrid-setup"
 """The pickled `Layout`, and the `Settings` for the initializer."""
 TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
-MODULE_MARK = "__corpgrid_module__"
-"""In the globals of a function that was pickled by value: the name of the client's module whose globals they are."""
+CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
+"""The executor's `max_tasks_per_child`."""
+RESTART_STATUS = 75
+"""The exit status of a worker that cannot restart itself. Its calls must be sent again."""
 
 
-Control = tuple[int, float | None]
-"""The retries of a call, and its own time limit in seconds."""
+class Control(NamedTuple):
+    retries: int = 0
+    time_limit: float | None = None
+    """In seconds, for each try."""
+    keeps: bool = False
+    """A large result stays on the grid."""
+    needs_new_worker: bool = False
 
 
 class Change(NamedTuple):
@@ -121,3 +169,11 @@ class Outcome(enum.IntEnum):
     the outputs' earlier hashes, the outputs that were appended to or read first, and whether translated paths may have changed a result."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
+    REMARKS = 10
+    """It belongs to the preceding call. The payload encodes a list of `Remark`."""
+    KEPT = 11
+    """The payload encodes the name of the file with the result, and the names of the classes in it."""
+
+
+Remark = tuple[str, str, bytes]
+"""How a call has differed from a local one: a kind of `corpgrid._remarks`, the name of the object, and a digest for generators."""

@@ -35,17 +35,17 @@ def local_path(text: str) -> pathlib.Path:
     return pathlib.Path(_to_worker(text))
 
 
-def _translated(value: Any, translate: Callable[[str], str], depth: int = 5) -> Any:
+def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> Any:
     """The same object if it holds no such path."""
     kind = type(value)
     if kind is str:
         return translate(value)
-    if kind in (pathlib.PosixPath, pathlib.WindowsPath) and translate is _to_client:
+    if kind in (pathlib.PosixPath, pathlib.WindowsPath) and translate in (_to_client, _result_to_worker):
         return pathlib.Path(translate(str(value)))
     if depth == 0 or kind not in (list, tuple, dict, set, frozenset):
         return value
     items = [each for pair in value.items() for each in pair] if kind is dict else value
-    new = [_translated(item, translate, depth - 1) for item in items]
+    new = [translated(item, translate, depth - 1) for item in items]
     if all(one is other for one, other in zip(items, new, strict=True)):
         return value
     return dict(zip(new[::2], new[1::2], strict=True)) if kind is dict else kind(new)
@@ -54,9 +54,13 @@ def _translated(value: Any, translate: Callable[[str], str], depth: int = 5) -> 
 def _text_to_worker(text: str) -> str:
     """A string may be data and not a path. One that already looks like a path of the worker would change on its way back."""
     global _may_differ
-    translated = _to_worker(text)
-    _may_differ = _may_differ or translated != text or _to_client(text) != text
-    return translated
+    moved = _to_worker(text)
+    _may_differ = _may_differ or moved != text or _to_client(text) != text
+    return moved
+
+
+def _result_to_worker(text: str) -> str:
+    return _to_worker(text)
 
 
 def check_result(payload: bytes | bytearray) -> None:
@@ -76,12 +80,17 @@ def take_may_differ() -> bool:
 
 def to_worker(value: Any) -> Any:
     """For `__file__` and the variables of modules, which are expected to name the project's files."""
-    return _translated(value, _to_worker) if roots else value
+    return translated(value, _to_worker) if roots else value
 
 
 def arguments_to_worker(value: Any) -> Any:
-    return _translated(value, _text_to_worker) if roots else value
+    return translated(value, _text_to_worker) if roots else value
+
+
+def result_to_worker(value: Any) -> Any:
+    """For a decoded result, whose `Path` objects are still those of the client."""
+    return translated(value, _result_to_worker) if roots else value
 
 
 def to_client(value: Any) -> Any:
-    return _translated(value, _to_client) if _is_used else value
+    return translated(value, _to_client) if _is_used else value

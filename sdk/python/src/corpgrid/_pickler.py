@@ -1,0 +1,252 @@
+"""Pickles one value. The script's functions and classes become references, and the globals that its code uses are only noted."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import dis
+import functools
+import marshal
+import mmap
+import pathlib
+import pickle
+import sys
+import types
+from collections.abc import Callable, Collection, Sequence
+from typing import Any
+
+import cloudpickle
+
+from ._errors import UnpicklableError
+from ._program.fingerprint import namespace_of
+from ._worker.dask_tasks import store_chunk
+from ._worker.messages import IMPORTED, Key, Uses
+from ._worker.objects import is_own_module
+from ._worker.paths import local_path, to_worker, translated
+from ._worker.remarks import is_generator, watched
+from ._worker.script_state import definition, make_class, make_function
+from ._worker.unpickling import CachedFunction, cached, imported, result_of_future
+
+_SHARED_GENERATORS = (("random", "_inst"), ("numpy.random.mtrand", "_rand"))
+"""The objects behind functions such as `random.gauss`."""
+_NAMED_OBJECTS = 8
+"""Of the generators and mapped arrays in one value. Finding a name takes as long as pickling the value."""
+_HOLD_PATHS = ("dask", "dask_expr", "fsspec", "xarray", "pyarrow", "zarr", "joblib")
+"""The packages whose objects carry absolute paths to the worker, for their own tasks."""
+
+source_files: set[str] = set()
+"""The files of the functions that were pickled by value. The workers do not have them, so their tracebacks lack the lines."""
+
+variable_names: set[str] = set()
+"""The strings in such functions that may name an environment variable. The executor removes those that it has examined."""
+
+_owners: tuple[int, dict[int, str]] = (0, {})
+
+
+def is_script(module: object) -> bool:
+    """Whether the module's code travels in pickles."""
+    if module == "__main__" or not cloudpickle.list_registry_pickle_by_value():
+        return module == "__main__"
+    return module in sys.modules and bool(cloudpickle.cloudpickle._is_registered_pickle_by_value(sys.modules[str(module)]))
+
+
+def origin_of(value: object) -> Key | None:
+    """Where an imported module has this very object. A module is listed when its import ends, so the one that made it comes first."""
+    global _owners
+    if _owners[0] != len(sys.modules):
+        modules = [(name, module) for name, module in list(sys.modules.items()) if name not in ("builtins", "__mp_main__")]
+        owners: dict[int, str] = {}
+        for name, module in reversed(modules):
+            if not is_script(name):
+                owners.update(dict.fromkeys(map(id, list(namespace_of(module).values())), name))
+        _owners = len(sys.modules), owners
+    owner = _owners[1].get(id(value), "")
+    return next(((owner, name) for name, each in list(namespace_of(sys.modules.get(owner)).items()) if each is value), None)
+
+
+def is_definition(value: Any) -> bool:
+    """Whether it is a function or a class that the script has under its own name. A forked worker would look it up there."""
+    if not (type(value) in (types.FunctionType, CachedFunction) or issubclass(type(value), type)) or not is_script(value.__module__):
+        return False
+    name, *path = value.__qualname__.split(".")
+    found = namespace_of(sys.modules.get(value.__module__)).get(name)
+    return functools.reduce(lambda owner, part: getattr(owner, part, None), path, found) is value
+
+
+@functools.lru_cache(4096)
+def _names_in(code: types.CodeType) -> tuple[frozenset[str], ...]:
+    """All names in it, the globals that it assigns, and the strings that may name an environment variable."""
+    inner = [_names_in(constant) for constant in code.co_consts if type(constant) is types.CodeType]
+    assigned = [each.argval for each in dis.get_instructions(code) if each.opname in ("STORE_GLOBAL", "DELETE_GLOBAL")]
+    texts = code.co_consts if "environ" in code.co_names or "getenv" in code.co_names else ()
+    own = code.co_names, assigned, [text for text in texts if type(text) is str and text.isascii() and text.isidentifier()]
+    return tuple(frozenset(names).union(*(each[n] for each in inner)) for n, names in enumerate(own))
+
+
+def _can_hold_state(value: Any, names: Collection[str]) -> bool:
+    """Whether code with these names can store something in the value. A definition counts through the attributes that it names."""
+    if type(value) in (types.FunctionType, CachedFunction) or isinstance(value, type):
+        return any(name in names and not hasattr(type(each), "__get__") and not callable(each) for name, each in vars(value).items())
+    return not is_atom(value)
+
+
+def is_atom(value: object) -> bool:
+    return type(value) in (type(None), bool, int, float, complex, str, bytes, types.ModuleType)
+
+
+def _is_mapped(array: Any) -> bool:
+    """Whether a write to the array would reach a file or another process."""
+    base = array
+    while hasattr(base, "base") or type(base) is memoryview:
+        if getattr(base, "mode", None) == "c":
+            return False
+        base = base.obj if type(base) is memoryview else base.base
+    return isinstance(base, mmap.mmap) and array.flags.writeable and not array.dtype.hasobject
+
+
+class _Path:
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return to_worker, (self._text,)
+
+
+class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """`defined` are the globals that it pickles. `roots` are the client's folders that have other paths on a worker."""
+
+    def __init__(
+        self, file: object, is_in_band: Callable[[pickle.PickleBuffer], bool] | None, defined: Sequence[Key], roots: tuple[str, ...]
+    ) -> None:
+        super().__init__(file, 5, is_in_band)
+        self._defined, self._roots = defined, roots
+        self._names = 0
+        self.references: dict[Key, None] = {}
+        """The definitions that must exist before the pickle is loaded."""
+        self._reads: dict[Key, bool] = {}
+        """The globals that its functions read, and whether they can store something in each."""
+        self._assigns: set[Key] = set()
+        self._uses_imported = False
+        self.futures: list[concurrent.futures.Future[Any]] | None = None
+        """Set it to a list to allow futures."""
+
+    def uses(self) -> Uses | None:
+        if not (self.references or self._reads or self._assigns or self._defined):
+            return None
+        needs = (*{**self.references, **self._reads}, *([IMPORTED] if self._uses_imported else ()))
+        return Uses(needs, tuple(key for key, holds in self._reads.items() if holds), tuple(sorted(self._assigns)))
+
+    def write(self, value: object, what: str) -> None:
+        try:
+            self.dump(value)
+        except UnpicklableError:
+            raise
+        except Exception as error:
+            fix = "Pass plain values, and create locks, connections and open files inside the function or in an initializer."
+            name = f"{what}, because of the global {self._defined[0][1]}" if self._defined else what
+            raise UnpicklableError("UNPICKLABLE", f"Cannot pickle {name}: {error}", fix=fix) from error
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if kind is types.CodeType:
+            # cloudpickle drops the name of the file, which tracebacks need. In version 2, the bytes do not depend on reference counts.
+            return marshal.loads, (marshal.dumps(value, 2),)
+        if kind is types.FunctionType or kind is CachedFunction or issubclass(kind, type):
+            return self._reduce_code(value)
+        if kind in (pathlib.PosixPath, pathlib.WindowsPath):
+            return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
+        if kind is types.ModuleType:
+            self._uses_imported = self._uses_imported or is_own_module(value.__name__)
+        elif kind in (types.MethodType, types.BuiltinFunctionType):
+            return self._reduce_method(value)
+        elif issubclass(kind, concurrent.futures.Future):
+            return self._reduce_future(value)
+        elif is_generator(value):
+            for module, name in _SHARED_GENERATORS:
+                if getattr(sys.modules.get(module), name, None) is value:
+                    return imported, (module, name)
+            return self._watched(value)
+        elif kind.__module__ == "numpy" and kind.__name__ in ("ndarray", "memmap"):
+            return self._watched(value) if value.base is not None and _is_mapped(value) else NotImplemented
+        elif self._roots and str(kind.__module__).partition(".")[0] in _HOLD_PATHS and kind not in self.dispatch_table:
+            reduced = value.__reduce_ex__(5)
+            return reduced if type(reduced) is str else (reduced[0], *translated(reduced[1:3], self._as_path, 8), *reduced[3:])
+        return NotImplemented
+
+    def _reduce_code(self, value: Any) -> Any:
+        if is_definition(value) and (key := (value.__module__, value.__qualname__.partition(".")[0])) not in self._defined:
+            self.references[key] = None
+            return definition, (value.__module__, value.__qualname__)
+        if type(value) is CachedFunction and (is_script(value.__module__) or "<locals>" in value.__qualname__):
+            # It would be pickled by a name that the workers do not have.
+            return cached, (value.__wrapped__, value.cache_parameters())
+        if value.__module__ == "dask.array.core" and value.__qualname__ == "load_store_chunk":
+            return imported, (store_chunk.__module__, store_chunk.__name__)
+        reduced = super().reducer_override(value)
+        if reduced is NotImplemented:
+            self._uses_imported = self._uses_imported or is_own_module(str(value.__module__))
+        elif reduced[0] is cloudpickle.cloudpickle._make_skeleton_class:
+            # cloudpickle creates a class without its slots, so the worker's instances would keep their fields where the client's cannot.
+            if "__slots__" in vars(value) and not issubclass(value, tuple):
+                reduced[1][3]["__slots__"] = vars(value)["__slots__"]
+            return make_class, *reduced[1:]
+        elif type(value) is types.FunctionType:
+            return self._without_globals(value, reduced)
+        return reduced
+
+    def _without_globals(self, function: types.FunctionType, reduced: Any) -> Any:
+        names, assigned, variables = _names_in(function.__code__)
+        source_files.add(function.__code__.co_filename)
+        variable_names.update(variables)
+        module: Any = function.__globals__.get("__name__")
+        if getattr(sys.modules.get(module), "__dict__", None) is not function.__globals__:
+            return reduced
+        used, reduced[2][1]["__globals__"] = reduced[2][1]["__globals__"], {}
+        for name, value in used.items():
+            self._reads[module, name] = self._reads.get((module, name), False) or _can_hold_state(value, names)
+        self._assigns.update((module, name) for name in assigned)
+        return make_function, *reduced[1:]
+
+    def _reduce_method(self, method: Any) -> Any:
+        owner = method.__self__
+        if owner is None or isinstance(owner, types.ModuleType):
+            return NotImplemented
+        if is_definition(owner if isinstance(owner, type) else type(owner)):
+            is_own = getattr(owner, getattr(method, "__name__", ""), None) == method
+            # While a class is being loaded, it has no methods yet.
+            return (getattr, (owner, method.__name__)) if is_own and not self._defined else NotImplemented
+        origin = None if isinstance(owner, type) or is_generator(owner) else origin_of(method)
+        return NotImplemented if origin is None else (imported, origin)
+
+    def _reduce_future(self, future: concurrent.futures.Future[Any]) -> Any:
+        if self.futures is None:
+            where = f"The global {self._defined[0][1]} has" if self._defined else "An initializer, a setting or a result has"
+            raise UnpicklableError(
+                "UNPICKLABLE", f"{where} a future.", fix="Pass the future as an argument of the call, or use its result()."
+            )
+        self.futures.append(future)
+        return result_of_future, (len(self.futures) - 1,)
+
+    def _watched(self, value: Any) -> Any:
+        reduced = value.__reduce_ex__(5)
+        is_plain = len(reduced) <= 3 and (len(reduced) < 3 or reduced[2] is None or hasattr(value, "__setstate__"))
+        return (watched, (self._name_of(value), *reduced)) if is_plain else NotImplemented
+
+    def _name_of(self, value: Any) -> str:
+        self._names += 1
+        if self._defined:
+            return self._defined[0][1]
+        if self._names <= _NAMED_OBJECTS:
+            for holder in [sys.modules.get("__main__"), *(each for _, each in self.memo.copy().values())]:
+                if name := next((name for name, each in _parts_of(holder) if each is value and type(name) is str), None):
+                    return name
+        return f"of type {type(value).__name__} in the arguments"
+
+    def _as_path(self, text: str) -> object:
+        return _Path(text) if text.startswith(self._roots) else text
+
+
+def _parts_of(holder: Any) -> list[tuple[object, object]]:
+    if type(holder) is types.FunctionType:
+        cells = zip(holder.__code__.co_freevars, holder.__closure__ or (), strict=True)
+        return [(name, cloudpickle.cloudpickle._get_cell_contents(cell)) for name, cell in cells]
+    return list((vars(holder) if type(holder) is types.ModuleType else holder if type(holder) is dict else {}).items())

@@ -1,0 +1,56 @@
+"""Warns of the ways in which calls have differed from those of a process pool. The workers observe them (_worker/remarks.py)."""
+
+from __future__ import annotations
+
+from ._console import printable
+from ._decode import decode, malformed
+from ._errors import StateWarning, warn
+
+_MAX_WARNINGS = 20
+_MAX_STATES = 100_000
+_TEXTS = {
+    "generator": "copies of the random generator {} have given several workers or calls the same numbers. Give each call a generator of "
+    "its own: create it in the call from a seed that you pass, or pass one from rng.spawn(count).",
+    "memmap": "a call wrote to the memmap {}, but it had a copy, so your array and its file are unchanged. Return the values, and assign "
+    "them in your program.",
+    "stored": "dask.array.store wrote to copies of your {}, which is unchanged. Use target[...] = array.compute(), or store into files "
+    "that Executor(outputs=...) names.",
+    "assigned": "you have changed the global {}, but a worker keeps the value that a call has assigned. Pass the value as an argument, or "
+    "use a new executor.",
+    "reloaded": "a worker has lost its changes to the global {}, because a later call uses another global that shares objects with it. "
+    "Use both in an initializer.",
+    "copied": "the script has imported {} by its name, but on a worker the two differ, so calls use a copy. Use it through its module.",
+}
+
+
+class Remarks:
+    def __init__(self) -> None:
+        self._warned: set[tuple[str, str]] = set()
+        self._states: dict[bytes, None] = {}
+        """Those from which a call has drawn numbers."""
+
+    def deliver(self, payload: bytes, raised: BaseException | None) -> BaseException | None:
+        """Takes the payload of an `Outcome.REMARKS`, and returns the call's exception, which is its own if it raised."""
+        try:
+            remarks = decode(payload)
+            if type(remarks) is not list or any(type(each) is not tuple or [*map(type, each)] != [str, str, bytes] for each in remarks):
+                raise malformed("its remarks are invalid")
+            # The generators of one call may start alike on purpose.
+            for kind, name, state in {(kind, state or name): (kind, name, state) for kind, name, state in remarks}.values():
+                if kind != "generator" or self._is_repeated(state[:16]):
+                    self._warn(kind, printable(name[:200]))
+        except Exception as error:  # Also a warning that the program has made an error.
+            return raised or error.with_traceback(None)
+        return raised
+
+    def _is_repeated(self, state: bytes) -> bool:
+        is_known = state in self._states
+        self._states[state] = None
+        if len(self._states) > _MAX_STATES:
+            del self._states[next(iter(self._states))]
+        return is_known
+
+    def _warn(self, kind: str, name: str) -> None:
+        if kind in _TEXTS and (kind, name) not in self._warned and len(self._warned) < _MAX_WARNINGS:
+            warn(_TEXTS[kind].format(name), StateWarning)
+            self._warned.add((kind, name))

@@ -1,0 +1,147 @@
+"""Observes the objects whose copies behave differently from the client's originals: generators, and arrays that others would read."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import pickle
+import random
+import sys
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, NamedTuple
+
+from .messages import Remark
+
+_MAX_WATCHED = 64
+
+_remarks: list[Remark] = []
+
+
+class _Watched(NamedTuple):
+    value: Any
+    name: str
+    state: bytes
+    owner: object
+    """None for an object of the current call."""
+
+
+_watched: dict[int, _Watched] = {}
+_owner: object = None
+
+
+def remark(kind: str, name: str, digest: bytes = b"") -> None:
+    if len(_remarks) < _MAX_WATCHED:
+        _remarks.append((kind, name, digest))
+
+
+def is_generator(value: object) -> bool:
+    kind, numpy = type(value), sys.modules.get("numpy.random")
+    if issubclass(kind, random.Random):
+        return not issubclass(kind, random.SystemRandom)
+    return kind is getattr(numpy, "Generator", None) or kind is getattr(numpy, "RandomState", None)
+
+
+def _state_of(value: Any) -> bytes:
+    if not is_generator(value):
+        return b"%d" % zlib.crc32(value.ravel("K").view("u1"))
+    if isinstance(value, random.Random):
+        return pickle.dumps(value.getstate())
+    return pickle.dumps(value.get_state(legacy=False) if hasattr(value, "get_state") else value.bit_generator.state)
+
+
+def watch(value: Any, name: str) -> None:
+    if id(value) in _watched or len(_watched) >= _MAX_WATCHED:
+        return
+    _watched[id(value)] = _Watched(value, name, _state_of(value), _owner)
+    if isinstance(value, random.Random):
+
+        def seed(*args: Any, **kwargs: Any) -> None:
+            """Its later numbers do not depend on the state with which it came."""
+            _forget(value)
+            value.seed(*args, **kwargs)
+
+        vars(value)["seed"] = seed
+
+
+def _forget(value: Any) -> None:
+    _watched.pop(id(value), None)
+    if isinstance(value, random.Random):
+        vars(value).pop("seed", None)
+
+
+def watched(name: str, create: Callable[..., Any], arguments: tuple[Any, ...], state: Any = None) -> Any:
+    """Unpickles a generator, or an array that the client has mapped."""
+    value = create(*arguments)
+    if state is not None:
+        value.__setstate__(state)
+    watch(value, name)
+    return value
+
+
+@contextlib.contextmanager
+def owned_by(owner: object) -> Iterator[None]:
+    """What is loaded meanwhile outlives the call, and replaces the earlier objects of this owner."""
+    global _owner
+    for each in [each for each in _watched.values() if each.owner == owner]:
+        _forget(each.value)
+    outer, _owner = _owner, owner
+    try:
+        yield
+    finally:
+        _owner = outer
+
+
+def take_remarks(ends_batch: bool) -> list[Remark]:
+    """Call it after each call. The array of a global is compared only once for each batch, because it may be large."""
+    for value, name, state, owner in list(_watched.values()):
+        if owner is None or ends_batch or is_generator(value):
+            has_changed = _state_of(value) != state
+            if has_changed:
+                remark("generator" if is_generator(value) else "memmap", name, hashlib.sha256(state).digest()[:16])
+            if has_changed or owner is None:
+                _forget(value)
+    taken, _remarks[:] = list(_remarks), []
+    return taken
+
+
+def watch_generators_of(module: Any) -> None:
+    """Each worker imports the module, so a generator with a seed starts alike in all."""
+
+    def parts_of(value: Any) -> Iterable[object]:
+        with contextlib.suppress(Exception):
+            if type(value) in (list, tuple, dict):
+                return [*(value.values() if type(value) is dict else value)][:_MAX_WATCHED]
+            if getattr(type(value), "__module__", None) == module.__name__ or vars(value).get("__module__") == module.__name__:
+                return [*vars(value).values()]
+            return value.__defaults__ or ()
+        return ()
+
+    with owned_by(module):
+        for name, value in list(vars(module).items()):
+            for each in filter(is_generator, [value] if type(value) is type(module) else [value, *parts_of(value)]):
+                watch(each, f"{module.__name__}.{name}")
+
+
+class ImportsKeepSeeds:
+    """A module may seed the shared generators when it is imported, which would give every worker the same numbers."""
+
+    def __init__(self) -> None:
+        self._is_active = False
+        self._states: tuple[Any, Any] | None = None
+        sys.meta_path.insert(0, self)
+
+    def find_spec(self, *_: object, **__: object) -> None:
+        if self._is_active and self._states is None:
+            numpy = sys.modules.get("numpy.random")
+            self._states = random.getstate(), numpy and numpy.get_state(legacy=False)
+
+    def __enter__(self) -> None:
+        self._is_active = True
+
+    def __exit__(self, *_: object) -> None:
+        states, self._states, self._is_active = self._states, None, False
+        if states is not None:
+            random.setstate(states[0])
+            if numpy := sys.modules.get("numpy.random"):
+                numpy.set_state(states[1]) if states[1] else numpy.seed()

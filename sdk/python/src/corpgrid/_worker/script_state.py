@@ -1,0 +1,241 @@
+"""The globals of the client's script, which exist once in a worker, as they do in a forked one (decision 0072).
+
+A variable is loaded when a call first needs it, and again when it is outdated:
+
+- The client has changed it, or a variable that it needs, directly or through others. A function then loses its cache and its defaults.
+- An outdated function can store something in it, which may depend on the old value.
+
+What the initializer has set stays, and so does a variable that the client has changed after a call has assigned it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import hashlib
+import importlib
+import sys
+import types
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import cloudpickle
+
+from .messages import Key, Script, Stream, Uses, Variable
+from .objects import is_own_module, tracked_id
+from .paths import to_worker
+from .remarks import is_generator, owned_by, remark
+from .script import define
+
+_ABSENT = object()
+_MAX_NOTED_ITEMS = 10_000
+_IMMUTABLE = (type(None), bool, int, float, complex, str, bytes, types.ModuleType)
+
+
+@dataclass(slots=True)
+class _Held:
+    variable: Variable
+    value: Any
+    """As it was loaded. If the global is another object, the worker has assigned it."""
+    load: object
+    """Variables share their objects only if they come from the same load."""
+    attributes: frozenset[str]
+    """Those with which a class came."""
+
+
+_namespaces: dict[str, dict[str, Any]] = {}
+_imported: set[str] = set()
+"""The modules whose namespaces are their real ones, and take no values from pickles."""
+_held: dict[Key, _Held] = {}
+_callables: set[Uses] = set()
+"""Of the functions that are no globals, such as lambdas."""
+_outdated: set[Key] = set()
+_outdated_assignments: set[Key] = set()
+"""They are undone only for a call that can make them again."""
+_unbound: set[Key] = set()
+"""The variables whose origin the worker has not imported yet."""
+_bound: set[Key] = set()
+"""The origins in the user's modules that the script uses. `Settings` brings their changes."""
+_as_imported: dict[Key, bytes | None] = {}
+"""The fingerprints of such modules' objects, before any call has changed them."""
+_initialized: set[Key] = set()
+_initialized_attributes: dict[type, set[str]] = {}
+_current: list[Script] = []
+"""Those that need no work."""
+
+
+def _namespace(module: str) -> dict[str, Any]:
+    return _namespaces.setdefault(module, {})
+
+
+def make_function(code: types.CodeType, base: dict[str, Any], *rest: Any) -> Any:
+    """As in cloudpickle, but the functions of one module share their globals."""
+    namespace = _namespace(base["__name__"])
+    for name in base.keys() - namespace.keys():
+        namespace[name] = to_worker(base[name])
+    return cloudpickle.cloudpickle._make_function(code, namespace, *rest)
+
+
+def make_class(metaclass: type, name: str, bases: tuple[type, ...], *rest: Any) -> Any:
+    """As in cloudpickle, but without the script's hooks for new classes. They have run on the client, and their effects come with it."""
+    hooks = [(each, "__init_subclass__") for base in bases for each in base.__mro__]
+    hooks += [(each, hook) for each in metaclass.__mro__ for hook in ("__new__", "__init__", "__prepare__")]
+    removed = {(owner, hook): vars(owner)[hook] for owner, hook in hooks if hook in vars(owner) and tracked_id(owner) is not None}
+    for owner, hook in removed:
+        type.__delattr__(owner, hook)
+    try:
+        return cloudpickle.cloudpickle._make_skeleton_class(metaclass, name, bases, *rest)
+    finally:
+        for (owner, hook), method in removed.items():
+            type.__setattr__(owner, hook, method)
+
+
+def definition(module: str, qualified: str) -> Any:
+    """Unpickles a function or a class of the script."""
+    name, *path = qualified.split(".")
+    return functools.reduce(getattr, path, _namespace(module)[name])
+
+
+def outdate(changed: set[Key]) -> None:
+    users: list[tuple[Key | Uses, Uses]] = [(key, held.variable.uses) for key, held in _held.items()]
+    users += [(uses, uses) for uses in _callables]
+    found: set[Key | Uses] = set(changed)
+    while more := {user for user, uses in users if user not in found and not found.isdisjoint(uses.needs)}:
+        found |= more
+    _outdated.update(changed, (key for key in _held if key in found))
+    for uses in [uses for user, uses in users if user in found]:
+        # A generator that started again would repeat its numbers.
+        _outdated.update(key for key in uses.changes if not is_generator(_namespace(key[0]).get(key[1])))
+        _outdated_assignments.update(key for key in uses.assigns if key not in changed and key[0] not in _imported)
+    _current.clear()
+
+
+def receive(script: Script, load: Callable[[Stream], Any]) -> None:
+    if script in _current:
+        return
+    for module in script.importable:
+        if module not in _namespaces:
+            with contextlib.suppress(Exception, SystemExit):
+                _namespaces[module] = vars(importlib.import_module(module))
+                _imported.add(module)
+    groups = [(variables, stream) for variables, stream in script.groups if any(each.key[0] not in _imported for each in variables)]
+    variables = [each for members, _ in groups for each in members]
+    changed = {each.key for each in variables if each.key in _held and _held[each.key].variable.digest != each.digest}
+    _callables.add(script.uses)
+    if changed:
+        outdate(changed)
+    assigned = {key for uses in (script.uses, *(each.uses for each in variables)) for key in uses.assigns}
+    for key in (assigned & _outdated_assignments) - _initialized:
+        _outdated_assignments.remove(key)
+        if key in _held:
+            _namespace(key[0])[key[1]] = _held[key].value
+            _outdated.add(key)
+        else:
+            _namespace(key[0]).pop(key[1], None)
+    for members, stream in groups:
+        keys = [each.key for each in members if each.key[0] not in _imported]
+        is_outdated = not _outdated.isdisjoint(keys)
+        if is_outdated or not all(key in _held and _held[key].load is _held[keys[0]].load for key in keys):
+            _load_group(members, functools.partial(load, stream), is_outdated)
+    _current[:] = [script, *_current[:7]]
+
+
+def _load_group(variables: tuple[Variable, ...], load: Callable[[], list[Any]], is_outdated: bool) -> None:
+    _current.clear()
+    earlier = [_held[each.key] for each in variables if each.key in _held]
+    classes = [held for held in earlier if isinstance(held.value, type)]
+    kept = [(held.value, name, vars(held.value).get(name)) for held in classes for name in _initialized_attributes.get(held.value, ())]
+    for held in classes:
+        for name in vars(held.value).keys() - held.attributes:
+            if not name.startswith("__"):
+                delattr(held.value, name)
+    with owned_by(variables[0].key):
+        values = load()
+    for kind, name, value in kept:
+        setattr(kind, name, value)
+    token = object()
+    for variable, value in zip(variables, values, strict=True):
+        if variable.key[0] not in _imported:
+            _assign(variable, to_worker(value), token, is_outdated)
+
+
+def _assign(variable: Variable, value: Any, load: object, is_outdated: bool) -> None:
+    key = module, name = variable.key
+    namespace, held = _namespace(module), _held.get(key)
+    present = namespace.get(name, _ABSENT)
+    is_assigned = present is not (held.value if held else _ABSENT) and not (held is None and name.startswith("__"))
+    if key in _initialized:
+        pass
+    elif not is_assigned:
+        if held and not is_outdated and _fingerprint(present) != _fingerprint(value):
+            remark("reloaded", name)
+        namespace[name] = value
+    elif held and held.variable.digest != variable.digest:
+        remark("assigned", name)
+    _held[key] = _Held(variable, value, load, frozenset(vars(value) if isinstance(value, type) else ()))
+    _outdated.discard(key)
+    if variable.origin is not None:
+        _unbound.add(key)
+    if callable(value) and getattr(value, "__qualname__", None) == name:
+        define(value)
+
+
+def note_import(module: types.ModuleType) -> None:
+    """For one of the user's modules."""
+    for name, value in list(vars(module).items()):
+        is_small = isinstance(value, list | dict | set | deque) and len(value) <= _MAX_NOTED_ITEMS
+        if not name.startswith("__") and (is_small or is_generator(value) or type(value).__module__ == module.__name__):
+            _as_imported[module.__name__, name] = _fingerprint(value)
+
+
+def bind_to_origins() -> None:
+    """After `from module import name`, the script and that module must have one object. Call it after the imports of a call."""
+    for key in list(_unbound):
+        held, namespace = _held[key], _namespace(key[0])
+        if (origin := held.variable.origin) is None or origin[0] not in sys.modules:
+            continue
+        _unbound.remove(key)
+        original = getattr(sys.modules[origin[0]], origin[1], _ABSENT)
+        if original is _ABSENT or namespace.get(key[1]) is not held.value:
+            continue
+        if origin in _bound or _fingerprint(held.value) in (_as_imported.get(origin, b""), _fingerprint(original) or b""):
+            namespace[key[1]] = held.value = original
+            if is_own_module(origin[0]):
+                _bound.add(origin)
+        elif is_own_module(origin[0]) and (isinstance(original, list | dict | set | deque) or origin in _as_imported):
+            remark("copied", ".".join(origin))
+
+
+def _fingerprint(value: object) -> bytes | None:
+    try:
+        return hashlib.sha256(cloudpickle.dumps(value)).digest()
+    except Exception:
+        return None
+
+
+def _places() -> Iterator[tuple[tuple[Any, str], object, bytes | None]]:
+    for module, namespace in _namespaces.items():
+        for name, value in list(namespace.items()) if module not in _imported else ():
+            owners: list[tuple[Any, str, Any]] = [(module, name, value)]
+            if (module, name) in _held and isinstance(value, type):
+                owners += [(value, attribute, each) for attribute, each in vars(value).items() if not attribute.startswith("__")]
+            for owner, each_name, each in owners:
+                is_code = isinstance(each, (type, types.FunctionType, classmethod, staticmethod, property, *_IMMUTABLE))
+                is_code = is_code or hasattr(type(each), "cache_clear") or each_name == "__builtins__"
+                yield (owner, each_name), each, None if is_code else _fingerprint(each)
+
+
+@contextlib.contextmanager
+def initializing() -> Iterator[None]:
+    """Notes the globals and class attributes that the initializer assigns, or changes in place."""
+    before = {place: (value, fingerprint) for place, value, fingerprint in _places()}
+    yield
+    for (owner, name), value, fingerprint in _places():
+        earlier = before.get((owner, name))
+        if earlier is None or earlier[0] is not value or earlier[1] != fingerprint:
+            if isinstance(owner, type):
+                _initialized_attributes.setdefault(owner, set()).add(name)
+            else:
+                _initialized.add((owner, name))

@@ -1,0 +1,213 @@
+"""A worker keeps state as a forked one does, or a warning says how it differs. Each program is a script of its own."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import pytest
+from state_programs import differences
+
+START = """
+import functools, os, pathlib, random, sys, warnings, corpgrid
+from local_grid import LocalGrid
+def grid(workers=1, **options):
+    for patch in LocalGrid(workers, {each.name: each.resolve() for each in pathlib.Path().glob("own*.py")}).patches():
+        setattr(*patch)
+    return corpgrid.Executor(workers, **options)
+warnings.showwarning = lambda message, *_: print("warning:", message)
+"""
+
+
+def run(folder: Path, script: str, own: str = "") -> list[str]:
+    (folder / "main.py").write_text(START + textwrap.dedent(script))
+    (folder / "own.py").write_text(textwrap.dedent(own))
+    env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(Path(__file__).parent), str(Path(__file__).parent.parent / "src")])}
+    env.pop("PYTHONHASHSEED", None)
+    return subprocess.check_output([sys.executable, "main.py"], cwd=folder, env=env, text=True).splitlines()
+
+
+def test_generated_programs_equal_a_forked_pool(tmp_path: Path) -> None:
+    assert "\n\n".join(differences(tmp_path, "local", 1, 130)[:5]) == ""
+
+
+def test_workers_draw_different_numbers_and_share_their_hashes(tmp_path: Path) -> None:
+    script = """
+        from numpy.random import normal
+        from random import gauss
+        import own
+        with grid(2) as pool:
+            for draw in (own.draw, functools.partial(gauss, 0), lambda _: gauss(0, 1), normal, lambda _: hash("word")):
+                print(len({pool.submit(draw, 1).result() for _ in range(6)}))
+    """
+    own = "import random, numpy\nrandom.seed(0); numpy.random.seed(0)\ndef draw(_): return random.random()"
+    assert run(tmp_path, script, own) == ["6", "6", "6", "6", "1"]
+
+
+REPEATING = {
+    "rng": "rng = np.random.default_rng(1); draw = lambda _: rng.random()",
+    "legacy": "legacy = np.random.RandomState(); draw = lambda _: legacy.rand()",
+    "source": "draw = (lambda source: lambda _: source.random())(random.Random())",
+    "given": "draw = functools.partial(lambda _, given: given.random(), given=random.Random(1))",
+    "own.seeded": "draw = own.draw",
+}
+OWN_GENERATOR = "import random\nseeded = random.Random(1)\ndef draw(_): return seeded.random()"
+
+
+@pytest.mark.parametrize("name", REPEATING)
+def test_a_generator_that_repeats_its_numbers_gets_one_warning(tmp_path: Path, name: str) -> None:
+    script = f"import numpy as np, own\n{REPEATING[name]}\nwith grid(2) as pool: [pool.submit(draw, n).result() for n in range(6)]"
+    (warning,) = run(tmp_path, script, OWN_GENERATOR)
+    assert f"copies of the random generator {name} have given" in warning
+
+
+def test_generators_that_do_not_repeat_get_none(tmp_path: Path) -> None:
+    script = """
+        import numpy as np
+        unused, reseeded = random.Random(1), random.Random(1)
+        with grid(2) as pool:
+            print(len(set(pool.map(lambda rng: unused and rng.random(), np.random.default_rng(1).spawn(6)))))
+            print(len({pool.submit(lambda n: reseeded.seed(n) or reseeded.random(), n).result() for n in range(6)}))
+    """
+    assert run(tmp_path, script) == ["6", "6"]
+
+
+@pytest.mark.parametrize(
+    "use", ["pool.submit(WORK, table[2:])", "pool.submit(lambda: WORK(table))", "pool.submit(WORK, np.asarray(table))"]
+)
+def test_only_a_write_to_a_memmap_warns(tmp_path: Path, use: str) -> None:
+    script = f"""
+        import numpy as np
+        table = np.memmap("table", "f8", "w+", shape=(8, 2))
+        with grid() as pool:
+            print({use.replace("WORK", "np.sum")}.result())
+            for _ in range(2):
+                {use.replace("WORK", "(lambda rows: rows.fill(1))")}.result()
+    """
+    total, warning = run(tmp_path, script)
+    assert (total, warning[:35]) == ("0.0", "warning: a call wrote to the memmap")
+
+
+def test_dask_warns_of_a_store_into_an_array(tmp_path: Path) -> None:
+    script = "import dask.array as da, numpy as np\nwith grid() as pool: da.store(da.ones(4, chunks=2), np.zeros(4), scheduler=pool)"
+    (warning,) = run(tmp_path, script)
+    assert "dask.array.store wrote to copies of your ndarray" in warning
+
+
+def test_what_the_initializer_has_set_survives_a_changed_global(tmp_path: Path) -> None:
+    script = """
+        RATE, model, options = 1, None, {}
+        class Box:
+            item, items = None, []
+        def start():
+            global model
+            model, options["a"], Box.item = 1, 2, 3
+            Box.items.append(4)
+        def use():
+            global model
+            model += 0
+            return RATE, model, options, Box.item, Box.items
+        with grid(initializer=start) as pool:
+            for RATE in (1, 2):
+                print(pool.submit(use).result())
+    """
+    assert run(tmp_path, script) == [f"({rate}, 1, {{'a': 2}}, 3, [4])" for rate in (1, 2)]
+
+
+def test_a_loop_variable_does_not_reload_a_model(tmp_path: Path) -> None:
+    script = """
+        @functools.cache
+        def model(): return os.urandom(8)
+        with grid() as pool:
+            results = set()
+            for index in range(3):
+                results.add(pool.submit(lambda: (index, model())).result())
+        print(len(results), len({loaded for _, loaded in results}))
+    """
+    assert run(tmp_path, script) == ["3 1"]
+
+
+def test_a_change_in_an_imported_module_clears_the_caches_that_depend_on_it(tmp_path: Path) -> None:
+    script = """
+        import own
+        @functools.cache
+        def outer(): return own.SCALE
+        with grid() as pool:
+            for own.SCALE in (1, 2):
+                print(pool.submit(lambda: (outer(), own.inner())).result())
+    """
+    own = "import functools\nSCALE = 1\ndef read(): return SCALE\n@functools.cache\ndef inner(): return read()"
+    assert run(tmp_path, script, own) == ["(1, 1)", "(2, 2)"]
+
+
+def test_the_remaining_differences_warn(tmp_path: Path) -> None:
+    script = """
+        import own
+        from own import shelf
+        count, nodes = 0, [[]]
+        index = {0: nodes[0]}
+        def step():
+            global count
+            count += 1
+        with grid() as pool:
+            for count in (0, 5):
+                pool.submit(step).result()
+            pool.submit(lambda: nodes[0].append(1)).result()
+            pool.submit(lambda: len(index[0] + nodes)).result()
+            pool.submit(lambda: own and shelf).result()
+    """
+    assigned, reloaded, copied = run(tmp_path, script, "import os\nshelf = [os.getpid()]")
+    assert "changed the global count, but a worker keeps" in assigned
+    assert "lost its changes to the global nodes" in reloaded
+    assert "imported own.shelf by its name" in copied
+
+
+def test_classes_that_refer_to_each_other_travel_and_a_pickled_result_leaves_them_alone(tmp_path: Path) -> None:
+    script = """
+        class Plugin:
+            kinds, calls = [], 0
+            def __init_subclass__(cls): Plugin.kinds.append(cls)
+            def again(self):
+                Plugin.calls += 1
+                return self, Plugin.calls, [kind.__name__ for kind in self.kinds]
+        class One(Plugin): pass
+        with grid(pickle_results=True) as pool:
+            for _ in range(2):
+                plugin, *rest = pool.submit(One().again).result()
+                print(type(plugin) is One, rest, Plugin.calls)
+    """
+    assert run(tmp_path, script) == ["True [1, ['One']] 0", "True [2, ['One']] 0"]
+
+
+def test_the_hooks_of_classes_do_not_run_again_and_objects_load_after_what_their_code_reads(tmp_path: Path) -> None:
+    script = """
+        kinds = []
+        class Listed(type):
+            def __init__(cls, *parts):
+                kinds.append(cls)
+        class Base(metaclass=Listed):
+            def __init_subclass__(cls): kinds.append(cls)
+        class One(Base): pass
+        class Limit: value = 3
+        class Clamped:
+            def __setstate__(self, state): self.value = min(state["value"], limit.value)
+        clamped, limit = Clamped(), Limit()
+        clamped.value = 9
+        with grid() as pool:
+            print(pool.submit(lambda: (clamped.value, Listed("New", (), {}) and len(kinds))).result())
+    """
+    assert run(tmp_path, script) == ["(3, 4)"]
+
+
+def test_max_tasks_per_child_starts_a_new_process_with_its_initializer(tmp_path: Path) -> None:
+    script = """
+        def start():
+            global seen
+            seen = []
+        with grid(max_tasks_per_child=3, initializer=start) as pool:
+            print(*sorted(pool.map(lambda n: seen.append(n) or len(seen), range(18))))
+    """
+    assert run(tmp_path, script) == [" ".join("111111222222333333")]
