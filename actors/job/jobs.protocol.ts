@@ -3,7 +3,7 @@ import type { Role } from '#contract/api/access.ts';
 import type { ArchiveQuery, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail, SuspendedJob } from '#contract/api/live.ts';
-import type { Append, Appended, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
+import type { Append, Appended, InlineQuery, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RepairRequest, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
@@ -86,7 +86,7 @@ export interface OpenJobService {
   /** Stops the attempt that runs this call. */
   stopCall(job: string, call: string, tenant: string | null): Promise<void>;
   /** Waits until a shard that the cursor does not cover has finished, or the job has ended. A job with `open.calls` has no results here. */
-  results(job: string, query: ResultsQuery, tenant: string | null): Promise<Omit<ResultsPage, 'waiting'>>;
+  results(job: string, query: ResultsQuery & InlineQuery, tenant: string | null): Promise<Omit<ResultsPage, 'waiting'>>;
 }
 
 /** The operations on jobs that the API offers. It reads the store itself, so that a long response never delays the routing actors. */

@@ -5,6 +5,7 @@ import { measureCorpgrid } from '../commands/measure.ts';
 import { type Contender, CORES, startOnGrid, startPeer } from '../functions/contender.ts';
 import { FLEET_JOB, LINK_JOB } from '../support/charted-jobs.ts';
 import { measureJob, onManySlots, onTwoSlots, withGarage, withTls } from './costs.ts';
+import { daskGraphs } from './dask-graphs.ts';
 import { DOCUMENTS, openGrid, PHOTOS, warmUp, type Workload, writeInputs } from './file-job.ts';
 import { photosOnLink, textOnLink } from './slow-link.ts';
 
@@ -82,6 +83,7 @@ function partsOf(divisor: number): Record<string, () => Promise<Part>> {
     text: () => textOnLink(sized({ count: LINK_JOB.shards, bytes: 330e3 })),
     outputs: () => outputSizes(800 / divisor),
     python: () => pythonArrays(divisor),
+    dask: daskGraphs,
   };
 }
 

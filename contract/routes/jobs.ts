@@ -5,7 +5,17 @@ import { AttemptResourceUse } from '../api/history.ts';
 import type { JobDescription } from '../api/job-description.ts';
 import { type JobUpdate, MAX_UPDATE_WAIT_MS } from '../api/job-update.ts';
 import { type HistoryEntry, JobSummary, SuspendedJob } from '../api/live.ts';
-import { Append, AppendAnswer, AppendQuery, Close, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '../api/open-jobs.ts';
+import {
+  Append,
+  AppendAnswer,
+  AppendQuery,
+  Close,
+  InlineQuery,
+  ResultsPage,
+  ResultsQuery,
+  WorkerCall,
+  WorkerCallAnswer,
+} from '../api/open-jobs.ts';
 import { ResultTable } from '../api/result-table.ts';
 import { type JobFiles, RepairRequest, RetryChanges } from '../api/retry.ts';
 import { ReuseReport } from '../api/reuse-report.ts';
@@ -187,6 +197,7 @@ export const JOB_ROUTES = {
     summary: 'Wait for the next results of an open job',
     roles: SUBMITTERS,
     params: ByJob,
+    query: InlineQuery,
     body: ResultsQuery,
     response: ResultsPage,
     usesCachedKey: true,

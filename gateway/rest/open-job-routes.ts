@@ -31,11 +31,13 @@ export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
     }
   }
 
-  serve('POST /api/jobs/:id/shards', async ({ params: { id }, query: { cursor }, body, by, scope }) => {
+  serve('POST /api/jobs/:id/shards', async ({ params: { id }, query: { cursor, inlineBytes }, body, by, scope }) => {
     const appended = await jobs.append(id, body, by);
     if (cursor === undefined) return appended;
     // The shards are stored, so an error is left to the client's next request for results.
-    const page = await jobs.results(id, { cursor: withoutSuffix(cursor), waitMs: APPEND_WAIT_MS }, scope).catch(() => undefined);
+    const page = await jobs
+      .results(id, { cursor: withoutSuffix(cursor), waitMs: APPEND_WAIT_MS, inlineBytes }, scope)
+      .catch(() => undefined);
     return page?.results.length ? { ...appended, page } : appended;
   });
 
@@ -62,11 +64,11 @@ export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
     return { id, index };
   });
 
-  serve('POST /api/jobs/:id/results', async ({ params: { id }, body: query, scope, reply }) => {
+  serve('POST /api/jobs/:id/results', async ({ params: { id }, query: { inlineBytes }, body: query, scope, reply }) => {
     const wasWaiting = query.cursor.endsWith(WAS_WAITING);
     const cursor = withoutSuffix(query.cursor);
     return longPoll<ResultsPage>(reply, query.waitMs, async (waitMs) => {
-      const page = await jobs.results(id, { cursor, waitMs }, scope);
+      const page = await jobs.results(id, { cursor, waitMs, inlineBytes }, scope);
       if (page.results.length > 0 || page.ended) return [page, true];
       const waiting = page.state === 'running' && page.unfinished === 0 ? undefined : await shardsWait(args, id);
       return waiting === undefined ? [page, wasWaiting] : [{ ...page, cursor: `${page.cursor}${WAS_WAITING}`, waiting }, true];

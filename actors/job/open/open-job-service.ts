@@ -65,10 +65,10 @@ export function createOpenJobService(services: Services, jobs: JobRoutes, clock:
     await requireObjects(services, { tenant, uploader: by.tenant }, named, clock.wall());
   }
 
-  async function endedPage(job: JobRow, delivered: Delivered): Promise<ResultsPage> {
+  async function endedPage(job: JobRow, delivered: Delivered, inlineBytes?: number): Promise<ResultsPage> {
     const { states, finished } = new ShardTable(await store.shardStates(job.id));
     const indexes = job.spec.open?.calls === undefined ? undelivered(states, delivered, MAX_RESULTS + 1) : [];
-    const page = await readResults(services, job.id, delivered, indexes.slice(0, MAX_RESULTS));
+    const page = await readResults(services, job.id, delivered, indexes.slice(0, MAX_RESULTS), inlineBytes);
     const counts = { shards: states.length, unfinished: states.length - finished };
     const ended = page.results.length === indexes.length;
     return { ...page, ...counts, state: job.state, ...(job.reason !== null && { reason: job.reason }), closed: true, ended };
@@ -106,16 +106,16 @@ export function createOpenJobService(services: Services, jobs: JobRoutes, clock:
     async stopCall(id, call, tenant) {
       await ask(id, tenant, (job) => job.stopCall({ tenant, id: call }, { timeoutMs: ASK_MS }));
     },
-    async results(id, { cursor, waitMs }, tenant) {
+    async results(id, { cursor, waitMs, inlineBytes }, tenant) {
       const delivered = parseCursor(cursor);
       const found = await ask(id, tenant, async (job) => {
         const answer = await job.finished({ tenant, delivered, waitMs, takesOutcomes: true }, { timeoutMs: waitMs + ASK_MS });
         // Votes may have been committed that the actor has not heard of.
         return isFinal(answer.state) ? null : answer;
       });
-      if (!('answer' in found)) return endedPage(found, delivered);
+      if (!('answer' in found)) return endedPage(found, delivered, inlineBytes);
       const { indexes, outcomes, ...job } = found.answer;
-      return { ...(await readResults(services, id, delivered, indexes, outcomes)), ...job, ended: false };
+      return { ...(await readResults(services, id, delivered, indexes, inlineBytes, outcomes)), ...job, ended: false };
     },
   };
 }
@@ -143,15 +143,18 @@ async function readResults(
   id: string,
   delivered: Delivered,
   indexes: readonly number[],
+  inlineBytes = MAX_INLINE_OUTPUT_BYTES,
   known?: readonly ShardOutcome[],
 ): Promise<Pick<ResultsPage, 'results' | 'cursor'>> {
   let total = 0;
   const outcomes = (known ?? (indexes.length === 0 ? [] : await store.shardOutcomes(id, indexes))).filter(({ output }) => {
     const fits = total < OUTPUT_PAGE_BYTES;
-    if (output !== null && output.size <= MAX_INLINE_OUTPUT_BYTES) total += output.size;
+    if (output !== null && output.size <= inlineBytes) total += output.size;
     return fits;
   });
-  const results = await mapBounded(outcomes, MAX_PARALLEL_READS, async (outcome) => resultOf(outcome, await smallOutput(objects, outcome)));
+  const results = await mapBounded(outcomes, MAX_PARALLEL_READS, async (outcome) =>
+    resultOf(outcome, await smallOutput(objects, outcome, inlineBytes)),
+  );
   return {
     results,
     cursor: cursorAfter(
@@ -162,8 +165,8 @@ async function readResults(
 }
 
 /** Null also if the object cannot be read: its download then says why, and the other results are not held back. */
-async function smallOutput(objects: Source['objects'], { output, bytes }: ShardOutcome): Promise<Uint8Array | null> {
-  if (bytes !== null || output === null || output.size > MAX_INLINE_OUTPUT_BYTES) return bytes;
+async function smallOutput(objects: Source['objects'], { output, bytes }: ShardOutcome, inlineBytes: number): Promise<Uint8Array | null> {
+  if (bytes !== null || output === null || output.size > inlineBytes) return bytes;
   const stored = await objects.read(output).catch(() => null);
   return stored !== null && (await hashChunk(stored)) === output.sha256 ? stored : null;
 }

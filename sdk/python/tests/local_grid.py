@@ -72,7 +72,7 @@ class LocalGrid:
                 return bytes(body)
 
     def _run(self, job: Any, shard: Any) -> None:
-        assert len(shard.get("bundles", ())) <= 64
+        assert len(shard.get("bundles", ())) <= 49
         index, paths = len(job["results"]), {}
         if index < self._count:
             job["workers"].append(self._start(job["spec"]))

@@ -17,7 +17,8 @@ TARGET_SECONDS = 0.1
 """Long enough that the overhead of a shard, a few milliseconds, does not matter."""
 _MAX_CALLS = 2000
 _MAX_BYTES = 4 * 2**20
-_MAX_FILES = 48
+MAX_BUNDLES = 48
+"""Of a shard. With those of its job, it may have 64."""
 _INLINE_BYTES = 60 * 2**10
 """With the framing of its calls, an input of this size fits into an append, and needs no upload."""
 _FRAMING_BYTES = 24
@@ -96,7 +97,7 @@ class Batcher:
             if call.function.files or call.arguments.files or call.settings.files:
                 files.update(name for name, _ in call.function.files + call.arguments.files + call.settings.files)
             is_full = size > (_INLINE_BYTES if len(batch) >= 100 and call.arguments.size < 600 else _MAX_BYTES)
-            if batch and (is_full or seconds > TARGET_SECONDS or len(files) > _MAX_FILES):
+            if batch and (is_full or seconds > TARGET_SECONDS or len(files) > MAX_BUNDLES):
                 break
             waiting.popleft()
             if not call.receiver.done() if call.started else call.receiver.set_running_or_notify_cancel():

@@ -7,12 +7,9 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from ._batches import Call
+from ._batches import MAX_BUNDLES, Call
 from ._futures import Future
-from ._pickling import MAX_FILES, Packer, Reference
-
-_MAX_BUNDLES = 64
-"""Of a shard."""
+from ._pickling import Packer, Reference
 
 
 def futures_of(call: Call) -> list[concurrent.futures.Future[Any]]:
@@ -45,7 +42,7 @@ def when_decided(call: Call, then: Callable[[Call], object]) -> None:
 
 def add_results(call: Call, packer: Packer, owner: object) -> None:
     """Waits for the futures, and raises the exception of one. What `owner` has kept passes by reference, as far as a shard has room."""
-    room = _MAX_BUNDLES - MAX_FILES - len(call.function.files + call.arguments.files + call.settings.files)
+    room = MAX_BUNDLES - len(call.function.files + call.arguments.files + call.settings.files)
     outputs: dict[str, Reference] = {}
     sent: list[Any] = []
     classes: dict[type, None] = {}
@@ -53,7 +50,7 @@ def add_results(call: Call, packer: Packer, owner: object) -> None:
     def name_of(future: concurrent.futures.Future[Any]) -> str | None:
         if isinstance(future, Future) and future.is_of(owner) and (kept := future.kept()) is not None:
             reference = kept.output.reference
-            if len(outputs) < room or reference["sha256"] in outputs:
+            if len(outputs) + 1 < room or reference["sha256"] in outputs:
                 outputs[reference["sha256"]] = reference
                 classes.update(dict.fromkeys(kept.classes))
                 return kept.name
@@ -61,7 +58,7 @@ def add_results(call: Call, packer: Packer, owner: object) -> None:
         return None
 
     in_function, in_arguments = (tuple(map(name_of, each.futures)) for each in (call.function, call.arguments))
-    packed = packer.pack_results(sent, list(classes))
+    packed = packer.pack_results(sent, list(classes), room - len(outputs))
     call.inputs = packed.pickled, in_function, in_arguments
     call.arguments = call.arguments._replace(
         size=call.arguments.size + packed.size, files=(*call.arguments.files, *packed.files, *outputs.items()), futures=()

@@ -330,6 +330,8 @@ class Dispatcher:
                     self._finished += cancelled
                     if batch:
                         batches.append(batch)
+                        if any(call.control.keeps for call in batch):
+                            job.expect_kept()
                         job.batches[job.shards] = batch
                         job.shards += 1
                 is_awaited = self.unfinished - len(self._blocked) == len(batches) == 1 and self._batcher.is_short(batches[0][0])

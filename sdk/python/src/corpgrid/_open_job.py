@@ -22,7 +22,7 @@ from ._files.missed import MissedFiles
 from ._kept import START_BYTES, KeptOutput
 from ._object_batch import HEAD, cut_into_batches, split_batch
 from ._pickling import Reference
-from ._worker.kept import MAGIC
+from ._worker.kept import MAGIC, MIN_KEPT_BYTES
 
 T = TypeVar("T")
 
@@ -101,10 +101,15 @@ class OpenJob:
         self._reading_log = threading.Lock()
         self._has_warned = False
         self._inline_bytes = 0
+        self._inline_query = ""
 
     @property
     def is_full(self) -> bool:
         return self.shards == MAX_SHARDS
+
+    def expect_kept(self) -> None:
+        """Asks the coordinator not to send an output with the results if it may be a kept one."""
+        self._inline_query = f"inlineBytes={MIN_KEPT_BYTES}&"
 
     def submit(self, spec: Mapping[str, Any]) -> None:
         try:
@@ -121,7 +126,7 @@ class OpenJob:
         inline_limit = _INLINE_BYTES if self._inline_bytes < _INLINE_BUDGET_BYTES else _SMALL_INLINE_BYTES
         self._inline_bytes += sum(len(data) for data, _ in shards if _SMALL_INLINE_BYTES < len(data) <= inline_limit)
         body = {"first": first, "shards": self._upload_inputs(shards, inline_limit)}
-        query = f"?cursor={quote(self._cursor)}" if is_awaited else ""
+        query = f"?{self._inline_query}cursor={quote(self._cursor)}" if is_awaited else ""
         # Replaced before `stored` grows, because an older page would suggest that the coordinator has lost shards.
         self._page = self._request("POST", f"{self._path}/shards{query}", body).get("page")
         self.stored = first + len(shards)
@@ -130,7 +135,13 @@ class OpenJob:
         """The results that no earlier call has returned."""
         page, self._page = self._page, None
         if page is None:
-            page = dict(self._request("POST", f"{self._path}/results", {"cursor": self._cursor, "waitMs": int(wait_seconds * 1000)}))
+            page = dict(
+                self._request(
+                    "POST",
+                    f"{self._path}/results?{self._inline_query}".rstrip("?&"),
+                    {"cursor": self._cursor, "waitMs": int(wait_seconds * 1000)},
+                )
+            )
         self._cursor = page["cursor"]
         return page
 

@@ -88,7 +88,9 @@ def _dump(values: list[Any], what: str, roots: tuple[str, ...], defined: Sequenc
     return Dump(pickler, len(values), stream, buffers)
 
 
-def _with_script(dump: Dump, what: str, roots: tuple[str, ...], parts_of: Callable[[list[Piece]], Sequence[Part]]) -> Pickled:
+def _with_script(
+    dump: Dump, what: str, roots: tuple[str, ...], parts_of: Callable[[list[Piece]], Sequence[Part]], max_files: int = 0
+) -> Pickled:
     """Adds the globals that the value needs. `parts_of` decides how the pieces travel."""
     uses = dump.pickler.uses()
     groups = [] if uses is None else gather(uses.needs, lambda values, keys: _dump([values], what, roots, keys))
@@ -103,7 +105,7 @@ def _with_script(dump: Dump, what: str, roots: tuple[str, ...], parts_of: Callab
     if uses is None:
         return stream, None
     # A file with one piece is named by its hash.
-    is_hashed = sum(len(piece) >= _SHARED_BYTES for piece in pieces) <= MAX_FILES
+    is_hashed = sum(len(piece) >= _SHARED_BYTES for piece in pieces) <= max_files
     hashes = {id(piece): part[0] for piece, part in zip(pieces, parts, strict=True) if is_hashed and not isinstance(part, bytes)}
 
     def variable_of(each: Global) -> Variable:
@@ -175,12 +177,14 @@ class Packer:
         args, kwargs = tuple(map(_wrapped, args)), {name: _wrapped(value) for name, value in kwargs.items()}
         return self.pack((args, kwargs), "the arguments", filter(may_be_large, (*args, *kwargs.values())), takes_futures=True)
 
-    def pack_results(self, results: list[Any], classes: list[type]) -> Packed:
+    def pack_results(self, results: list[Any], classes: list[type], max_files: int) -> Packed:
         """The results, after the classes that kept results need."""
         wrapped = list(map(_wrapped, results))
-        return self.pack((classes, wrapped), "the result of a future", filter(may_be_large, wrapped))
+        return self.pack((classes, wrapped), "the result of a future", filter(may_be_large, wrapped), max_files=min(max_files, MAX_FILES))
 
-    def pack(self, value: object, what: str, first: Iterable[object] = (), takes_futures: bool = False) -> Packed:
+    def pack(
+        self, value: object, what: str, first: Iterable[object] = (), takes_futures: bool = False, max_files: int = MAX_FILES
+    ) -> Packed:
         """`first` are parts of the value that may be large. Each is pickled before the rest, so its bytes do not depend on the rest."""
         dump = _dump([*first, value], what, self.roots, (), takes_futures)
         futures = dump.pickler.futures or ()
@@ -192,19 +196,19 @@ class Packer:
 
         def parts_of(pieces: list[Piece]) -> list[Part]:
             with self._lock:
-                parts.extend(self._parts(pieces, files))
+                parts.extend(self._parts(pieces, files, max_files))
             return parts
 
-        pickled = _with_script(dump, what, self.roots, parts_of)
+        pickled = _with_script(dump, what, self.roots, parts_of, max_files)
         size = sum(_PART_BYTES + (len(part) if isinstance(part, bytes) else 0) for part in parts)
         return Packed(pickled, size, tuple(files.items()), futures)
 
     def drop_copies(self) -> None:
         self._copies = {}
 
-    def _parts(self, pieces: list[Piece], files: dict[str, Reference]) -> list[Part]:
+    def _parts(self, pieces: list[Piece], files: dict[str, Reference], max_files: int) -> list[Part]:
         large = [piece for piece in pieces if len(piece) >= _SHARED_BYTES]
-        if len(large) <= MAX_FILES:
+        if len(large) <= max_files:
             names = [self._store(piece, files) if len(piece) >= _SHARED_BYTES else None for piece in pieces]
             return [bytes(piece) if name is None else (name, 0, len(piece)) for piece, name in zip(pieces, names, strict=True)]
         # Arrays are aligned, as they are in memory.

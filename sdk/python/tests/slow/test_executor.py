@@ -242,7 +242,7 @@ def test_values_on_both_sides_of_each_threshold() -> None:
             assert [grid.submit(bytes, value).result() for value in values] == values == list(grid.map(bytes, values))
         assert list(grid.map(abs, range(10 * _batches._MAX_CALLS))) == list(range(10 * _batches._MAX_CALLS))
         # An argument becomes a file when it is repeated.
-        values = 2 * [random.Random(n).randbytes(2 * _pickling._SHARED_BYTES) for n in range(3 * _batches._MAX_FILES)]
+        values = 2 * [random.Random(n).randbytes(2 * _pickling._SHARED_BYTES) for n in range(3 * _batches.MAX_BUNDLES)]
         assert list(grid.map(bytes, values)) == values
         large = pickle.PickleBuffer(bytearray(b"1234567") * (_pickling._COPIED_BYTES // 7 + 1))
         assert grid.submit(zlib.crc32, large).result() == zlib.crc32(large)

@@ -29,7 +29,13 @@ it.each([
 it('warns once of each kind of value that JSON changes, and keeps the encoding', () => {
   const warnings = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
   onTestFinished(() => warnings.mockRestore());
-  checkedPayload({ list: [1, 'a', null], left: undefined, point: new (class Point { x = 1; })() });
+  checkedPayload({
+    list: [1, 'a', null],
+    left: undefined,
+    point: new (class Point {
+      x = 1;
+    })(),
+  });
   expect(warnings).not.toHaveBeenCalled();
   const given = { end: new Date(0), bytes: new Uint8Array([7]), values: [NaN, NaN, undefined] };
   for (const _ of [1, 2])
