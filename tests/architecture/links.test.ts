@@ -64,13 +64,11 @@ it('every page and heading of the manual that any file names exists', () => {
   expect(named.filter(({ target }) => !resolves(path.join(ROOT, 'README.md'), target))).toEqual([]);
 });
 
-it('the manual has fewer than 80,000 words, without the decisions and the generated references', () => {
-  const pages = filesOf('docs/*.md').filter(
-    (page) => !/^docs\/(decisions\/|reference\/(benchmarks|cli|configuration|database|metrics|routes)\.md)/.test(page),
-  );
+it('the guides have fewer than 49,000 words; the reference has no budget', () => {
+  const pages = filesOf(...['start', 'jobs', 'models', 'programs', 'operate'].map((folder) => `docs/${folder}/*.md`));
   const words = pages.flatMap((page) => readFileSync(path.join(ROOT, page), 'utf8').match(/\S+/g) ?? []);
   expect(pages).toContain('docs/start/tutorial.md');
-  expect(words.length).toBeLessThan(80_000);
+  expect(words.length).toBeLessThan(49_000);
 });
 
 it('every page under docs/ is listed in the manual’s index, or in that of the decisions', () => {
