@@ -64,11 +64,11 @@ it('every page and heading of the manual that any file names exists', () => {
   expect(named.filter(({ target }) => !resolves(path.join(ROOT, 'README.md'), target))).toEqual([]);
 });
 
-it('the guides have fewer than 49,000 words; the reference has no budget', () => {
+it('the guides have fewer than 42,000 words; the reference has no budget', () => {
   const pages = filesOf(...['start', 'jobs', 'models', 'programs', 'operate'].map((folder) => `docs/${folder}/*.md`));
   const words = pages.flatMap((page) => readFileSync(path.join(ROOT, page), 'utf8').match(/\S+/g) ?? []);
   expect(pages).toContain('docs/start/tutorial.md');
-  expect(words.length).toBeLessThan(49_000);
+  expect(words.length).toBeLessThan(42_000);
 });
 
 it('every page under docs/ is listed in the manual’s index, or in that of the decisions', () => {

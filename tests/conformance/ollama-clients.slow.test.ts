@@ -132,7 +132,7 @@ function shapeOf(value: unknown, at = ''): string[] {
 }
 
 describe('the responses have the shape of a real Ollama’s', () => {
-  /** The fields that docs/models/ollama-api.md lists as absent. */
+  /** The fields that docs/reference/ollama-api.md lists as absent. */
   const ABSENT = /^\[\]\.(?:modelfile|template|tensors|license|model_info\.[\w.]+)[:[]/;
   /** Ollama leaves out `parameters` if a model has none. Its source has the others, but not yet its release 0.24. */
   const ADDED = /^\[\]\.(?:parameters|models\[\]\.(?:capabilities|details\.(?:context|embedding)_length))[:[]/;
