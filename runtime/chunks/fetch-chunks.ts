@@ -2,8 +2,8 @@ import { type Chunk, ChunkError, type ChunkList, type Chunks } from './chunk-lis
 import { hashChunk } from './hash-chunk.ts';
 
 /**
- * Puts an object together from the nearest source of each chunk. Every receiver of a large object uses this: the coordinator for an
- * upload, an agent for inputs, environments and models, and a client for results.
+ * Puts an object together from the nearest source of each chunk. The coordinator uses this for an upload, an agent for inputs,
+ * environments and models, and a client for results. An agent downloads the saved files of a session whole, without it.
  */
 
 /** Neighbouring chunks are read as one range, also across a gap of this size, which is the padding of a tensor. */
