@@ -31,12 +31,15 @@ def svd() -> tuple[Any, int]:
     return arrays.linalg.svd(matrix)[1], matrix.nbytes
 
 
+EXPECTED: dict[Any, Any] = {}
+
+
 def measure(graph_of: Any, options: dict[str, Any], _: int) -> dict[str, float]:
     graph, size = graph_of()
     started = time.perf_counter()
     result = graph.compute(**options)
     seconds = time.perf_counter() - started
-    np.testing.assert_allclose(np.sort(result), np.sort(graph.compute(scheduler="sync")))
+    np.testing.assert_allclose(np.sort(result), EXPECTED[graph_of])
     return {"seconds": seconds, "bytes": size}
 
 
@@ -44,6 +47,9 @@ def serve_graphs(**options: Any) -> None:
     serve({graph_of.__name__: partial(measure, graph_of, options) for graph_of in (groupby, svd)})
 
 
+if __name__ == "__main__":
+    # Before a cluster starts, whose shuffle the local scheduler cannot run.
+    EXPECTED.update((graph_of, np.sort(graph_of()[0].compute(scheduler="sync"))) for graph_of in (groupby, svd))
 if __name__ == "__main__" and sys.argv[1] == "cluster":
     from distributed import Client
 

@@ -126,6 +126,8 @@ if sys.argv[1] == "local":
     from local_grid import LocalGrid
     for patch in LocalGrid(own_files={"library.py": __import__("pathlib").Path(library.__file__)}).patches():
         setattr(*patch)
+if module := sys.modules.get(corpgrid.Executor and "corpgrid._remarks"):
+    module._MAX_WARNINGS = 1000
 with Fork() as pool:
     control = run(pool, True)
 with warnings.catch_warnings(record=True) as caught, corpgrid.Executor(1) as pool:
@@ -184,12 +186,17 @@ def differences(folder: Path, mode: str, seed: int, count: int) -> list[str]:
     path.append(os.environ.get("CORPGRID_TESTED_CLIENT", str(Path(__file__).parent.parent / "src")))
     env = {**os.environ, "PYTHONPATH": os.pathsep.join(path)}
     control, results, warned = json.loads(subprocess.check_output([sys.executable, "main.py", mode], cwd=folder, env=env))
-    found: list[str] = warned
+    found: list[str] = [text for text in warned if "which a call has assigned" not in text]
     for number, program in programs.items():
         wanted: Any = control[str(number)]
         if program.use == "changed global":
             rows = zip(wanted[1], wanted.pop(), strict=True)
             wanted[1] = [{name: (fresh if _starts_again(program, name) else same)[name] for name in same} for same, fresh in rows]
+            # A worker keeps what a call has assigned, and says so.
+            for name, variable in (("assigned global", "count"), ("lazy global", "lazy")):
+                if any(f"keeps the global {variable}{number}," in text for text in warned):
+                    assert _starts_again(program, name)
+                    wanted[1] = [{**row, name: got[name]} for row, got in zip(wanted[1], results[str(number)][1], strict=True)]
         if results[str(number)] != wanted:
             found.append(f"{program}\n{textwrap.indent(source_of(program, number), '  ')}pool: {wanted}\ngrid: {results[str(number)]}")
     return found

@@ -21,6 +21,7 @@ from local_grid import LocalGrid, files_in
 
 import corpgrid
 from corpgrid._worker import kept
+from corpgrid._worker.encode import encode
 from corpgrid._worker.messages import RECORD, Outcome
 
 pytestmark = pytest.mark.timeout(120)
@@ -90,6 +91,21 @@ def test_any_number_of_kept_results_of_any_size_reach_a_call(executor: Any, size
     wanted = [random.Random(seed).randbytes(size) for seed in range(70)]
     assert executor.submit(lambda parts: [part[-8:] for part in parts], parts).result() == [part[-8:] for part in wanted]
     assert list(executor.with_options(keep=True).map(bytes, parts)) == wanted
+
+
+@pytest.mark.parametrize("count", [10, SIZE])
+def test_a_kept_result_reaches_later_calls_without_the_changes_of_the_program(executor: Any, count: int) -> None:
+    numbers = executor.with_options(keep=True).submit(list, range(count))
+    numbers.result().reverse()
+    assert executor.submit(operator.getitem, numbers, 0).result() == 0
+
+
+def test_a_worker_cannot_ask_for_a_class_that_it_has_not_got(grid: LocalGrid, executor: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("__main__.Billing", type("Billing", (), {"__module__": "__main__"}), raising=False)
+    output = blob(executor, 1)
+    output.exception()
+    forged = encode((output.kept().name, [("__main__", "Billing", None)]), 1000)
+    assert output.kept().output.result_of(bytes(forged)).classes == []
 
 
 def test_the_class_of_a_kept_object_reaches_the_next_worker(executor: Any) -> None:

@@ -52,6 +52,7 @@ REPEATING = {
     "legacy": "legacy = np.random.RandomState(); draw = lambda _: legacy.rand()",
     "source": "draw = (lambda source: lambda _: source.random())(random.Random())",
     "given": "draw = functools.partial(lambda _, given: given.random(), given=random.Random(1))",
+    "parent": "parent = np.random.default_rng(1); draw = lambda _: parent.spawn(1)[0].random()",
     "own.seeded": "draw = own.draw",
 }
 OWN_GENERATOR = "import random\nseeded = random.Random(1)\ndef draw(_): return seeded.random()"
@@ -200,6 +201,42 @@ def test_the_hooks_of_classes_do_not_run_again_and_objects_load_after_what_their
             print(pool.submit(lambda: (clamped.value, Listed("New", (), {}) and len(kinds))).result())
     """
     assert run(tmp_path, script) == ["(3, 4)"]
+
+
+def test_typed_classes_sentinels_and_shared_objects_with_a_hash_arrive_whole(tmp_path: Path) -> None:
+    script = """
+        import typing
+        T, MISSING = typing.TypeVar("T"), object()
+        class Point(typing.NamedTuple): x: int
+        class Box(typing.Generic[T]): loads = []
+        class Weight:
+            def __hash__(self): return id(self)
+        model = [Weight()]
+        optimizer = {"weights": model[:]}
+        def make(): return lambda default=MISSING: (default is MISSING, Point(1).x, optimizer["weights"][0] is model[0])
+        with grid() as pool:
+            print(pool.submit(make()).result())
+            print(pool.submit(lambda: Box.loads.append(1)).result(), pool.submit(lambda box: box.loads, Box()).result())
+    """
+    assert run(tmp_path, script) == ["(True, 1, True)", "None [1]"]
+
+
+def test_each_submit_has_the_changes_of_an_imported_array_and_of_a_plain_function(tmp_path: Path) -> None:
+    script = """
+        from own import weights
+        def read(): return int(weights[0])
+        def helper(): return STEP
+        def plain(): return helper()
+        with grid() as pool:
+            futures = []
+            for weights[0] in range(4):
+                futures.append(pool.submit(read))
+            for STEP in (1, 1, 2):
+                futures.append(pool.submit(plain))
+            def helper(): return 3
+            print(*(future.result() for future in [*futures, pool.submit(plain)]))
+    """
+    assert run(tmp_path, script, "import numpy\nweights = numpy.zeros(100_000)") == ["0 1 2 3 1 1 2 3"]
 
 
 def test_max_tasks_per_child_starts_a_new_process_with_its_initializer(tmp_path: Path) -> None:

@@ -54,7 +54,8 @@ def add_results(call: Call, packer: Packer, owner: object) -> None:
                 outputs[reference["sha256"]] = reference
                 classes.update(dict.fromkeys(kept.classes))
                 return kept.name
-        sent.append(future.result())
+        copy_result = future.copy_result if isinstance(future, Future) and future.is_of(owner) and not has_failed(future) else None
+        sent.append((copy_result or future.result)())
         return None
 
     in_function, in_arguments = (tuple(map(name_of, each.futures)) for each in (call.function, call.arguments))

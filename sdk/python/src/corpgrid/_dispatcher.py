@@ -17,6 +17,7 @@ callbacks of futures. Both can block for long, so a third keeps the job alive.
 from __future__ import annotations
 
 import contextlib
+import functools
 import threading
 import time
 from collections import deque
@@ -36,13 +37,14 @@ from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
 from ._files.missed import MissedFiles
 from ._files.record import Origin
-from ._futures import STEP_SECONDS
+from ._futures import STEP_SECONDS, Future
 from ._kept import KeptOutput
 from ._open_job import JobState, OpenJob
 from ._options import Options
 from ._outcomes import Record, ending_of, read_records
 from ._pickling import Packed
 from ._session import Session
+from ._worker.kept import read_result
 from ._worker.messages import Outcome
 
 _BATCHES_PER_APPEND = 64
@@ -528,6 +530,9 @@ class Dispatcher:
                 repeated.append(call)
             else:
                 error = self._session.outputs.deliver(record.files, result, error) if record.files else error
+                if call.control.keeps and record.outcome in (Outcome.VALUE, Outcome.PICKLE) and isinstance(call.receiver, Future):
+                    data = bytes([record.outcome]) + record.payload
+                    call.receiver.copy_result = functools.partial(read_result, data, self._options.pickle_results)
                 call.finish(value, self._session.remarks.deliver(record.remarks, error) if record.remarks else error)
         if kept is not None:
             kept.delivered()

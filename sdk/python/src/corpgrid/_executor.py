@@ -29,6 +29,7 @@ from ._errors import AuthenticationError, TooLargeError, UnpicklableError
 from ._futures import Future, Slot
 from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, output_patterns, paths_of, reservations, systems_of, uses_of
 from ._pickling import Packed, pickle_whole
+from ._script_globals import PlainFunction
 from ._worker.messages import Control
 
 P = ParamSpec("P")
@@ -140,7 +141,7 @@ class Executor(concurrent.futures.Executor):
         self._dispatcher = Dispatcher(self._connect, self._options)
         self._control = Control(retries)
         self._parent: Executor | None = None
-        self._last_function: Packed | None = None
+        self._last_function: tuple[Packed | None, PlainFunction | None] = None, None
         self._process = getpid()
         _dispatchers.add(self._dispatcher)
         weakref.finalize(self, self._dispatcher.close, False).atexit = False
@@ -300,19 +301,25 @@ class Executor(concurrent.futures.Executor):
         """The function, and the settings of the program at this moment."""
         if self._process != getpid():
             raise RuntimeError("an executor cannot be used after a fork; create one in this process")
-        settings = self._dispatcher.settings(is_thorough)
-        packed = self._dispatcher.session().packer.pack(fn, "the function", takes_futures=True)
+        session = self._dispatcher.session()
+        last, plain = self._last_function
+        if last is not None and plain is not None and plain.is_still(fn):
+            return last, self._dispatcher.settings(is_thorough)
+        packed = session.packer.pack(fn, "the function", takes_futures=True)
         # One object for equal functions, so that the waiting calls and their batch hold it once.
-        last = self._last_function
-        packed = last if packed == last else packed
-        self._last_function = None if packed.futures else packed
-        return packed, settings
+        if packed == last:
+            packed = last
+        else:
+            is_thorough = session.has_changed_imports(packed) or is_thorough
+        self._last_function = (None, None) if packed.futures else (packed, PlainFunction(fn, packed.pickled[1]))
+        return packed, self._dispatcher.settings(is_thorough)
 
     def _call(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> Call:
         session = self._dispatcher.session()
         arguments = session.packer.pack_arguments(args, kwargs)
         session.warn_of_variables()
-        return Call(packed[0], arguments, kind, to, packed[1], self._control)
+        has_changed = arguments.pickled[1] is not None and session.has_changed_imports(arguments)
+        return Call(packed[0], arguments, kind, to, self._dispatcher.settings(True) if has_changed else packed[1], self._control)
 
     def _add(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> None:
         self._dispatcher.add(self._call(packed, kind, args, kwargs, to))

@@ -30,6 +30,8 @@ class Future(concurrent.futures.Future[T]):
     def __init__(self, interrupt: Callable[[], None]) -> None:
         super().__init__()
         self._interrupt = interrupt
+        self.copy_result: Callable[[], T] | None = None
+        """For a result that was too small to be kept. Like a kept one, it reaches later calls without the program's changes."""
 
     def is_of(self, dispatcher: object) -> bool:
         return getattr(self._interrupt, "__self__", None) is dispatcher

@@ -9,15 +9,23 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
+import cloudpickle
+
 from ._decode import decode, malformed
 from ._decode.classes import in_usual_place
 from ._errors import ResultError
 from ._pickling import Reference
 from ._worker.kept import HEAD, MAGIC, read_result
+from ._worker.objects import tracked_id
 
 START_BYTES = 2048
 """Enough for the listing and the records of most shards."""
 _MAX_LISTING_BYTES = 2**20
+
+
+def _may_send(kind: type, known_as: object) -> bool:
+    """A class that travels by value brings the globals that it uses. Only a worker that has got it knows its random id."""
+    return bool(cloudpickle.cloudpickle._should_pickle_by_reference(kind)) or (known_as is not None and tracked_id(kind) == known_as)
 
 
 class KeptOutput:
@@ -54,11 +62,11 @@ class KeptOutput:
         """For the payload of an `Outcome.KEPT`."""
         try:
             name, classes = decode(payload)
-            found = [in_usual_place(*each) for each in classes]
+            found = [(in_usual_place(*each), each[2]) for each in classes]
             place = self._places[name]
         except (TypeError, ValueError, KeyError, AttributeError):
             raise malformed("it names no kept result") from None
-        kept = Kept(self, name, [kind for kind in found if kind is not None])
+        kept = Kept(self, name, [kind for kind, known_as in found if kind is not None and _may_send(kind, known_as)])
         kept.data = self._whole and self._whole[place]
         with self._lock:
             self._results.add(kept)

@@ -73,9 +73,9 @@ def is_definition(value: Any) -> bool:
 
 
 @functools.lru_cache(4096)
-def _names_in(code: types.CodeType) -> tuple[frozenset[str], ...]:
+def names_in(code: types.CodeType) -> tuple[frozenset[str], ...]:
     """All names in it, the globals that it assigns, and the strings that may name an environment variable."""
-    inner = [_names_in(constant) for constant in code.co_consts if type(constant) is types.CodeType]
+    inner = [names_in(constant) for constant in code.co_consts if type(constant) is types.CodeType]
     assigned = [each.argval for each in dis.get_instructions(code) if each.opname in ("STORE_GLOBAL", "DELETE_GLOBAL")]
     texts = code.co_consts if "environ" in code.co_names or "getenv" in code.co_names else ()
     own = code.co_names, assigned, [text for text in texts if type(text) is str and text.isascii() and text.isidentifier()]
@@ -156,6 +156,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
         if kind is types.ModuleType:
             self._uses_imported = self._uses_imported or is_own_module(value.__name__)
+        elif kind is object:
+            return self._reduce_sentinel(value)
         elif kind in (types.MethodType, types.BuiltinFunctionType):
             return self._reduce_method(value)
         elif issubclass(kind, concurrent.futures.Future):
@@ -188,13 +190,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # cloudpickle creates a class without its slots, so the worker's instances would keep their fields where the client's cannot.
             if "__slots__" in vars(value) and not issubclass(value, tuple):
                 reduced[1][3]["__slots__"] = vars(value)["__slots__"]
+            reduced[2][0].pop("__slotnames__", None)  # It appears when the first instance is pickled.
             return make_class, *reduced[1:]
         elif type(value) is types.FunctionType:
             return self._without_globals(value, reduced)
         return reduced
 
     def _without_globals(self, function: types.FunctionType, reduced: Any) -> Any:
-        names, assigned, variables = _names_in(function.__code__)
+        names, assigned, variables = names_in(function.__code__)
         source_files.add(function.__code__.co_filename)
         variable_names.update(variables)
         module: Any = function.__globals__.get("__name__")
@@ -215,7 +218,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # While a class is being loaded, it has no methods yet.
             return (getattr, (owner, method.__name__)) if is_own and not self._defined else NotImplemented
         origin = None if isinstance(owner, type) or is_generator(owner) else origin_of(method)
-        return NotImplemented if origin is None else (imported, origin)
+        return NotImplemented if origin is None or is_own_module(origin[0]) else (imported, origin)
+
+    def _reduce_sentinel(self, value: object) -> Any:
+        name = next((name for name, each in list(namespace_of(sys.modules.get("__main__")).items()) if each is value), None)
+        if name is None or ("__main__", name) in self._defined:
+            return NotImplemented
+        self.references["__main__", name] = None
+        return definition, ("__main__", name)
 
     def _reduce_future(self, future: concurrent.futures.Future[Any]) -> Any:
         if self.futures is None:

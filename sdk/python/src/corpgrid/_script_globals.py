@@ -9,16 +9,21 @@ import enum
 import graphlib
 import itertools
 import logging
+import operator
 import sys
 import types
+import zlib
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from ._pickler import Pickler, is_atom, is_definition, is_script, origin_of
-from ._worker.messages import IMPORTED, Key, Uses
-from ._worker.objects import is_own, is_own_module
+from ._pickler import Pickler, is_atom, is_definition, is_script, names_in, origin_of
+from ._worker.messages import IMPORTED, Key, Script, Uses
+from ._worker.objects import is_own_module
+from ._worker.unpickling import CachedFunction
 
 Piece = bytes | memoryview
+
+_last_pairs: tuple[object, list[tuple[Key, Key]]] = None, []
 
 
 class Dump(NamedTuple):
@@ -48,12 +53,15 @@ def _value_of(key: Key) -> Any:
     return vars(sys.modules[key[0]])[key[1]]
 
 
+def _has_state(function: types.FunctionType) -> bool:
+    defaults = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
+    has_own_globals = getattr(sys.modules.get(function.__globals__.get("__name__", "")), "__dict__", None) is not function.__globals__
+    return bool(function.__closure__ or vars(function)) or has_own_globals or not all(map(is_atom, defaults))
+
+
 def _can_share(value: Any) -> bool:
     """Whether its pickle can hold an object of another global."""
-    if type(value) is not types.FunctionType:
-        return not is_atom(value)
-    defaults = [*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values()]
-    return bool(value.__closure__ or vars(value)) or "<" in value.__qualname__ or not all(map(is_atom, defaults))
+    return _has_state(value) or "<" in value.__qualname__ if type(value) is types.FunctionType else not is_atom(value)
 
 
 def _has_identity(value: Any) -> bool:
@@ -63,7 +71,51 @@ def _has_identity(value: Any) -> bool:
         return "<" in value.__qualname__
     if is_atom(value) or isinstance(value, type | enum.Enum | logging.Logger | types.BuiltinFunctionType) or is_definition(value):
         return False
-    return kind.__hash__ in (None, object.__hash__) or is_own(kind)
+    # The classes of these packages define a hash only for immutable values.
+    package = str(kind.__module__).partition(".")[0]
+    return kind.__hash__ in (None, object.__hash__) or (package not in sys.stdlib_module_names and package not in ("numpy", "pandas"))
+
+
+def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
+    """The search takes several times as long as the pickling, so it is repeated only after a change."""
+    global _last_pairs
+    if len(dumps := {key: each.alone for key, each in found.items() if _can_share(_value_of(key))}) < 2:
+        return []
+    marks = [(key, id(_value_of(key)), [*map(zlib.crc32, dump.stream)]) for key, dump in dumps.items()]
+    if (last := _last_pairs)[0] != marks:
+        memos = {key: dump.pickler.memo.copy() for key, dump in dumps.items()}
+        pairs = [
+            (one, other)
+            for (one, objects), (other, others) in itertools.combinations(memos.items(), 2)
+            if any(type(value := objects[each][1]) is not str and _has_identity(value) for each in objects.keys() & others.keys())
+        ]
+        last = _last_pairs = marks, pairs
+    return last[1]
+
+
+class PlainFunction:
+    """Tells whether the pickle of a function is still valid, if it uses nothing but such functions, modules and immutable values."""
+
+    def __init__(self, function: Any, script: Script | None) -> None:
+        values = [function, *(_value_of(each.key) for members, _ in (script.groups if script else ()) for each in members)]
+        self._functions = [value for value in values if not is_atom(value)]
+        self._is_plain = all(type(each) is types.FunctionType and not _has_state(each) for each in self._functions)
+        if not self._is_plain:
+            self._functions = []
+        self._modules, self._parts = len(sys.modules), self._current_parts()
+
+    def _current_parts(self) -> list[object]:
+        parts: list[object] = []
+        for each in self._functions:
+            parts += each.__code__, each.__defaults__, _has_state(each), *(each.__kwdefaults__ or {}).values()
+            parts += map(each.__globals__.get, names_in(each.__code__)[0])
+        return parts
+
+    def is_still(self, function: object) -> bool:
+        if not self._is_plain or function is not self._functions[0] or self._modules != len(sys.modules):
+            return False
+        parts = self._current_parts()
+        return len(parts) == len(self._parts) and all(map(operator.is_, parts, self._parts))
 
 
 def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -> list[Group]:
@@ -75,7 +127,7 @@ def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -
             value = _value_of(key)
             alone = dump([value], [key])
             uses: Any = alone.pickler.uses()
-            is_object = not is_atom(value) and not isinstance(value, type) and not hasattr(type(value), "__get__")
+            is_object = not is_atom(value) and not isinstance(value, type | types.FunctionType | CachedFunction)
             found[key] = Global(key, uses, origin_of(value) if is_object else None, alone)
             waiting += uses.needs
     groups: dict[Key, list[Key]] = {key: [key] for key in found}
@@ -84,11 +136,8 @@ def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -
         members = sorted({member for key in keys for member in groups[key]})
         groups.update(dict.fromkeys(members, members))
 
-    if len(sharing := [key for key in found if _can_share(_value_of(key))]) > 1:
-        memos = {key: found[key].alone.pickler.memo.copy() for key in sharing}
-        for (one, objects), (other, others) in itertools.combinations(memos.items(), 2):
-            if groups[one] is not groups[other] and any(_has_identity(objects[each][1]) for each in objects.keys() & others.keys()):
-                merge([one, other])
+    for pair in _sharing_pairs(found):
+        merge(pair)
     optional = {(key, each) for key in found for each in found[key].uses.needs if each != IMPORTED}
     required = {(key, each) for key in found for each in found[key].alone.pickler.references}
     order = list(dict.fromkeys(members[0] for members in groups.values()))

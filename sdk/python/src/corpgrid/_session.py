@@ -25,7 +25,8 @@ from ._pickler import variable_names
 from ._pickling import Packed, Packer
 from ._program.changes import Changes
 from ._remarks import Remarks
-from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings
+from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Layout, Outcome, Settings
+from ._worker.objects import is_own_module
 
 _MOUNTED_BYTES = 256 * 2**20
 """An agent of version 0.1.0 mounts larger `files` read-only instead of copying them for each worker."""
@@ -43,6 +44,7 @@ class Session:
         job = options.job or {}
         self._changes = Changes({"PYTHONHASHSEED", *options.env, *job.get("env", ()), *job.get("secrets", ())})
         self._lock = threading.RLock()
+        self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
         self._settings: Settings | None = None
         self.settings: Packed
@@ -115,6 +117,14 @@ class Session:
             self._examined_at = time.monotonic()
             self._examining_seconds = self._examined_at - start
             return has_edits or has_changed_files
+
+    def has_changed_imports(self, packed: Packed) -> bool:
+        """Whether the value uses an object of the user's modules under a name of the script, and `settings` may lack a change of it."""
+        groups = packed.pickled[1].groups if packed.pickled[1] else ()
+        digests = {each.key: each.digest for members, _ in groups for each in members if each.origin and is_own_module(each.origin[0])}
+        has_changed = not digests.items() <= self._imported_digests.items()
+        self._imported_digests.update(digests)
+        return has_changed
 
     def warn_of_variables(self) -> None:
         """Of the unsent environment variables that the functions which were just pickled read."""

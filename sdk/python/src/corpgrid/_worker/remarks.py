@@ -47,7 +47,9 @@ def _state_of(value: Any) -> bytes:
         return b"%d" % zlib.crc32(value.ravel("K").view("u1"))
     if isinstance(value, random.Random):
         return pickle.dumps(value.getstate())
-    return pickle.dumps(value.get_state(legacy=False) if hasattr(value, "get_state") else value.bit_generator.state)
+    if hasattr(value, "get_state"):
+        return pickle.dumps(value.get_state(legacy=False))
+    return pickle.dumps((value.bit_generator.state, getattr(value.bit_generator._seed_seq, "n_children_spawned", 0)))
 
 
 def watch(value: Any, name: str) -> None:

@@ -5,7 +5,7 @@ A variable is loaded when a call first needs it, and again when it is outdated:
 - The client has changed it, or a variable that it needs, directly or through others. A function then loses its cache and its defaults.
 - An outdated function can store something in it, which may depend on the old value.
 
-What the initializer has set stays, and so does a variable that the client has changed after a call has assigned it.
+What the initializer has set stays. So does what a call has assigned, with a remark if it may be outdated.
 """
 
 from __future__ import annotations
@@ -53,11 +53,11 @@ _callables: set[Uses] = set()
 """Of the functions that are no globals, such as lambdas."""
 _outdated: set[Key] = set()
 _outdated_assignments: set[Key] = set()
-"""They are undone only for a call that can make them again."""
+"""The globals that outdated functions can assign."""
 _unbound: set[Key] = set()
 """The variables whose origin the worker has not imported yet."""
-_bound: set[Key] = set()
-"""The origins in the user's modules that the script uses. `Settings` brings their changes."""
+_bound: dict[Key, bytes] = {}
+"""The origins in the user's modules that the script uses, with the digests that the client's objects had then."""
 _as_imported: dict[Key, bytes | None] = {}
 """The fingerprints of such modules' objects, before any call has changed them."""
 _initialized: set[Key] = set()
@@ -80,7 +80,7 @@ def make_function(code: types.CodeType, base: dict[str, Any], *rest: Any) -> Any
 
 def make_class(metaclass: type, name: str, bases: tuple[type, ...], *rest: Any) -> Any:
     """As in cloudpickle, but without the script's hooks for new classes. They have run on the client, and their effects come with it."""
-    hooks = [(each, "__init_subclass__") for base in bases for each in base.__mro__]
+    hooks = [(each, "__init_subclass__") for base in types.resolve_bases(bases) for each in base.__mro__]
     hooks += [(each, hook) for each in metaclass.__mro__ for hook in ("__new__", "__init__", "__prepare__")]
     removed = {(owner, hook): vars(owner)[hook] for owner, hook in hooks if hook in vars(owner) and tracked_id(owner) is not None}
     for owner, hook in removed:
@@ -129,11 +129,8 @@ def receive(script: Script, load: Callable[[Stream], Any]) -> None:
     assigned = {key for uses in (script.uses, *(each.uses for each in variables)) for key in uses.assigns}
     for key in (assigned & _outdated_assignments) - _initialized:
         _outdated_assignments.remove(key)
-        if key in _held:
-            _namespace(key[0])[key[1]] = _held[key].value
-            _outdated.add(key)
-        else:
-            _namespace(key[0]).pop(key[1], None)
+        if _namespace(key[0]).get(key[1], _ABSENT) is not (_held[key].value if key in _held else _ABSENT):
+            remark("kept", key[1])
     for members, stream in groups:
         keys = [each.key for each in members if each.key[0] not in _imported]
         is_outdated = not _outdated.isdisjoint(keys)
@@ -200,10 +197,13 @@ def bind_to_origins() -> None:
         original = getattr(sys.modules[origin[0]], origin[1], _ABSENT)
         if original is _ABSENT or namespace.get(key[1]) is not held.value:
             continue
-        if origin in _bound or _fingerprint(held.value) in (_as_imported.get(origin, b""), _fingerprint(original) or b""):
+        if _bound.get(origin) == held.variable.digest or _fingerprint(held.value) in (
+            b"" if origin in _bound else _as_imported.get(origin, b""),
+            _fingerprint(original) or b"",
+        ):
             namespace[key[1]] = held.value = original
             if is_own_module(origin[0]):
-                _bound.add(origin)
+                _bound[origin] = held.variable.digest
         elif is_own_module(origin[0]) and (isinstance(original, list | dict | set | deque) or origin in _as_imported):
             remark("copied", ".".join(origin))
 
