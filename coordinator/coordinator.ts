@@ -8,8 +8,9 @@ import { isExposed, listenUrl } from '#runtime/listen-url.ts';
 import { recordStart } from '#store/dump/last-start.ts';
 
 import { enterCluster } from './enter-cluster.ts';
+import { openBackups } from './open-backups.ts';
 import { openGateway } from './open-gateway.ts';
-import { openBackups, readMaintenance } from './open-maintenance.ts';
+import { readMaintenance } from './open-maintenance.ts';
 import { openStorage } from './open-storage.ts';
 import { createOperator, type Operator } from './operator.ts';
 import { startActors, type GatewayHooks } from './start-actors.ts';
