@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { statSync } from 'node:fs';
 import { readdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { addAbortSignal, type Readable } from 'node:stream';
@@ -13,21 +14,21 @@ import { objectFile } from '#runtime/objects/disk-reader.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import { DamagedObject, healthOfAbsent } from '#runtime/objects/verified-reads.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
-import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { ADVISORY_LOCKS } from '../postgres/advisory-locks.ts';
-import { inTransaction } from '../postgres/transaction.ts';
-import { BACKUP_OBJECTS, backupFile, listBackups, nullIfDamaged, openBackupFolder } from './backup-folder.ts';
-import { checkDump, ObjectLine, parseLine, readDump } from './dump-file.ts';
-import { exportGrid, type ExportOptions, type ExportReport, type ObjectOutcome } from './export-grid.ts';
+import { BACKUP_OBJECTS, backupFile, listBackups, openBackupFolder } from './backup-folder.ts';
+import { type DumpConnection, withDumpConnection } from './dump-connection.ts';
+import { checkDump, type DumpHeader } from './dump-file.ts';
+import { expire, keepObjectList } from './expire-backups.ts';
+import { type ExportOptions, type ExportReport, headerOf, type ObjectOutcome, writeExport } from './export-grid.ts';
 
-export const KEPT_BACKUPS = 7;
 /** A copy whose file looks unchanged is read again once in this many backups. */
 const BACKUPS_PER_RECHECK = 32;
 
 class NoRoom extends GridError {}
+class LockTaken extends Error {}
 
-export interface BackupOptions extends Omit<ExportOptions, 'file' | 'withObjects' | 'copy'> {
+export interface BackupOptions extends Omit<ExportOptions, 'file' | 'withObjects'> {
   readonly folder: string;
 }
 
@@ -37,30 +38,46 @@ export interface BackupReport extends ExportReport {
 }
 
 /** Adds a backup to the folder, verifies it, and only then removes the oldest. Returns null while another backup of the grid runs. */
-export function backUpGrid(options: BackupOptions): Promise<BackupReport | null> {
+export async function backUpGrid(options: BackupOptions): Promise<BackupReport | null> {
   const { orm, folder, key, signal } = options;
-  // This lock needs no clock, and ends with a process that is killed.
-  return inTransaction(orm.em.fork().getKysely<unknown>(), async (lock) => {
-    const { rows } = await sql`
-      select set_config('idle_in_transaction_session_timeout', '0', true) where pg_try_advisory_xact_lock(${ADVISORY_LOCKS.backup}, 0)
-    `.execute(lock);
-    if (rows.length === 0) return null;
+  const header = await headerOf({ ...options, withObjects: false });
+  async function backUp(connection: DumpConnection): Promise<BackupReport> {
+    await connection.begin('read committed');
     await openBackupFolder(folder, key.publicKey);
     const copies = await openCopies(folder);
     async function removeExpired(): Promise<void> {
-      // This query fails if the lock was lost with its connection.
-      await sql`select`.execute(lock);
-      await expire(folder, copies, signal);
+      // This fails if the lock was lost with its connection.
+      await connection.begin('read committed');
+      await expire(folder, signal);
     }
-    const report = await addBackup(options, copies).catch(async (error: unknown) => {
+    const report = await addBackup(connection, options, header, copies).catch(async (error: unknown) => {
       if (!isOutOfSpace(error) && !(error instanceof NoRoom)) throw error;
       // The copies of failed tries, or of backups that the admin has deleted, may fill the disk.
       await removeExpired();
-      return addBackup(options, copies);
+      return addBackup(connection, options, header, copies);
     });
     await removeExpired();
     return report;
+  }
+  return withDumpConnection(orm, signal, (connection) => backUp(withLock(connection))).catch((error: unknown) => {
+    if (error instanceof LockTaken) return null;
+    throw error;
   });
+}
+
+/**
+ * Takes the lock of backups in each transaction. It needs no clock, ends with a process that is killed, and works through a pooler. Of two
+ * backups that meet between transactions, the one that gets the lock continues.
+ */
+function withLock(connection: DumpConnection): DumpConnection {
+  return {
+    ...connection,
+    async begin(isolation) {
+      const lock = sql`select where pg_try_advisory_xact_lock(${sql.lit(ADVISORY_LOCKS.backup)}, 0)`;
+      if (await connection.begin(isolation, lock)) return true;
+      throw new LockTaken();
+    },
+  };
 }
 
 /** Opens the object store of the backups, and removes what an interrupted backup has left. */
@@ -72,29 +89,40 @@ async function openCopies(folder: string): Promise<Objects> {
   return copies;
 }
 
-async function addBackup(options: BackupOptions, copies: Objects): Promise<BackupReport> {
+async function addBackup(connection: DumpConnection, options: BackupOptions, header: DumpHeader, copies: Objects): Promise<BackupReport> {
   const { folder, objects, signal } = options;
   const [previous] = await listBackups(folder);
   const number = (previous?.number ?? 0) + 1;
   const previousAt = previous === undefined ? 0 : (await stat(previous.file)).mtimeMs;
   // A time in the future means that the clock was set back, so all copies are verified again.
   const verifiedAt = previousAt > Date.now() ? 0 : previousAt;
+  const copiesFolder = path.join(folder, BACKUP_OBJECTS);
   let copiedBytes = 0;
+  let copyingBytes = 0;
 
-  async function copy({ sha256, size: recordedSize }: ObjectRef): Promise<ObjectOutcome> {
-    const existingCopy = await stat(objectFile(path.join(folder, BACKUP_OBJECTS), sha256)).catch(nullIfMissing);
-    const isRecheckDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0;
-    const isUnchanged = existingCopy?.size === recordedSize && existingCopy.ctimeMs < verifiedAt;
-    if (existingCopy !== null && ((isUnchanged && !isRecheckDue) || (await copies.verify(sha256)))) return existingCopy.size;
-    if (existingCopy !== null) await copies.delete(sha256);
+  /** It runs for every object, and the synchronous call takes a fraction of the CPU time. */
+  const copyOf = (sha256: string) => statSync(objectFile(copiesFolder, sha256), { throwIfNoEntry: false });
+
+  function isCopied({ sha256, size }: ObjectRef): boolean {
+    if ((Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0) return false;
+    const existingCopy = copyOf(sha256);
+    return existingCopy?.size === size && existingCopy.ctimeMs < verifiedAt;
+  }
+
+  async function copy({ sha256 }: ObjectRef): Promise<ObjectOutcome> {
+    const existingCopy = copyOf(sha256);
+    if (existingCopy !== undefined && (await copies.verify(sha256))) return existingCopy.size;
+    if (existingCopy !== undefined) await copies.delete(sha256);
     let stream: Readable | undefined;
+    let size = 0;
     try {
       const opened = await objects.open(sha256);
       if (opened === null) return await healthOfAbsent(objects, sha256);
-      const { size } = opened;
+      size = opened.size;
+      copyingBytes += size;
       // `put` reports an error of the stream when it reads.
       stream = opened.stream.on('error', () => {});
-      if ((await copies.hasRoom?.(size)) === false)
+      if ((await copies.hasRoom?.(copyingBytes)) === false)
         throw new NoRoom('UNREACHABLE', `disk full: no space is left in ${folder}`, {
           fix: 'free space there, or delete its oldest .export files',
         });
@@ -108,27 +136,19 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
       if (error instanceof DamagedObject || (error instanceof GridError && error.code === 'HASH_MISMATCH')) return 'damaged';
       throw error;
     } finally {
+      copyingBytes -= size;
       stream?.destroy();
     }
   }
 
   const file = backupFile(folder, number);
-  const report = await exportGrid({ ...options, file, withObjects: false, copy });
-  await checkDump(file, signal).catch(async (error: unknown) => {
-    await rm(file);
-    throw error;
-  });
-  return { file, ...report, copiedBytes };
-}
-
-async function expire(folder: string, copies: Objects, signal: AbortSignal | undefined): Promise<void> {
-  const backups = await listBackups(folder);
-  for (const { file } of backups.slice(KEPT_BACKUPS)) await rm(file);
-  const unlisted = new Set<string>();
-  for await (const { sha256 } of copies.list()) unlisted.add(sha256);
-  async function keepObjectsOf(file: string): Promise<void> {
-    for await (const { kind, json } of readDump(file, signal)) if (kind === 'O') unlisted.delete(parseLine(ObjectLine, json).sha256);
+  async function onWritten(list: string): Promise<void> {
+    await checkDump(file, signal).catch(async (error: unknown) => {
+      await rm(file);
+      throw error;
+    });
+    await keepObjectList(folder, file, list);
   }
-  for (const { file } of backups.slice(0, KEPT_BACKUPS)) if (unlisted.size > 0) await keepObjectsOf(file).catch(nullIfDamaged);
-  for (const sha256 of unlisted) await copies.delete(sha256);
+  const report = await writeExport(connection, { ...options, file, header, backup: { isCopied, copy, onWritten } });
+  return { file, ...report, copiedBytes };
 }

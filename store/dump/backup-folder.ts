@@ -11,6 +11,7 @@ import { type DumpHeader, readHeader } from './dump-file.ts';
  *
  *   backup-000012.export   an export that only lists its objects; it gets this name when all of them are copied
  *   backup-objects/        a disk store with the objects of all backups
+ *   backup-objects/lists/  the object list of each backup, which a restore does not need
  */
 
 export const BACKUP_OBJECTS = 'backup-objects';

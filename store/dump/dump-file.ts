@@ -46,10 +46,15 @@ const End = z.strictObject({ lines: z.number().int().nonnegative(), sha256: Sha2
 
 /** No valid export has a longer line. The longest are job specs with 20,000 inputs. */
 const MAX_LINE = 64 * 1024 ** 2;
+/** Each call of zlib is a round trip to another thread, so it gets many lines at once. */
+const BLOCK_BYTES = 256 * 1024;
+const NEWLINE = 0x0a;
 
 export interface DumpWriter {
   /** Resolves when the writer can take more. `json` must not contain a line break. */
   put(kind: Kind, json: string): Promise<void>;
+  /** Appends text that is already in lines, and may start or end within one. Resolves to the number of lines that end in it. */
+  putBytes(bytes: Buffer): Promise<number>;
   /** Completes the file and gives it its final name. */
   end(): Promise<void>;
   /** Removes the temporary file. Safe to call after `end`. */
@@ -59,7 +64,7 @@ export interface DumpWriter {
 /** @throws GridError CONFLICT if the file already exists; the reason of `signal` once it is aborted */
 export async function writeDump(file: string, header: DumpHeader, signal?: AbortSignal): Promise<DumpWriter> {
   const temporaryFile = path.join(path.dirname(file), `.${path.basename(file)}.${randomUUID()}`);
-  const gzip = createGzip({ level: 3 });
+  const gzip = createGzip({ level: 3, chunkSize: BLOCK_BYTES });
   const hash = createHash('sha256');
   let lines = 0;
   // The file contains the grid's private key, so only its owner may read it.
@@ -67,20 +72,42 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
   // `end` reports the error. Until then it must not be an unhandled rejection.
   written.catch(() => {});
 
-  async function line(kind: Kind | 'H' | 'E', json: string): Promise<void> {
+  let block: Buffer[] = [];
+  let blockBytes = 0;
+
+  /** Waits for the previous block, so that one is compressed while the next is collected. */
+  async function flush(): Promise<void> {
+    if (gzip.writableNeedDrain) await once(gzip, 'drain');
+    if (gzip.destroyed) await written;
+    const bytes = Buffer.concat(block);
+    block = [];
+    blockBytes = 0;
+    hash.update(bytes);
+    gzip.write(bytes);
+  }
+
+  async function putBytes(bytes: Buffer): Promise<number> {
     signal?.throwIfAborted();
-    const text = `${kind} ${json}\n`;
-    hash.update(text);
-    lines += 1;
-    if (!gzip.write(text)) await Promise.race([once(gzip, 'drain'), written]);
+    const count = countLines(bytes);
+    lines += count;
+    block.push(bytes);
+    blockBytes += bytes.length;
+    if (blockBytes >= BLOCK_BYTES) await flush();
+    return count;
+  }
+
+  async function line(kind: Kind | 'H' | 'E', json: string): Promise<void> {
+    await putBytes(Buffer.from(`${kind} ${json}\n`));
   }
 
   await line('H', JSON.stringify(header));
   return {
     put: line,
+    putBytes,
     async end() {
-      const before = { lines, sha256: hash.copy().digest('hex') };
-      await line('E', JSON.stringify(before));
+      await flush();
+      await line('E', JSON.stringify({ lines, sha256: hash.copy().digest('hex') }));
+      await flush();
       gzip.end();
       await written;
       await link(temporaryFile, file).catch((error: unknown) => {
@@ -96,6 +123,12 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
       await rm(temporaryFile, { force: true });
     },
   };
+}
+
+function countLines(bytes: Buffer): number {
+  let count = 0;
+  for (let at = bytes.indexOf(NEWLINE); at !== -1; at = bytes.indexOf(NEWLINE, at + 1)) count += 1;
+  return count;
 }
 
 export interface DumpLine {
@@ -115,59 +148,81 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
   const hash = createHash('sha256');
   let header: DumpHeader | null = null;
   let lines = 0;
-  let end: z.infer<typeof End> | null = null;
-  for await (const text of linesOf(file, signal)) {
-    if (header === null) header = headerOf(file, text);
-    if (end !== null) throw damaged(file, 'it has data after its end');
-    if (text.startsWith('E ')) {
-      end = End.safeParse(parseJson(text.slice(2))).data ?? null;
-      if (end === null || end.lines !== lines || end.sha256 !== hash.copy().digest('hex')) throw damaged(file, 'it was altered');
+  let hasEnded = false;
+  for await (const block of blocksOf(file, signal)) {
+    header ??= headerOf(file, lineAt(block, 0));
+    let start = 0;
+    for (; start < block.length && !hasEnded; start = block.indexOf(NEWLINE, start) + 1) {
+      hasEnded = kindAt(block, start) === 'E';
+      if (hasEnded) {
+        const end = End.safeParse(parseJson(lineAt(block, start + 2))).data;
+        if (end?.lines !== lines || end.sha256 !== hash.copy().update(block.subarray(0, start)).digest('hex'))
+          throw damaged(file, 'it was altered');
+      }
+      lines += 1;
     }
-    hash.update(`${text}\n`);
-    lines += 1;
+    if (start < block.length) throw damaged(file, 'it has data after its end');
+    hash.update(block);
   }
   if (header === null) throw notAnExportError(file);
-  if (end === null) throw damaged(file, 'its end is missing');
+  if (!hasEnded) throw damaged(file, 'its end is missing');
   return header;
 }
 
 /** Reads only the header. @throws GridError BAD_EXPORT */
 export async function readHeader(file: string): Promise<DumpHeader> {
-  for await (const text of linesOf(file)) return headerOf(file, text);
+  for await (const block of blocksOf(file)) return headerOf(file, lineAt(block, 0));
   throw notAnExportError(file);
 }
 
-/** The lines between the header and the end of a file that `checkDump` has verified. */
-export async function* readDump(file: string, signal?: AbortSignal): AsyncGenerator<DumpLine> {
-  for await (const text of linesOf(file, signal)) {
-    const kind = text.charAt(0);
-    if (kind !== 'H' && kind !== 'E') yield { kind: kind as Kind, json: text.slice(2) };
+/** The lines of these kinds in a file that `checkDump` has verified, many at a time. */
+export async function* readBatches(file: string, signal: AbortSignal | undefined, kinds: string): AsyncGenerator<DumpLine[]> {
+  for await (const block of blocksOf(file, signal)) {
+    const lines: DumpLine[] = [];
+    for (let start = 0, end = 0; start < block.length; start = end + 1) {
+      end = block.indexOf(NEWLINE, start);
+      const kind = kindAt(block, start);
+      if (kinds.includes(kind)) lines.push({ kind: kind as Kind, json: block.toString('utf8', start + 2, end) });
+    }
+    yield lines;
   }
 }
 
-async function* linesOf(file: string, signal?: AbortSignal): AsyncGenerator<string> {
-  const gunzip = createGunzip();
+/** As `readBatches`, but line by line. */
+export async function* readDump(file: string, signal?: AbortSignal, kinds = 'KTRSOB'): AsyncGenerator<DumpLine> {
+  for await (const lines of readBatches(file, signal, kinds)) yield* lines;
+}
+
+function kindAt(block: Buffer, start: number): string {
+  return String.fromCharCode(block.readUInt8(start));
+}
+
+function lineAt(block: Buffer, start: number): string {
+  return block.toString('utf8', start, block.indexOf(NEWLINE, start));
+}
+
+/** The text of the file, in blocks of whole lines. */
+async function* blocksOf(file: string, signal?: AbortSignal): AsyncGenerator<Buffer> {
+  const gunzip = createGunzip({ chunkSize: BLOCK_BYTES });
   const read = pipeline(createReadStream(file), gunzip).catch((error: unknown) => {
     // A premature close only means that the consumer stopped reading.
     if ((error as NodeJS.ErrnoException).code !== 'ERR_STREAM_PREMATURE_CLOSE') throw error;
   });
   read.catch(() => {});
-  let parts: string[] = [];
+  let parts: Buffer[] = [];
   let length = 0;
-  gunzip.setEncoding('utf8');
   try {
-    for await (const chunk of gunzip as AsyncIterable<string>) {
+    for await (const chunk of gunzip as AsyncIterable<Buffer>) {
       signal?.throwIfAborted();
-      const pieces = chunk.split('\n');
-      for (const [n, piece] of pieces.entries()) {
-        length += piece.length;
-        if (length > MAX_LINE) throw damaged(file, 'it has a line that is too long');
-        parts.push(piece);
-        if (n === pieces.length - 1) break;
-        yield parts.join('');
+      const end = chunk.lastIndexOf(NEWLINE) + 1;
+      if (length + (end === 0 ? chunk.length : chunk.indexOf(NEWLINE)) > MAX_LINE) throw damaged(file, 'it has a line that is too long');
+      if (end > 0) {
+        yield Buffer.concat([...parts, chunk.subarray(0, end)]);
         parts = [];
         length = 0;
       }
+      parts.push(chunk.subarray(end));
+      length += chunk.length - end;
     }
     await read;
   } catch (error) {

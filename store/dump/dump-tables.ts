@@ -1,13 +1,17 @@
+import { open } from 'node:fs/promises';
+
 import { type RawBuilder, sql } from 'kysely';
 import { z } from 'zod';
 
 import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
+import { parseInt8 } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { entities } from '../entities.ts';
 import { SINGLE_USER_TIME } from '../objects.ts';
 import { REFERENCED_OBJECTS } from '../postgres/objects.ts';
 import type { Database, Queryable } from '../postgres/transaction.ts';
+import { type DumpConnection, liftTimeLimits } from './dump-connection.ts';
 import { parseLine, type DumpLine, type DumpWriter } from './dump-file.ts';
 
 /** Converts all tables and sequences to export lines and back. PostgreSQL itself formats and parses the rows, so no value is altered. */
@@ -16,18 +20,11 @@ const TABLES: readonly string[] = entities.map(({ meta }) => meta.tableName);
 const MAX_BATCH_ROWS = 2_000;
 /** A batch of rows is sent as one text value, which is limited to 512 MiB. A single job row can have megabytes. */
 const MAX_BATCH_CHARACTERS = 16 * 1024 ** 2;
-/** The number of rows that an export holds in memory at once. */
-const ROWS_FETCHED = 100;
+const UNIQUE_VIOLATION = '23505';
 
 const SequenceLine = z.strictObject({ name: z.string(), value: z.number().int().positive() });
 
 export type OnTable = (table: string, rows: number) => void;
-
-interface Snapshot {
-  readonly rows: number;
-  /** The objects that the rows refer to. Checkpoints and the objects of deployments' jobs are transient: work continues without them. */
-  readonly needed: readonly { readonly sha256: string; readonly size: number; readonly isTransient: boolean }[];
-}
 
 const IN_PRIVATE_ID_RANGE = sql`between ${sql.lit(PRIVATE_JOB_IDS[0])} and ${sql.lit(PRIVATE_JOB_IDS[1])}`;
 
@@ -45,74 +42,118 @@ async function tablesOfJobs(tx: Queryable): Promise<string[]> {
   return rows.map(({ name }) => name);
 }
 
-async function neededObjects(tx: Queryable): Promise<Snapshot['needed']> {
+/** The objects that the exported rows refer to. Those of deployments' jobs are not lasting: work continues without them. */
+function referencedObjects(): RawBuilder<unknown> {
   // These CTEs shadow the tables of the same names, which limits `REFERENCED_OBJECTS` to the exported jobs.
   const ofJobs = ['shard_attempts', 'shard_chunks', 'attempt_reports']
     .map((name) => sql.table(name))
     .map((table) => sql`${table} as (select * from ${table} where job_id in (select id from jobs))`);
-  const wantedWith = (condition: RawBuilder<unknown>) => sql`
+  const referencedWith = (condition: RawBuilder<unknown>) => sql`
     with jobs as not materialized (select * from jobs where id not ${IN_PRIVATE_ID_RANGE} and ${condition}), ${sql.join(ofJobs)}
-    select distinct sha256 from (${REFERENCED_OBJECTS}) w
+    select sha256 from (${REFERENCED_OBJECTS}) w
   `;
-  const { rows } = await sql<Snapshot['needed'][number]>`
-    with wanted as materialized (${wantedWith(sql`true`)}), lasting as materialized (${wantedWith(sql`deployment is null`)})
-    select sha256, size, recorded_at = ${SINGLE_USER_TIME} or lasting.sha256 is null as "isTransient"
-    from objects join wanted using (sha256) left join lasting using (sha256)
+  return sql`
+    select sha256, bool_or(is_lasting) as is_lasting from (
+      select sha256, true as is_lasting from (${referencedWith(sql`deployment is null`)}) lasting
+      union all select sha256, false from (${referencedWith(sql`deployment is not null`)}) transient
+    ) w group by sha256
+  `;
+}
+
+/** Writes the objects of the connection's snapshot into a new file (object-list.ts). Checkpoints are not required. */
+export async function dumpObjectList(connection: DumpConnection, file: string, which: 'all' | 'referenced'): Promise<void> {
+  await using list = await open(file, 'wx', 0o600);
+  const query = sql`
+    select sha256 || case when is_lasting and recorded_at <> ${sql.lit(SINGLE_USER_TIME)} then ' 1 ' else ' 0 ' end || size
+    from objects ${which === 'all' ? sql`left join` : sql`join`} (${referencedObjects()}) w using (sha256) order by sha256 collate "C"
+  `;
+  await connection.copyOut(query, (bytes) => list.appendFile(bytes));
+}
+
+/** Writes the rows of the connection's snapshot, and returns their number. */
+export async function dumpTables(connection: DumpConnection, writer: DumpWriter, onTable: OnTable): Promise<number> {
+  let total = 0;
+  const jobTables = await tablesOfJobs(connection.db);
+  for (const table of TABLES) {
+    let rows = 0;
+    await writer.put('T', JSON.stringify(table));
+    onTable(table, rows);
+    // A json column keeps its whitespace. Line breaks inside strings are escaped, so replacing raw ones is safe.
+    const query = sql`
+      select 'R ' || replace(replace(row_to_json(dumped)::text, chr(10), ' '), chr(13), ' ')
+      from ${sql.table(table)} dumped ${rowFilter(table, jobTables)}
+    `;
+    await connection.copyOut(query, async (bytes) => {
+      rows += await writer.putBytes(bytes);
+      onTable(table, rows);
+    });
+    total += rows;
+  }
+  // Sequences ignore snapshots. Reading them after the rows ensures that they are past every exported id.
+  for (const { name, value } of await sequences(connection.db))
+    if (value !== null) await writer.put('S', JSON.stringify({ name, value: parseInt8(value) }));
+  return total;
+}
+
+/** Loads the rows of an export into freshly migrated tables, in one transaction. */
+export async function loadTables(db: Database, batches: AsyncIterable<readonly DumpLine[]>, onTable: OnTable): Promise<number> {
+  // No retry on failure, because the lines can be read only once.
+  return db.transaction().execute(async (tx) => {
+    await liftTimeLimits(tx);
+    const suspended = await indexesAndTriggers(tx);
+    for (const { suspend } of suspended) await sql.raw(suspend).execute(tx);
+    const total = await loadRows(tx, batches, onTable);
+    for (const { resume } of suspended) await sql.raw(resume).execute(tx).catch(refuseDuplicates);
+    return total;
+  });
+}
+
+/** An index is built faster after its rows than with them. A trigger must not run, because the export has the rows that it writes. */
+async function indexesAndTriggers(tx: Queryable): Promise<{ suspend: string; resume: string }[]> {
+  const { rows } = await sql<{ suspend: string; resume: string }>`
+    with loaded as (
+      select oid from pg_class where relnamespace = 'public'::regnamespace and relkind = 'r' and relname not like 'mikro_orm_migrations%'
+    )
+    select format('drop index %s', indexrelid::regclass) as suspend, pg_get_indexdef(indexrelid) as resume
+    from pg_index where indrelid in (table loaded) and indexrelid not in (select conindid from pg_constraint)
+    union all select format('alter table %s drop constraint %I', conrelid::regclass, conname),
+      format('alter table %s add constraint %I %s', conrelid::regclass, conname, pg_get_constraintdef(oid))
+    from pg_constraint where conrelid in (table loaded) and contype in ('p', 'u')
+      and conindid not in (select conindid from pg_constraint where contype = 'f')
+    union all select format('alter table %s disable trigger %I', tgrelid::regclass, tgname),
+      format('alter table %s enable trigger %I', tgrelid::regclass, tgname)
+    from pg_trigger where tgrelid in (table loaded) and not tgisinternal and tgenabled = 'O'
   `.execute(tx);
   return rows;
 }
 
-/** Writes a consistent snapshot, even of a running grid. */
-export async function dumpTables(db: Database, writer: Pick<DumpWriter, 'put'>, onTable: OnTable): Promise<Snapshot> {
-  let total = 0;
-  const needed = await db
-    .transaction()
-    .setIsolationLevel('repeatable read')
-    .setAccessMode('read only')
-    .execute(async (tx) => {
-      const jobTables = await tablesOfJobs(tx);
-      for (const table of TABLES) {
-        let rows = 0;
-        await writer.put('T', JSON.stringify(table));
-        await sql`
-          declare dumped no scroll cursor for select row_to_json(t)::text as row from ${sql.table(table)} t ${rowFilter(table, jobTables)}
-        `.execute(tx);
-        for (;;) {
-          const batch = await sql<{ row: string }>`fetch ${sql.lit(ROWS_FETCHED)} from dumped`.execute(tx);
-          // A json column keeps its whitespace. Line breaks inside strings are escaped, so replacing raw ones is safe.
-          for (const { row } of batch.rows) await writer.put('R', row.replaceAll('\n', ' '));
-          rows += batch.rows.length;
-          if (batch.rows.length < ROWS_FETCHED) break;
-          onTable(table, rows);
-        }
-        await sql`close dumped`.execute(tx);
-        onTable(table, rows);
-        total += rows;
-      }
-      return neededObjects(tx);
-    });
-  // Sequences ignore snapshots. Reading them after the rows ensures that they are past every exported id.
-  for (const { name, value } of await sequences(db)) if (value !== null) await writer.put('S', JSON.stringify({ name, value }));
-  return { rows: total, needed };
+function refuseDuplicates(error: unknown): never {
+  if (!(error instanceof Error && 'code' in error && error.code === UNIQUE_VIOLATION)) throw error;
+  throw new GridError('BAD_EXPORT', `the export has a duplicate key: ${error.message}`, { fix: 'take another export', cause: error });
 }
 
-/** Loads the rows of an export into freshly migrated tables, in one transaction. */
-export async function loadTables(db: Database, lines: AsyncIterable<DumpLine>, onTable: OnTable): Promise<number> {
-  // No retry on failure, because the lines can be read only once.
-  return db.transaction().execute(async (tx) => {
-    const known = new Set((await sequences(tx)).map(({ name }) => name));
-    const tables = await tablesOf(tx);
-    let table = '';
-    let rows: string[] = [];
-    let length = 0;
-    let ofTable = 0;
-    let total = 0;
-    const flush = async (): Promise<void> => {
-      if (rows.length > 0) await insert(tx, table, rows.splice(0));
-      length = 0;
-      if (table !== '') onTable(table, ofTable);
-    };
-    for await (const { kind, json } of lines) {
+async function loadRows(tx: Database, batches: AsyncIterable<readonly DumpLine[]>, onTable: OnTable): Promise<number> {
+  const known = new Set((await sequences(tx)).map(({ name }) => name));
+  const tables = await tablesOf(tx);
+  let table = '';
+  const rows: string[] = [];
+  let length = 0;
+  let ofTable = 0;
+  let total = 0;
+  let inserted = Promise.resolve();
+
+  /** Waits for the previous batch, so that the server inserts one while the next is read. */
+  async function flush(): Promise<void> {
+    await inserted;
+    if (rows.length > 0) inserted = insert(tx, table, rows.splice(0));
+    // The next flush reports the error. Until then it must not be an unhandled rejection.
+    inserted.catch(() => {});
+    length = 0;
+    if (table !== '') onTable(table, ofTable);
+  }
+
+  for await (const lines of batches) {
+    for (const { kind, json } of lines) {
       if (kind === 'R') {
         rows.push(json);
         length += json.length;
@@ -121,17 +162,20 @@ export async function loadTables(db: Database, lines: AsyncIterable<DumpLine>, o
         if (rows.length === MAX_BATCH_ROWS || length >= MAX_BATCH_CHARACTERS) await flush();
       } else if (kind === 'T') {
         await flush();
+        await inserted;
         table = tableOf(json, tables);
         ofTable = 0;
         await sql`delete from ${sql.table(table)}`.execute(tx);
       } else if (kind === 'S') {
+        await inserted;
         const { name, value } = parseLine(SequenceLine, json);
         if (known.has(name)) await sql`select setval(${name}::regclass, ${value}::bigint)`.execute(tx);
       }
     }
-    await flush();
-    return total;
-  });
+  }
+  await flush();
+  await inserted;
+  return total;
 }
 
 function tableOf(json: string, tables: ReadonlySet<string>): string {
@@ -158,9 +202,9 @@ async function tablesOf(db: Database): Promise<ReadonlySet<string>> {
   return new Set(rows.map(({ name }) => name));
 }
 
-async function sequences(db: Database): Promise<readonly { name: string; value: number | null }[]> {
-  const { rows } = await sql<{ name: string; value: number | null }>`
-    select sequencename as name, last_value as value from pg_sequences
+async function sequences(db: Database): Promise<readonly { name: string; value: string | null }[]> {
+  const { rows } = await sql<{ name: string; value: string | null }>`
+    select sequencename as name, last_value::text as value from pg_sequences
     where schemaname = 'public' and sequencename not like 'mikro_orm_migrations%' order by sequencename
   `.execute(db);
   return rows;

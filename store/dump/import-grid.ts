@@ -1,22 +1,29 @@
+import { randomUUID } from 'node:crypto';
+import { type FileHandle, open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+
 import type { MikroORM } from '@mikro-orm/postgresql';
-import { z } from 'zod';
 
 import type { ObjectFault } from '#contract/api/upkeep/object-faults.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { ObjectReader, Objects } from '#runtime/objects/objects.ts';
+import { isSha256, type Objects } from '#runtime/objects/objects.ts';
 
 import { ClusterNode } from '../entities/cluster.ts';
-import { ObjectLine, parseLine, readDump, type DumpHeader, type DumpLine } from './dump-file.ts';
+import { type DumpHeader, readBatches } from './dump-file.ts';
 import { loadTables, type OnTable } from './dump-tables.ts';
+import { loadObjects, type ObjectTarget } from './load-objects.ts';
 
 export interface ImportOptions {
   readonly orm: MikroORM;
   /** Called after the tables are loaded, because they hold the object store's secret. */
-  readonly openObjects: () => Promise<Pick<Objects, 'put' | 'head' | 'delete'>>;
+  readonly openObjects: () => Promise<ObjectTarget & Pick<Objects, 'delete'>>;
   readonly file: string;
-  /** For a backup: the store with the objects that the file lists. */
-  readonly copies?: ObjectReader | undefined;
+  /** For a backup: the folder of the disk store with the objects that the file lists. */
+  readonly copiesFolder?: string | undefined;
+  /** Where the import notes the objects that an undo deletes. Default: the system's temporary folder. */
+  readonly scratchFolder?: string;
   /** The result of `checkDump`. */
   readonly header: DumpHeader;
   readonly onTable: OnTable;
@@ -42,19 +49,19 @@ export interface ImportReport {
 export async function importGrid(options: ImportOptions): Promise<ImportReport> {
   const { orm, header, file, onTable, signal } = options;
   await refuseForeignSchema(orm, header);
-  const stored: string[] = [];
+  await using stored = await openScratchFile(options.scratchFolder ?? tmpdir());
   let objects: Awaited<ReturnType<ImportOptions['openObjects']>> | null = null;
   try {
     // A killed process cannot undo its import, so the database is marked until the import is complete.
     await orm.migrator.logMigration(UNFINISHED_IMPORT);
     const last = header.schema.at(-1) ?? '';
     await orm.migrator.up({ to: last });
-    const rows = await loadTables(orm.em.fork().getKysely<unknown>(), readDump(file, signal), onTable);
+    const rows = await loadTables(orm.em.fork().getKysely<unknown>(), readBatches(file, signal, 'TRS'), onTable);
     await orm.migrator.up();
     // The coordinators of the exported grid may still run, and their leases may still be valid. They are no members of this grid.
     await orm.em.fork().nativeUpdate(ClusterNode, {}, { status: 'gone' });
     objects = await options.openObjects();
-    const taken = await loadObjects(objects, options, stored);
+    const taken = await loadObjects(objects, options, (hashes) => stored.appendFile(hashes.map((sha256) => `${sha256}\n`).join('')));
     await orm.migrator.unlogMigration(UNFINISHED_IMPORT);
     return { rows, ...taken };
   } catch (error) {
@@ -64,8 +71,17 @@ export async function importGrid(options: ImportOptions): Promise<ImportReport> 
   }
 }
 
-async function undo({ migrator }: MikroORM, stored: readonly string[], objects: Pick<Objects, 'delete'> | null): Promise<void> {
-  for (const sha256 of stored) await objects?.delete(sha256);
+/** The file has no name, so a killed import does not leave it behind. */
+async function openScratchFile(folder: string): Promise<FileHandle> {
+  const name = path.join(folder, `.corpgrid-import-${randomUUID()}`);
+  const file = await open(name, 'wx+', 0o600);
+  await rm(name);
+  return file;
+}
+
+async function undo({ migrator }: MikroORM, stored: FileHandle, objects: Pick<Objects, 'delete'> | null): Promise<void> {
+  // A full disk may have cut the last line short.
+  for await (const line of stored.readLines({ start: 0 })) if (isSha256(line)) await objects?.delete(line);
   await migrator.down({ to: 0 });
   await migrator.unlogMigration(UNFINISHED_IMPORT);
 }
@@ -82,59 +98,4 @@ async function refuseForeignSchema(orm: MikroORM, { schema }: DumpHeader): Promi
   throw new GridError('BAD_EXPORT', 'the export was written by a newer CorpGrid, or by another branch of it', {
     fix: 'update CorpGrid here, and import again',
   });
-}
-
-async function loadObjects(
-  objects: Pick<Objects, 'put' | 'head'>,
-  { file, copies, header, onObjects, signal }: ImportOptions,
-  stored: string[],
-): Promise<Omit<ImportReport, 'rows'>> {
-  let pem = '';
-  let count = 0;
-  let bytes = 0;
-  const damaged: ObjectFault[] = [];
-  const lines = readDump(file, signal);
-  let line = await lines.next();
-  while (line.done !== true) {
-    const { kind, json } = line.value;
-    line = await lines.next();
-    if (kind === 'K') pem = parseLine(z.string(), json);
-    if (kind !== 'O') continue;
-    const ref = parseLine(ObjectLine, json);
-    const isThere = (await objects.head(ref.sha256)) !== null;
-    if (header.objects === 'listed' && !isThere && copies === undefined) {
-      throw new GridError(
-        'OBJECT_MISSING',
-        `object ${ref.sha256} is only listed in the export, and not in the store of this installation`,
-        {
-          fix: 'use the same S3 store, or export again without --list-objects',
-        },
-      );
-    }
-    if (header.objects === 'included' || !isThere) {
-      if (!isThere) stored.push(ref.sha256);
-      try {
-        await objects.put(copies === undefined ? bytesOf() : copyOf(copies, ref.sha256), ref);
-      } catch (error) {
-        if (!(error instanceof GridError) || !['HASH_MISMATCH', 'TOO_LARGE'].includes(error.code)) throw error;
-        damaged.push({ sha256: ref.sha256, usedBy: [] });
-        continue;
-      }
-    }
-    count += 1;
-    bytes += ref.size;
-    onObjects(count, bytes);
-  }
-  return { pem, objects: count, bytes, damaged };
-
-  /** The data lines of the current object. */
-  async function* bytesOf(): AsyncGenerator<Uint8Array> {
-    for (; line.done !== true && line.value.kind === 'B'; line = (await lines.next()) as IteratorResult<DumpLine, undefined>)
-      yield Buffer.from(line.value.json.slice(1, -1), 'base64');
-  }
-}
-
-/** A missing copy is empty, and so fails its hash check. */
-async function* copyOf(copies: ObjectReader, sha256: string): AsyncGenerator<Uint8Array> {
-  yield* (await copies.open(sha256))?.stream ?? [];
 }

@@ -47,7 +47,9 @@ describe('an export', () => {
     const steps: [table: string, rows: number][] = [];
     const onTable = (table: string, rows: number): void => void steps.push([table, rows]);
     await exportGrid({ orm, objects: memoryObjects(), file, key: KEY, withObjects: true, at: 99, ...calm, onTable });
-    expect(steps.filter(([table]) => table === 'objects')).toEqual([100, 200, 250].map((rows) => ['objects', rows]));
+    const stepsOf = (name: string): number[] => [...new Set(steps.flatMap(([table, rows]) => (table === name ? rows : [])))];
+    // The export passes on each large row before it has the next.
+    expect([stepsOf('api_files'), stepsOf('objects').at(-1)]).toEqual([[0, 1, 2, 3, 4], 250]);
     steps.length = 0;
     const target = await opened('empty');
     await importGrid({ orm: target, file, header: await checkDump(file), openObjects: async () => memoryObjects(), ...calm, onTable });

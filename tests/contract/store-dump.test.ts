@@ -1,11 +1,13 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 
+import { checkDump } from '#store/dump/dump-file.ts';
+import { importGrid } from '#store/dump/import-grid.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
-import { KEY, opened, exported, contents, tables, take, rewritten, usePostgres } from './store-exports.ts';
+import { calm, KEY, opened, exported, contents, tables, take, rewritten, usePostgres } from './store-exports.ts';
 
 usePostgres();
 
@@ -33,6 +35,26 @@ describe('an export', () => {
     expect((await next(target)).rows).toEqual((await next(orm)).rows);
   });
 
+  it('keeps all indexes and constraints, and runs no trigger on the imported rows', async () => {
+    const { orm, file } = await exported();
+    const target = await opened('empty');
+    const run = async (on: MikroORM, text: string) => (await sql.raw(text).execute(on.em.fork().getKysely())).rows;
+    const trigger = `
+      create function refuse() returns trigger language plpgsql as $$ begin raise 'the trigger has run'; end $$;
+      create trigger refuse before insert on objects execute function refuse()
+    `;
+    await run(orm, trigger);
+    const up = target.migrator.up.bind(target.migrator);
+    vi.spyOn(target.migrator, 'up').mockImplementationOnce((options) => up(options).finally(() => run(target, trigger)));
+    await take(file, target);
+    const definitions = `
+      select indexdef from pg_indexes where schemaname = 'public'
+      union all select conname || pg_get_constraintdef(oid) from pg_constraint where connamespace = 'public'::regnamespace
+      union all select tgname || tgenabled::text from pg_trigger where not tgisinternal order by 1
+    `;
+    expect(await run(target, definitions)).toEqual(await run(orm, definitions));
+  });
+
   it('is undone completely if a row cannot be inserted', async () => {
     const { file } = await exported();
     const twice = await rewritten(file, (lines) => lines.flatMap((line) => (line.startsWith('R {"id":"c0ffee') ? [line, line] : [line])));
@@ -40,5 +62,17 @@ describe('an export', () => {
     await expect(take(twice, target)).rejects.toThrow(/duplicate key/);
     expect(await tables(target)).toBe(0);
     await take(file, target);
+  });
+
+  it('whose import is interrupted among its objects deletes those that it has stored, and no others', async () => {
+    const { file, objects, large } = await exported();
+    const store = memoryObjects();
+    const earlier = store.keep(Buffer.from('small'));
+    const options = { orm: await opened('empty'), file, header: await checkDump(file), openObjects: async () => store, ...calm };
+    const failing = (count: number): void => {
+      if (count === 2) throw new Error('interrupted');
+    };
+    await expect(importGrid({ ...options, onObjects: failing })).rejects.toThrow('interrupted');
+    expect([await store.head(large.sha256), await store.head(earlier.sha256)]).toEqual([null, await objects.head(earlier.sha256)]);
   });
 });

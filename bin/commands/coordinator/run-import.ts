@@ -13,13 +13,12 @@ import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
-import { diskReader } from '#runtime/objects/disk-reader.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { BACKUP_OBJECTS, listBackups } from '#store/dump/backup-folder.ts';
 import { checkDump } from '#store/dump/dump-file.ts';
-import { importGrid, type ImportOptions, type ImportReport } from '#store/dump/import-grid.ts';
+import { importGrid, type ImportReport } from '#store/dump/import-grid.ts';
 import { type LastStart, readLastStart } from '#store/dump/last-start.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
@@ -51,12 +50,12 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     throw new GridError('CONFLICT', `${dataFolder} already contains a grid`, { path: '--data', fix: 'import into a new folder' });
   }
   const header = await checkDump(file, signal);
-  const copiesFolder = path.join(path.dirname(file), BACKUP_OBJECTS);
-  const copies = header.objects === 'listed' && existsSync(copiesFolder) ? diskReader(copiesFolder) : undefined;
+  const beside = path.join(path.dirname(file), BACKUP_OBJECTS);
+  const copiesFolder = header.objects === 'listed' && existsSync(beside) ? beside : undefined;
   const folder = await beginIn(dataFolder);
   const progress = createProgress();
   try {
-    const { pem, secrets, start, ...report } = await load(file, { dataFolder, header, copies, progress, signal });
+    const { pem, secrets, start, ...report } = await load(file, { dataFolder, header, copiesFolder, progress, signal });
     // The PKCS #8 form of an Ed25519 key ends with its seed, from which the same key is created again.
     const seed = createPrivateKey(pem).export({ format: 'der', type: 'pkcs8' }).subarray(-32);
     loadOrCreateKey(keys, 'grid', { random: () => seed });
@@ -70,9 +69,9 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     if (options.json === true) return printJson({ data: dataFolder, gridKey: header.gridKey, upArguments: start.args, ...report });
     print(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
     printFaults(faults);
-    const cause = copies === undefined ? 'were damaged before the export' : 'are damaged or missing in the backup';
+    const cause = copiesFolder === undefined ? 'were damaged before the export' : 'are damaged or missing in the backup';
     if (hasFaults(faults)) print(`These objects ${cause}. Everything else was imported.`);
-    const backup = copies === undefined ? '' : ` --backup ${shellWord(path.dirname(file))}`;
+    const backup = copiesFolder === undefined ? '' : ` --backup ${shellWord(path.dirname(file))}`;
     const earlier = (start.args ?? []).flatMap((arg) => arg.split(/=(.*)/s, 2)).map((word) => ` ${shellWord(word)}`);
     if (start.args === undefined)
       note('This file does not record the options of `up`. Add the earlier ones, such as --listen, --tls and --with-agent.');
@@ -90,14 +89,14 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
 interface Loading {
   readonly dataFolder: string;
   readonly header: Awaited<ReturnType<typeof checkDump>>;
-  readonly copies: ImportOptions['copies'];
+  readonly copiesFolder: string | undefined;
   readonly progress: ReturnType<typeof createProgress>;
   readonly signal: AbortSignal;
 }
 
 async function load(
   file: string,
-  { dataFolder, header, copies, progress, signal }: Loading,
+  { dataFolder, header, copiesFolder, progress, signal }: Loading,
 ): Promise<ImportReport & { secrets: number; start: LastStart }> {
   const log = createLog('import', 'warn');
   const database = await openDatabase({ dataFolder, url: process.env['DATABASE_URL'], writable: true, log });
@@ -109,7 +108,8 @@ async function load(
       orm,
       file,
       header,
-      copies,
+      copiesFolder,
+      scratchFolder: dataFolder,
       async openObjects() {
         const s3 = s3SettingsOf(process.env);
         const opened = await openObjects({ s3, dataFolder, store: createPostgresStore(orm), clock: realHost().clock, log });
