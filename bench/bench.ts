@@ -51,6 +51,7 @@ import { secondRun } from './second-run/second-run.ts';
 import { speedUp } from './speed-up/speed-up.ts';
 import { split } from './split.ts';
 import { start } from './start.ts';
+import { aged } from './storage/aged.ts';
 import { backup } from './storage/backup.ts';
 import { tokenCost } from './inference/token-cost.ts';
 import { transcription } from './transcription.ts';
@@ -62,6 +63,7 @@ import { usage } from './usage.ts';
 
 const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   actors,
+  aged,
   agents,
   array,
   audit,

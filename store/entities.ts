@@ -16,6 +16,7 @@ import * as pools from './entities/pools.ts';
 import * as reusedShards from './entities/reused-shards.ts';
 import * as schedules from './entities/schedules.ts';
 import * as serving from './entities/serving.ts';
+import * as storageTotals from './entities/storage-totals.ts';
 import * as trust from './entities/trust.ts';
 import * as usageTotals from './entities/usage-totals.ts';
 
@@ -40,6 +41,7 @@ export const entities = [
   reusedShards,
   schedules,
   serving,
+  storageTotals,
   trust,
   usageTotals,
 ].flatMap((topic) => Object.values<EntitySchema>(topic));

@@ -1,6 +1,8 @@
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 
+import type { TenantScope } from './retention.ts';
+
 /** A tenant's request for an environment, which is being built or is ready. Requests whose build failed have no row. */
 export interface EnvironmentRow extends Readonly<Omit<EnvironmentSummary, 'state'>> {
   /** The id of the build job. The job is created after this row, and may be deleted before it. */
@@ -20,7 +22,7 @@ export interface EnvironmentMethods {
   /** Deletes the row if it belongs to this build. */
   deleteEnvironment(id: string, build: string): Promise<void>;
   /** Deletes the environments that no job has asked for since `before`, and returns their number. A dry run only counts them. */
-  pruneEnvironments(before: number, dryRun: boolean): Promise<number>;
+  pruneEnvironments(before: number, dryRun: boolean, scope?: TenantScope): Promise<number>;
   /** Allows or forbids a device to build environments. */
   setBuilder(device: string, isBuilder: boolean): Promise<void>;
 }

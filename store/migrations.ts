@@ -75,6 +75,8 @@ import { UpOptions } from './migrations/2027-01-02-up-options.ts';
 import { Workspaces } from './migrations/2027-01-02-workspaces.ts';
 import { CopyUses } from './migrations/2027-01-03-copy-uses.ts';
 import { ModelServers } from './migrations/2027-01-03-model-servers.ts';
+import { CountedStorage } from './migrations/2027-01-04-counted-storage.ts';
+import * as history from './migrations/2027-01-04-history-indexes.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -155,4 +157,11 @@ export const migrations = [
   { name: '2027-01-02-workspaces', class: Workspaces },
   { name: '2027-01-03-copy-uses', class: CopyUses },
   { name: '2027-01-03-model-servers', class: ModelServers },
+  { name: '2027-01-04-counted-storage', class: CountedStorage },
+  { name: '2027-01-04-indexes-of-jobs', class: history.JobIndexes },
+  { name: '2027-01-04-indexes-of-chunks', class: history.ChunkIndexes },
+  { name: '2027-01-04-indexes-of-signatures', class: history.SignatureIndexes },
+  { name: '2027-01-04-indexes-of-inputs', class: history.InputIndexes },
+  { name: '2027-01-04-indexes-of-objects', class: history.ObjectIndexes },
+  { name: '2027-01-04-indexes-of-records', class: history.RecordIndexes },
 ];

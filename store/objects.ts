@@ -25,6 +25,13 @@ export interface Unwanted {
   readonly among: readonly string[];
 }
 
+export interface SweepStatus {
+  /** Wall clock, ms: the end of the last complete sweep. */
+  readonly lastAt: number | null;
+  /** Why the last sweep has failed. */
+  readonly problem: string | null;
+}
+
 /**
  * Methods for objects and checkpoints.
  *
@@ -41,12 +48,11 @@ export interface ObjectMethods {
   adoptObjects(objects: readonly ObjectRef[], at: number): Promise<number>;
   /** The number and total size of the objects that a sweep would delete. */
   unwantedObjects(before: number, withReleased?: boolean): Promise<{ readonly objects: number; readonly bytes: number }>;
-  /** The hashes of at most `limit` unused objects. Each call scans all references. An object may be needed again by the time it returns. */
+  /** The hashes of at most `limit` unused objects. It examines those that are not held. An object may be needed again by the time it returns. */
   findUnwanted(before: number, limit: number, withReleased?: boolean): Promise<readonly string[]>;
   /**
    * Deletes the given objects unless they are locked, or referenced by a job, a counted vote, a checkpoint of an unfinished job, a model or
-   * a file. `remove` deletes the bytes while the rows are locked, and the rows are deleted afterwards. If it fails, all rows stay. Each
-   * call scans all references.
+   * a file. `remove` deletes the bytes while the rows are locked, and the rows are deleted afterwards. If it fails, all rows stay.
    */
   sweepObjects(what: Unwanted, remove: (objects: readonly ObjectRef[]) => Promise<void>): Promise<readonly ObjectRef[]>;
   /**
@@ -67,7 +73,8 @@ export interface ObjectMethods {
    */
   takeSweep(holder: string, now: { readonly at: number; readonly until: number; readonly early: boolean }): Promise<boolean>;
   /** Releases the sweep and schedules the next one, for any coordinator, at `dueAt`. */
-  endSweep(holder: string, dueAt: number): Promise<void>;
+  endSweep(holder: string, dueAt: number, ending?: { readonly at: number; readonly problem?: string | undefined }): Promise<void>;
+  sweepStatus(): Promise<SweepStatus>;
 
   /**
    * Replaces the device's checkpoint for the shard. Returns false if the stored one is from a later lease or has at least as many steps.

@@ -44,8 +44,11 @@ export function isFull({ storedBytes, quotaBytes }: Omit<StorageLevel, 'measureA
 }
 
 export interface StorageMethods {
-  /** Measures and stores the tenant's storage use. Uploads that its rows now refer to lose their reservations, so they count once. */
-  measureStorage(tenant: string, at: number): Promise<TenantStorage>;
+  /**
+   * Measures and stores the tenant's storage use. Uploads that its rows now refer to lose their reservations, so they count once. While
+   * `countStorage` is far behind, it returns the last measurement instead, with `isCounting`.
+   */
+  measureStorage(tenant: string, at: number, signal?: AbortSignal): Promise<TenantStorage>;
   /** The last measurement of each tenant that has a quota, by its name. */
   storageLevels(): Promise<ReadonlyMap<string, StorageLevel>>;
   /** Reserves room for all objects or, if the last measurement and the other reservations leave too little, for none. A repetition renews. */

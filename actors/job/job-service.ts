@@ -13,6 +13,7 @@ import { GridError } from '#runtime/errors.ts';
 import { RECORD_BOUNDS } from '#store/attempt-reports.ts';
 import { DISPLACED } from '#store/history.ts';
 import { emptyTally } from '#store/job-tally.ts';
+import { JOBS_PER_TRANSACTION } from '#store/retention.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { checkTimeLimit, withChangedTimeLimit } from './time-limit.ts';
@@ -38,6 +39,7 @@ import { ShardReports } from './views/shard-reports.ts';
 
 /** The timeout for a request to a job's actor. */
 const ASK = { timeoutMs: 10_000 };
+const DELETING_MS = 5_000;
 
 export interface JobServiceArgs {
   readonly services: Services;
@@ -148,6 +150,17 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         });
       }
       throw new GridError('CONFLICT', `another operation on job ${id} is in progress`, { fix: 'try again' });
+    },
+    async removeOld(which) {
+      let deleted = 0;
+      // The deletion of a retry frees the job before it, so a short batch is not the last.
+      for (const until = clock.now() + DELETING_MS; clock.now() < until;) {
+        const gone = await store.deleteJobs({ ...which, limit: JOBS_PER_TRANSACTION }, clock.wall());
+        if (gone.length === 0) return { jobs: deleted, hasMore: false };
+        deleted += gone.length;
+        feed.gone(gone);
+      }
+      return { jobs: deleted, hasMore: true };
     },
     async summary(id, tenant) {
       await checkJobVisible(store, id, tenant);

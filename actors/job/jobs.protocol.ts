@@ -6,6 +6,7 @@ import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail, SuspendedJob }
 import type { Append, Appended, InlineQuery, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RepairRequest, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
+import type { DeletedJobs } from '#contract/api/upkeep/old-jobs.ts';
 import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
@@ -20,6 +21,7 @@ import type { ActorRef, Ref } from '#runtime/actor/ref.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';
 import type { HistoryQuery } from '#store/history.ts';
 import type { JobListQuery } from '#store/job-list.ts';
+import type { OldJobs } from '#store/retention.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import type {
@@ -120,6 +122,8 @@ export interface JobService extends OpenJobService {
   restartShard(job: string, index: number, tenant: string | null): Promise<void>;
   /** Deletes a finished job with all its data. CONFLICT while it is unfinished, or while an unfinished job needs it. */
   remove(job: string, tenant: string | null): Promise<void>;
+  /** Deletes such jobs for a few seconds, except those that another job needs. */
+  removeOld(which: OldJobs): Promise<DeletedJobs>;
   summary(job: string, tenant: string | null): Promise<JobSummary>;
   /** The summary and the state of every shard. For progress alone, the summary is cheaper. */
   snapshot(job: string, tenant: string | null): Promise<JobSnapshot>;

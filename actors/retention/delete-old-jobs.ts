@@ -1,18 +1,19 @@
-import type { InferenceRecords } from '#store/retention.ts';
+import { type InferenceRecords, JOBS_PER_TRANSACTION, type TenantScope } from '#store/retention.ts';
 import type { Store } from '#store/store.ts';
 
 const DAY_MS = 86_400_000;
-/** The number of jobs deleted per transaction, and of deleted jobs' shards per further transaction. */
-const JOBS_PER_TRANSACTION = 200;
 const SHARDS_PER_TRANSACTION = 1_000;
 
 export interface DeletionOptions {
-  readonly store: Pick<Store, 'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments'>;
+  readonly store: Pick<
+    Store,
+    'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments' | 'tenantPolicies'
+  >;
   /** Wall clock, ms. */
   readonly at: number;
   /** The time by which ages are judged, which is earlier after a jump of the clock. Default: `at`. */
   readonly agedAt?: number;
-  /** The retention period of finished work. Absent: for ever. */
+  /** The retention period of finished work, for tenants without their own. Absent: for ever. */
   readonly keepMs?: number | undefined;
   /** Is notified of deleted jobs. */
   readonly deleted?: ((jobs: readonly string[]) => void) | undefined;
@@ -26,26 +27,44 @@ interface DeletedCounts extends InferenceRecords {
   readonly environments: number;
 }
 
-const NOTHING: DeletedCounts = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
-
-/** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
-export async function deleteOldJobs({ store, at, agedAt = at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
-  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, at, deleted, shouldContinue }, agedAt - keepMs);
-  while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS_PER_TRANSACTION))) break;
-  if (keepMs === undefined || !(await shouldContinue())) return { ...NOTHING, jobs };
-  const environments = await store.pruneEnvironments(agedAt - keepMs, false);
-  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(agedAt, keepMs), false)) };
+/** The retention periods, each with the tenants that have it. */
+async function periodsOf(store: DeletionOptions['store'], keepMs: number | undefined): Promise<[ms: number, scope: TenantScope][]> {
+  const own = [...(await store.tenantPolicies())].flatMap(([tenant, { keepDays }]) => (keepDays === undefined ? [] : { tenant, keepDays }));
+  const periods = own.map(({ tenant, keepDays }): [number, TenantScope] => [keepDays * DAY_MS, { tenant }]);
+  return keepMs === undefined ? periods : [...periods, [keepMs, { except: own.map(({ tenant }) => tenant) }]];
 }
 
-async function deleteFinishedBefore({ store, at, deleted, shouldContinue }: DeletionOptions, finishedBefore: number): Promise<number> {
-  let jobs = 0;
-  while (await shouldContinue()) {
-    const gone = await store.deleteJobs({ finishedBefore, limit: JOBS_PER_TRANSACTION }, at);
-    jobs += gone.length;
-    if (gone.length > 0) deleted?.(gone);
-    if (gone.length < JOBS_PER_TRANSACTION) break;
+function sumOf(counts: readonly Partial<DeletedCounts>[]): DeletedCounts {
+  const sum = (kind: keyof DeletedCounts): number => counts.reduce((total, each) => total + (each[kind] ?? 0), 0);
+  return { jobs: sum('jobs'), environments: sum('environments'), answers: sum('answers'), usage: sum('usage'), batches: sum('batches') };
+}
+
+/** Deletes what finished before the retention periods, and the remains of jobs that were deleted since the last sweep. */
+export async function deleteOldJobs({ store, at, agedAt = at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
+  const periods = await periodsOf(store, keepMs);
+  const counts: Partial<DeletedCounts>[] = [];
+  for (const [ms, scope] of periods) {
+    for (let jobs = JOBS_PER_TRANSACTION; jobs === JOBS_PER_TRANSACTION && (await shouldContinue());) {
+      const gone = await store.deleteJobs({ ...scope, finishedBefore: agedAt - ms, limit: JOBS_PER_TRANSACTION }, at);
+      jobs = gone.length;
+      counts.push({ jobs });
+      if (jobs > 0) deleted?.(gone);
+    }
   }
-  return jobs;
+  while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS_PER_TRANSACTION))) break;
+  for (const [ms, scope] of periods) if (await shouldContinue()) counts.push(await pruneRecords(store, agedAt, ms, scope, false));
+  return sumOf(counts);
+}
+
+async function pruneRecords(
+  store: DeletionOptions['store'],
+  at: number,
+  keepMs: number,
+  scope: TenantScope,
+  dryRun: boolean,
+): Promise<Omit<DeletedCounts, 'jobs'>> {
+  const environments = await store.pruneEnvironments(at - keepMs, dryRun, scope);
+  return { environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), dryRun, scope)) };
 }
 
 /** What `deleteOldJobs` would delete now. */
@@ -55,10 +74,10 @@ export async function previewOldJobs({
   agedAt = at,
   keepMs,
 }: Omit<DeletionOptions, 'shouldContinue' | 'deleted'>): Promise<DeletedCounts> {
-  if (keepMs === undefined) return NOTHING;
-  const jobs = await store.finishedJobs(agedAt - keepMs);
-  const environments = await store.pruneEnvironments(agedAt - keepMs, true);
-  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(agedAt, keepMs), true)) };
+  const counts: Partial<DeletedCounts>[] = [];
+  for (const [ms, scope] of await periodsOf(store, keepMs))
+    counts.push({ jobs: await store.finishedJobs(agedAt - ms, scope) }, await pruneRecords(store, agedAt, ms, scope, true));
+  return sumOf(counts);
 }
 
 /** The start of the retention period. Budgets and reports need the whole current month; a batch may have run for a day after it started. */

@@ -2,15 +2,19 @@ import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { FULL_CHECK_MS } from '#store/retention.ts';
 
 import type { ClockWatch } from './clock-watch.ts';
+import { type Checking, fullCheck } from './full-check.ts';
 import { RetentionProtocol } from './retention.protocol.ts';
-import { previewSweep, sweep, type Sweeping } from './sweep.ts';
+import { countAll, previewSweep, sweep, type Sweeping } from './sweep.ts';
 
 type StoreMethods =
   | keyof Sweeping['store']
+  | keyof Checking['store']
+  | 'takeFullCheck'
   | 'takeSweep'
   | 'endSweep'
   | 'pruneAuditEvents'
@@ -55,6 +59,33 @@ export const retentionActor = defineActor({
   start(context, { services, clockWatch, holder, keepMs, keepEventsMs = KEEP_EVENTS_MS, feed }: RetentionArgs) {
     const { store, objects, log } = services;
     let busy = false;
+    let isCounting = false;
+    const stopped = new AbortController();
+    context.onStop(() => stopped.abort());
+    const check = (): Promise<number> => fullCheck({ store, objects, now: () => context.clock.wall(), signal: stopped.signal });
+
+    /** Keeps the storage totals current, and runs the full check if it is due. One that is interrupted waits for its next turn. */
+    async function count(): Promise<void> {
+      if (isCounting) return;
+      isCounting = true;
+      try {
+        await clockWatch.check();
+        const at = context.clock.wall();
+        await countAll(store, at, () => !stopped.signal.aborted);
+        if (await store.takeFullCheck(at, at + FULL_CHECK_MS, false)) log.info({ adopted: await check() }, 'checked the stored data');
+      } finally {
+        isCounting = false;
+      }
+    }
+
+    async function checkAndRun(): Promise<SweepReport | null> {
+      await clockWatch.check();
+      const adopted = await check();
+      const at = context.clock.wall();
+      await store.takeFullCheck(at, at + FULL_CHECK_MS, true);
+      const report = await run(true);
+      return report && { ...report, adopted };
+    }
 
     /** `early` sweeps although none is due. Returns null if no sweep was started. */
     async function run(early: boolean): Promise<SweepReport | null> {
@@ -78,7 +109,7 @@ export const retentionActor = defineActor({
     }
 
     async function sweepWhileHolding(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
-      let nextSweepInMs = RETRY_MS;
+      let problem: string | undefined;
       const agedAt = clockWatch.retentionTime();
       try {
         const report = await sweep({
@@ -96,11 +127,14 @@ export const retentionActor = defineActor({
         await store.pruneDeviceWork(agedAt - keepEventsMs);
         await store.pruneNotices(agedAt - KEEP_NOTICES_MS);
         await store.pruneSignIns(agedAt);
-        nextSweepInMs = SWEEP_INTERVAL_MS;
         log.info({ ...report }, 'deleted expired and unused data');
         return report;
+      } catch (error) {
+        problem = messageOf(error);
+        throw error;
       } finally {
-        await store.endSweep(holder, context.clock.wall() + nextSweepInMs);
+        const at = context.clock.wall();
+        await store.endSweep(holder, at + (problem === undefined ? SWEEP_INTERVAL_MS : RETRY_MS), { at, problem });
       }
     }
 
@@ -112,12 +146,15 @@ export const retentionActor = defineActor({
         // The database or the object store is unavailable. The sweep stays due.
         if (!result.ok) log.warn({ error: result.error }, 'a retention sweep did not finish');
       });
+      context.pipe(count(), (result) => {
+        if (!result.ok) log.warn({ error: result.error }, 'counting the stored data did not finish');
+      });
     });
 
     return {
-      sweep({ dryRun }) {
+      sweep({ dryRun, full }) {
         return context.answerLater<SweepReport>((reply) => {
-          const work = dryRun ? preview() : run(true);
+          const work = dryRun ? preview() : full ? checkAndRun() : run(true);
           context.pipe<SweepReport | null>(work, (result) => {
             if (!result.ok) reply.reject(result.error);
             else if (result.value !== null) reply.resolve({ ...result.value, ...clockWatch.hold });

@@ -12,17 +12,16 @@ import { deleteOldJobs, previewOldJobs, type DeletionOptions } from './delete-ol
 export const UNWANTED_MS = 48 * 3_600_000;
 /** When the disk is short, an interrupted upload can be resumed only for this long. */
 const RESUMABLE_MS = 3_600_000;
-/** How many unused objects one query finds. Each query scans everything that refers to objects. */
+/** How many unused objects one query finds. */
 const FOUND_AT_ONCE = 100_000;
-/** How many objects are deleted together. Each batch repeats that scan, and blocks requests for its objects until it is done. */
+/** How many objects are deleted together. A batch blocks requests for its objects until it is done. */
 const SWEPT_AT_ONCE = 2_000;
-const ADOPTED_AT_ONCE = 1_000;
 const DELETES_AT_ONCE = 16;
 
 export interface Sweeping extends DeletionOptions {
   readonly store: DeletionOptions['store'] &
-    Pick<Store, 'adoptObjects' | 'unwantedObjects' | 'findUnwanted' | 'sweepObjects' | 'pruneCheckpoints'>;
-  readonly objects: Pick<Objects, 'list' | 'delete' | 'endUploads' | 'isShort'>;
+    Pick<Store, 'countStorage' | 'holdObjects' | 'unwantedObjects' | 'findUnwanted' | 'sweepObjects' | 'pruneCheckpoints'>;
+  readonly objects: Pick<Objects, 'delete' | 'endUploads' | 'isShort'>;
 }
 
 /** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
@@ -30,8 +29,9 @@ export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, 
   const before = agedAt - UNWANTED_MS;
   const withReleased = await objects.isShort?.();
   const records = await deleteOldJobs({ store, at, agedAt, keepMs, deleted, shouldContinue });
-  const adopted = await adopt(store, objects, at);
   const checkpoints = await store.pruneCheckpoints(false);
+  await countAll(store, at, shouldContinue);
+  for (let after: string | null = ''; after !== null && (await shouldContinue());) after = await store.holdObjects(after);
   const gone = await sweepUnwanted({ store, objects, before, withReleased, shouldContinue });
   const { bytes: sparedBytes } = await store.unwantedObjects(Number.MAX_SAFE_INTEGER);
   return {
@@ -41,8 +41,17 @@ export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, 
     sparedBytes,
     checkpoints,
     uploads: await objects.endUploads(before, withReleased ? agedAt - RESUMABLE_MS : before),
-    adopted,
+    adopted: 0,
   };
+}
+
+/** Brings the storage totals up to date. After an upgrade or a restore, that reads the whole history once. */
+export async function countAll(
+  store: Pick<Store, 'countStorage'>,
+  at: number,
+  shouldContinue: () => Promise<boolean> | boolean,
+): Promise<void> {
+  while ((await shouldContinue()) && (await store.countStorage(at)));
 }
 
 async function sweepUnwanted(
@@ -83,16 +92,4 @@ export async function deleteAll(objects: Pick<Objects, 'delete'>, batch: readonl
   for (let n = 0; n < batch.length; n += DELETES_AT_ONCE) {
     await Promise.all(batch.slice(n, n + DELETES_AT_ONCE).map(({ sha256 }) => objects.delete(sha256)));
   }
-}
-
-/** Records objects that have no row: they predate the object table, or the database lost their rows. */
-async function adopt(store: Sweeping['store'], objects: Sweeping['objects'], at: number): Promise<number> {
-  let adopted = 0;
-  let batch: ObjectRef[] = [];
-  for await (const object of objects.list()) {
-    if (batch.push(object) < ADOPTED_AT_ONCE) continue;
-    adopted += await store.adoptObjects(batch, at);
-    batch = [];
-  }
-  return adopted + (await store.adoptObjects(batch, at));
 }

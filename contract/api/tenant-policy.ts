@@ -7,6 +7,7 @@ import { type NoticeTarget, Notify } from './notices.ts';
 
 export const TenantName = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'expected a name of lower-case letters, digits and -');
 
+export const MAX_KEEP_DAYS = 36_500;
 const YEAR_SECONDS = 365 * 86_400;
 const quotaUpTo = (max: number) => ({ kind: 'count', schema: z.number().int().min(0).max(max), reset: /^none$/ }) as const;
 
@@ -38,6 +39,16 @@ export const TENANT_SETTINGS = {
     help: 'maximum stored bytes, such as 500G, or none',
     field: { label: 'Storage quota in GiB', hint: 'Inputs, results, logs, environments, deployments and files.' },
     audit: 'storage quota in bytes',
+  },
+  /** Its retention period. Default: the grid's. */
+  keepDays: {
+    kind: 'count',
+    schema: z.number().int().min(1).max(MAX_KEEP_DAYS),
+    reset: /^default$/,
+    flag: '--keep-days <n>',
+    help: 'delete its finished work after this many days; or default, which is the grid’s --keep-days',
+    field: { label: 'Retention in days', hint: 'Older finished jobs and completions are deleted for good.', placeholder: 'as the grid' },
+    audit: 'retention in days',
   },
   /** The patterns of all hosts that its jobs may ask for. */
   allowHosts: {

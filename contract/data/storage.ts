@@ -16,8 +16,12 @@ export const TenantStorage = z.object({
   kinds: z.record(z.enum(STORAGE_KINDS), z.number()),
   /** The largest things that the tenant can delete, the largest first. */
   largest: z.array(z.object({ type: z.enum(['job', 'environment', 'deployment', 'file', 'schedule']), id: z.string(), bytes: z.number() })),
+  /** The grid is counting its history, as after an upgrade. `usedBytes` is then its last complete count, and the details are missing. */
+  isCounting: z.literal(true).optional(),
 });
 export type TenantStorage = z.infer<typeof TenantStorage>;
+
+export const COUNTING_NOTE = 'the grid is still counting its history, and uses the last complete count until then';
 
 /** The command that deletes one of `largest`. The CLI has none for the files of `/v1/files`. */
 export function deleteCommand({ type, id }: TenantStorage['largest'][number]): string {

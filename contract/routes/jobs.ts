@@ -20,6 +20,7 @@ import { ResultTable } from '../api/result-table.ts';
 import { type JobFiles, RepairRequest, RetryChanges } from '../api/retry.ts';
 import { ReuseReport } from '../api/reuse-report.ts';
 import type { LogPage } from '../api/shard-reports.ts';
+import { DeletedJobs, OldJobsOrder, OldJobsPreview, OldJobsQuery } from '../api/upkeep/old-jobs.ts';
 import { type ExportedResults, ExportOrder } from '../data/buckets.ts';
 import { ExecRequest, ExecResult, ExecStarted, ExecStep } from '../exec/exec.ts';
 import { PublishRequest } from '../exec/publish.ts';
@@ -114,6 +115,21 @@ export const JOB_ROUTES = {
     params: ByJob,
     response: json<{ id: string; deleted: boolean }>(),
     audit: ['jobs', 'delete/deleted the job {job}'],
+  },
+  'GET /api/old-jobs': {
+    id: 'previewOldJobs',
+    summary: 'Count the jobs that ended before a time, and what deleting them frees',
+    roles: SUBMITTERS,
+    query: OldJobsQuery,
+    response: OldJobsPreview,
+  },
+  'POST /api/old-jobs/delete': {
+    id: 'deleteOldJobs',
+    summary: 'Delete jobs that ended before a time',
+    roles: SUBMITTERS,
+    body: OldJobsOrder,
+    response: DeletedJobs,
+    audit: ['jobs', 'delete/deleted old jobs'],
   },
   'POST /api/jobs/:id/pause': {
     id: 'pauseJob',

@@ -70,6 +70,7 @@ const RECORDED_FIELDS = [
   'millionPromptTokens',
   'millionCompletionTokens',
   'count',
+  'allTenants',
   ...Object.keys(PERSON_SETTINGS),
   ...Object.keys(TENANT_SETTINGS),
   ...Object.keys(POOL_SETTINGS),
@@ -93,6 +94,8 @@ export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'>
   if (action === 'POST /api/jobs/:id/publish' && status < 400) settings.push(['ports', String(body['ports'])]);
   if (/^POST \/api\/jobs\/:id\/(exec|publish)$/.test(action) && status < 400)
     settings.push(['shard', response['shard']], ['device', response['deviceName']]);
+  if (action === 'POST /api/old-jobs/delete' && status < 400)
+    settings.push(['jobs', response['jobs']], ['finishedBefore', new Date(Number(body['finishedBefore'])).toISOString()]);
   const release = fieldsOf(body['package'])['sha256'];
   return {
     tenant: tenantOf(answered, response),

@@ -119,3 +119,10 @@ export function whenClosed(raw: ServerResponse, then: () => void): void {
   if (raw.destroyed) queueMicrotask(then);
   else raw.once('close', then);
 }
+
+/** Is aborted when the client has left, and at the latest when the response has ended. */
+export function untilClosed({ raw }: FastifyReply): AbortSignal {
+  const closed = new AbortController();
+  whenClosed(raw, () => closed.abort(new GridError('UNREACHABLE', 'the client has closed the connection')));
+  return closed.signal;
+}

@@ -3,12 +3,17 @@ import { whyNotReused } from '#actors/job/explain/explain-reuse.ts';
 import { pipelineOf } from '#actors/job/sources/pipeline-of.ts';
 import { lastSessionOf } from '#actors/job/workspace/continue-session.ts';
 import { requireSessionOwner } from '#actors/job/workspace/private-session.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
+import type { OldJobsOrder } from '#contract/api/upkeep/old-jobs.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { OldJobs } from '#store/retention.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { whenClosed } from '../http/requests.ts';
+import { untilClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 import type { JobUpdates } from './job-updates.ts';
+import { existingTenantOf } from './secret-routes.ts';
 
 /** The submission, control and state of jobs. */
 export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates): void {
@@ -47,9 +52,7 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
   );
 
   serve('GET /api/jobs/:id/updates', async ({ params, query, scope, reply, by }) => {
-    const left = new AbortController();
-    whenClosed(reply.raw, () => left.abort());
-    const update = await updates.next(params.id, scope, query, left.signal);
+    const update = await updates.next(params.id, scope, query, untilClosed(reply));
     if (update.logs !== undefined && update.job.session?.isPrivate) requireSessionOwner(update.job, by, 'read its logs');
     return update;
   });
@@ -58,6 +61,24 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     await jobs.remove(id, scope);
     return { id, deleted: true };
   });
+
+  async function oldJobs({ tenant, allTenants, finishedBefore }: OldJobsOrder, by: Principal): Promise<OldJobs> {
+    if (tenant === undefined && !allTenants) return { finishedBefore, tenant: by.tenant, request: { by: by.name } };
+    if (by.role !== 'admin')
+      throw new GridError('FORBIDDEN', 'only an admin may delete the old jobs of whole tenants', {
+        fix: 'name no tenant, to delete your own',
+      });
+    if (tenant !== undefined && allTenants) throw new GridError('BAD_REQUEST', 'give either tenant or allTenants', { path: 'allTenants' });
+    return { finishedBefore, tenant: tenant && (await existingTenantOf(services.store, by, tenant)), request: {} };
+  }
+
+  serve('GET /api/old-jobs', async ({ query, by, reply }) => {
+    const finishedBefore = Math.max(0, host.clock.wall() - query.olderThanSeconds * 1000);
+    const which = await oldJobs({ ...query, finishedBefore }, by);
+    return { finishedBefore, ...(await services.store.previewDeletion(which, untilClosed(reply))) };
+  });
+
+  serve('POST /api/old-jobs/delete', async ({ body, by }) => jobs.removeOld(await oldJobs(body, by)));
 
   for (const action of ['pause', 'resume', 'cancel'] as const) {
     serve(`POST /api/jobs/:id/${action}`, ({ params, scope }) => jobs.control(params.id, action, scope));

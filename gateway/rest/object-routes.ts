@@ -10,7 +10,7 @@ import type { GatewayArgs } from '../context.ts';
 import { whenClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
-/** Long, because the first sweep of a large store examines every object. */
+/** Long, because a full check, and the first sweep after an upgrade, examine every object. */
 const SWEEP_TIMEOUT = { timeoutMs: 3_600_000 };
 
 /** Uploads of objects, their verification, and the sweep of those that nothing refers to. */

@@ -1,3 +1,4 @@
+import { countAll } from '#actors/retention/sweep.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { measureStorage } from '#actors/services/storage/admit-bytes.ts';
@@ -9,9 +10,12 @@ import { poolsField } from '#store/pools.ts';
 import { DEFAULT_POLICY, policyAfter, type TenantPolicy } from '#store/tenant-policy.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { reportScope } from '../http/requests.ts';
+import { reportScope, untilClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 import { tenantOf } from './secret-routes.ts';
+
+/** For so long a report helps to count the history, as after an upgrade, before it returns the last complete count instead. */
+const COUNTING_MS = 10_000;
 
 function summaryOf(name: string, policy: TenantPolicy, pools: readonly string[] | undefined): TenantSummary {
   return { name, ...policy, ...(policy.notify && { notify: shownTargets(policy.notify) }), ...poolsField(pools) };
@@ -32,22 +36,30 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host }:
     const notify = change.notify && (await storeTargets(services, name, change.notify, host.clock.wall(), allowHosts));
     const policy = policyAfter(before, { ...settings, notify, allowHosts: [...new Set(allowHosts)] });
     await services.store.setTenantPolicy(name, policy, host.clock.wall());
-    if (typeof change.storageBytes === 'number') await measureStorage(services, name, host.clock.wall());
+    if (typeof change.storageBytes === 'number') await measure(name, host.clock.now() + COUNTING_MS);
     placement.policiesChanged();
     if (change.pools !== undefined) await pools.bind(name, change.pools);
     return summaryOf(name, policy, change.pools ?? bound);
   });
 
-  /** One tenant after the other, because each measurement scans its rows. */
-  async function storageOf(named: string | undefined): Promise<TenantStorage[]> {
+  async function measure(tenant: string, until: number, signal?: AbortSignal): Promise<TenantStorage> {
+    const storage = await measureStorage(services, tenant, host.clock.wall(), signal);
+    if (!storage.isCounting) return storage;
+    await countAll(services.store, host.clock.wall(), () => !signal?.aborted && host.clock.now() < until);
+    return measureStorage(services, tenant, host.clock.wall(), signal);
+  }
+
+  /** One tenant after the other, so that a report occupies one database connection. */
+  async function storageOf(named: string | undefined, signal?: AbortSignal): Promise<TenantStorage[]> {
     const names = [...(await services.store.tenantPolicies()).keys()].filter((name) => name === (named ?? name));
     if (names.length === 0) throw new GridError('NOT_FOUND', `there is no tenant ${named}`, { path: 'tenant' });
     const list = [];
-    for (const name of names) list.push(await measureStorage(services, name, host.clock.wall()));
+    const until = host.clock.now() + COUNTING_MS;
+    for (const name of names) list.push(await measure(name, until, signal));
     return list;
   }
 
-  serve('GET /api/storage', ({ query: { tenant }, by }) => storageOf(reportScope(by) ?? tenant));
+  serve('GET /api/storage', ({ query: { tenant }, by, reply }) => storageOf(reportScope(by) ?? tenant, untilClosed(reply)));
 
   serve('DELETE /api/storage/uploads', async ({ query, by }) => {
     const tenant = tenantOf(by, query.tenant);

@@ -25,6 +25,7 @@ export const Tenant = defineEntity({
     /** The stored bytes at the last measurement, without reserved uploads, and when the next measurement is due. */
     storedBytes: p.bigint('number').defaultRaw('0'),
     measureAt: p.bigint('number').defaultRaw('0'),
+    keepDays: p.integer().nullable(),
   },
 });
 
@@ -128,6 +129,8 @@ export const AuditEvent = defineEntity({
     details: p.text(),
   },
   indexes: [
+    { name: 'audit_events_of_target', properties: ['target', 'id'] },
+
     { name: 'audit_events_of_tenant', properties: ['tenant', 'id'] },
     { name: 'audit_events_at', properties: ['at'] },
   ],

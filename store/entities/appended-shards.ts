@@ -16,4 +16,10 @@ export const AppendedShardInput = defineEntity({
     /** The input digest that its votes sign. */
     digest: p.text(),
   },
+  indexes: [
+    {
+      name: 'appended_shards_objects',
+      expression: `create index appended_shards_objects on appended_shards using gin (object_keys(case when bytes is null then sha256 else '' end || coalesce(bundles::text, ''))) with (fastupdate = off) where bytes is null or bundles is not null`,
+    },
+  ],
 });

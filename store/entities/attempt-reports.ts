@@ -36,4 +36,10 @@ export const AttemptReport = defineEntity({
     /** What the sandbox observed of the command. A shard that takes an earlier job's result has a copy. */
     record: p.json().nullable(),
   },
+  indexes: [
+    {
+      name: 'attempt_reports_failed_files',
+      expression: `create index attempt_reports_failed_files on attempt_reports ((failed_files ->> 'sha256')) where failed_files is not null`,
+    },
+  ],
 });

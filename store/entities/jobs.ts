@@ -26,7 +26,10 @@ export const StoredObject = defineEntity({
     recordedAt: p.bigint('number'),
     /** An upper bound for when a job that is now deleted last needed the object. A later `recordedAt` means that something else has. */
     releasedAt: p.bigint('number').nullable(),
+    /** A counted job or a chunk list is known to refer to it, so the sweep need not examine it. */
+    isHeld: p.boolean().default(false),
   },
+  indexes: [{ name: 'objects_unheld', properties: ['sha256'], where: 'not is_held' }],
 });
 
 /** Who may refer to an object: a tenant that uploaded or produced it, or the devices that uploaded it for a tenant and its pools. */
@@ -38,7 +41,12 @@ export const ObjectOwner = defineEntity({
     tenant: p.text().primary(),
     /** Verified, unlike the size in `objects`. Null in the rows of releases up to data format 3. */
     size: p.bigint('number').nullable(),
+    /** The column of `storage_totals` that has its size. */
+    countedAs: p.text().nullable(),
+    /** A job that refers to it has been counted or deleted since `countedAs` was set. */
+    needsCount: p.boolean().default(false),
   },
+  indexes: [{ name: 'object_owners_to_count', properties: ['tenant', 'sha256'], where: 'needs_count' }],
 });
 
 /** The object that lists the chunks of another, for one owner. `samples` are the starts of the smallest hashes of those chunks. */
@@ -54,7 +62,10 @@ export const ChunkListEntity = defineEntity({
     samples: p.array().columnType('bigint[]'),
     at: p.bigint('number'),
   },
-  indexes: [{ name: 'chunk_lists_samples', properties: ['samples'], type: 'gin' }],
+  indexes: [
+    { name: 'chunk_lists_list', properties: ['list'] },
+    { name: 'chunk_lists_samples', properties: ['samples'], type: 'gin' },
+  ],
 });
 
 /** The latest use of a copy in a format of version 0.3.0. `holder` is the id of a job, or empty for a client. */
@@ -84,6 +95,10 @@ export const Sweep = defineEntity({
     /** When the wall clock was last checked, and (`jumps`) the jumps that were found in it. */
     checkedAt: p.bigint('number').defaultRaw('0'),
     jumps: p.json().default('[]'),
+    /** The end of the last complete sweep, and why a later one has failed. */
+    sweptAt: p.bigint('number').nullable(),
+    problem: p.text().nullable(),
+    fullCheckAt: p.bigint('number').defaultRaw('0'),
   },
   checks: [{ name: 'sweeps_id_check', expression: 'id = 1' }],
 });
@@ -155,8 +170,33 @@ export const Job = defineEntity({
     timing: p.json<JobTiming>().nullable(),
     /** The time limit of a session, if it was changed after the submission. */
     timeLimitSeconds: p.integer().nullable(),
+    /** What it adds to `storage_totals`, and the names by which lists find it. Null until it has been finished for a while. */
+    counted: p.json().nullable(),
   },
   indexes: [
+    { name: 'jobs_uncounted', properties: ['tenant', 'finishedAt'], where: 'counted is null' },
+    { name: 'jobs_finished', properties: ['tenant', 'finishedAt'], where: 'finished_at is not null' },
+    {
+      name: 'jobs_largest',
+      expression: `create index jobs_largest on jobs (tenant, ((counted ->> 'total')::bigint) desc, id) where counted ->> 'total' is not null`,
+    },
+    {
+      name: 'jobs_named',
+      expression: `create index jobs_named on jobs ((counted ->> 'name'), submitted_at) where counted ->> 'name' is not null`,
+    },
+    {
+      name: 'jobs_scheduled',
+      expression: `create index jobs_scheduled on jobs ((counted ->> 'schedule'), submitted_at) where counted ->> 'schedule' is not null`,
+    },
+    {
+      name: 'jobs_of_project',
+      expression: `create index jobs_of_project on jobs ((counted ->> 'project'), submitted_at) where counted ->> 'project' is not null`,
+    },
+    {
+      name: 'jobs_objects',
+      expression: `create index jobs_objects on jobs using gin (object_keys(spec::text)) with (fastupdate = off) where counted is not null`,
+    },
+
     { name: 'jobs_open', properties: ['partition'], where: "state in ('queued', 'running', 'paused', 'sealing')" },
     { name: 'jobs_retry_of', properties: ['retryOf'], where: 'retry_of is not null' },
     { name: 'jobs_of_command', properties: ['tenant', 'commandHash', 'submittedAt'], where: 'command_hash is not null' },
@@ -264,6 +304,8 @@ export const ShardAttempt = defineEntity({
     endConfirmed: p.boolean().default(false),
   },
   indexes: [
+    { name: 'shard_attempts_signature', properties: ['signature'], where: 'signature_seq is not null' },
+
     { name: 'shard_attempts_of_shard', properties: ['shard'] },
     { name: 'shard_attempts_of_device', properties: ['device'], where: "state in ('leased', 'suspect', 'expired')" },
     /** Finds outputs that are stored as objects. Small outputs are inline in `bytes`. */
@@ -334,6 +376,12 @@ export const ChunkAttempt = defineEntity({
     bytes: p.array().columnType('bytea[]').nullable(),
   },
   indexes: [
+    {
+      name: 'chunk_attempts_keys',
+      expression: `create index chunk_attempts_keys on chunk_attempts using gin (chunk_keys(sha256s)) with (fastupdate = off) where state = 'voted' and bytes is null`,
+    },
+    { name: 'chunk_attempts_signature', properties: ['signature'], where: 'signature_seq is not null' },
+
     { name: 'chunk_attempts_of_device', properties: ['device'], where: "state = 'leased'" },
     { name: 'chunk_attempts_objects', properties: ['chunk'], where: "state = 'voted' and bytes is null" },
   ],

@@ -11,4 +11,10 @@ export const ReusedShardVotes = defineEntity({
     /** The hashes of the outputs that the object store must keep. */
     objects: p.json().columnType('json'),
   },
+  indexes: [
+    {
+      name: 'reused_shards_objects',
+      expression: `create index reused_shards_objects on reused_shards using gin (object_keys(objects::text)) with (fastupdate = off)`,
+    },
+  ],
 });

@@ -97,8 +97,9 @@ export const Answer = defineEntity({
     finding: p.text().nullable(),
   },
   indexes: [
+    { name: 'answers_by_time', properties: ['tenant', 'at'] },
+
     { name: 'answers_audited', properties: ['at'], where: 'finding is not null' },
-    { name: 'answers_of_tenant', properties: ['tenant'] },
   ],
 });
 
@@ -146,8 +147,12 @@ export const Batch = defineEntity({
     holder: p.text().nullable(),
     heldUntil: p.bigint('number').defaultRaw('0'),
     cancelAt: p.bigint('number').nullable(),
+    /** The size of its results, once `storage_totals` has it. */
+    countedBytes: p.bigint('number').nullable(),
   },
   indexes: [
+    { name: 'batches_uncounted', properties: ['tenant'], where: 'counted_bytes is null' },
+
     { name: 'batches_open', properties: ['createdAt'], where: 'open' },
     { name: 'batches_of_tenant', properties: ['tenant', 'createdAt'] },
   ],

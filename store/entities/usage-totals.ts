@@ -68,6 +68,7 @@ export const DeviceWork = defineEntity({
     lastAt: p.bigint('number'),
     ...amounts(),
   },
+  indexes: [{ name: 'device_work_age', properties: ['day'] }],
 });
 
 /** At most one row: the prices that an admin has set. */

@@ -5,7 +5,8 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
-import { CHECKPOINT_OBJECTS, REFERENCED_OBJECTS, SPEC_WORDS } from './objects.ts';
+import { REFERENCED_OBJECTS } from './objects.ts';
+import { CHECKPOINT_OBJECTS, SPEC_WORDS } from './storage/references.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import type { Database } from './transaction.ts';
 

@@ -3,60 +3,36 @@ import { sql } from 'kysely';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { PREPARED } from '#runtime/database/prepared-statements.ts';
 
-import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
+import { SINGLE_USER_TIME, type ObjectMethods, type SweepStatus } from '../objects.ts';
+import { storableText } from '../rules/storable-text.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
 import type { Checkpoints } from './jobs/checkpoints.ts';
 import { READY_SHARDS } from './rows.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
+import { addToTotals, SIZE_OF_OWNED } from './storage/count-storage.ts';
+import {
+  CHECKPOINT_OBJECTS,
+  KEEPS_CHECKPOINTS,
+  OTHER_OBJECTS,
+  SPEC_WORDS,
+  specObjects,
+  unreferenced,
+  USE_INDEXES,
+} from './storage/references.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
-/** Whether the job `j` is unfinished, or is an interactive session whose last checkpoint is a workspace or stands for its result. */
-export const KEEPS_CHECKPOINTS = sql`(j.spec->'workspace' is not null or
-  (j.state <> 'done' and (j.state not in ('failed', 'cancelled') or j.spec->'publish' is not null)))`;
-
-/** The objects of all checkpoints, with the parts of workspaces. */
-export const CHECKPOINT_OBJECTS = sql`(
-  select job_id, sha256 from checkpoints
-  union all select job_id, part->>'sha256' from checkpoints, jsonb_array_elements(parts) part
-)`;
-
-/**
- * The strings in the spec of the job `j`. If its upload is unfinished, they include only the inputs that its tenant owns, so that the job
- * neither keeps nor releases another tenant's object, and an input that never arrived is not missed.
- */
-export const SPEC_WORDS = sql`unnest(case when ${READY_SHARDS} is null then string_to_array(j.spec::text, '"') else
-  string_to_array(replace(j.spec::text, j.spec ->> 'shards', ''), '"') || array(
-    select sha256 from unnest(string_to_array(j.spec ->> 'shards', '"')) sha256 join object_owners w using (sha256)
-    where length(sha256) = 64 and w.tenant = j.tenant
-  ) end)`;
-
-/**
- * Every object that something refers to. Anything in a spec that looks like a hash counts as a reference, so new kinds of inputs are safe
- * without a change here. Most hashes are whole JSON strings and skip the regular expression, which is many times slower. An accepted output
- * is always the output of a vote.
- */
+/** Every object that something refers to. It reads the whole history. An accepted output is always the output of a vote. */
 export const REFERENCED_OBJECTS = sql`
-  select unnest(case when length(word) = 64 then array[word] else array(select (regexp_matches(word, '[0-9a-f]{64}', 'g'))[1]) end) as sha256
-  from jobs j cross join lateral ${SPEC_WORDS} word where length(word) >= 64
+  ${specObjects(sql`true`)}
   union all select sha256 from shard_attempts where state = 'voted' and bytes is null
   union all select sha256 from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256 from (${REUSED_OBJECTS}) r
   union all select sha256 from (${APPENDED_OBJECTS}) i
-  union all select c.sha256 from ${CHECKPOINT_OBJECTS} c join jobs j on j.id = c.job_id where ${KEEPS_CHECKPOINTS}
   union all select failed_files->>'sha256' from attempt_reports where failed_files is not null
-  union all select sha256 from stored_models
-  union all select chunks from stored_models
-  union all select range_table from stored_models where range_table is not null
-  union all select unnest(array[adapter->>'sha256', adapter->>'chunks']) from stored_models where adapter is not null
-  union all select unnest(array[projector->>'sha256', projector->>'chunks']) from stored_models where projector is not null
-  union all select (regexp_matches(versions::text, '[0-9a-f]{64}', 'g'))[1] from deployments
-  union all select (regexp_matches(steps::text, '[0-9a-f]{64}', 'g'))[1] from schedules
-  union all select (regexp_matches(server ->> 'spec', '[0-9a-f]{64}', 'g'))[1] from model_servers
-  union all select sha256 from api_files
   union all select list from chunk_lists
-  union all select built->'archive'->>'sha256' from environments where built is not null
+  union all ${OTHER_OBJECTS}
 `;
 
 /** The condition that an object was last needed before `before`, or with `withReleased`, last needed by a job that is now deleted. */
@@ -90,7 +66,7 @@ export function releaseObjectsOf(jobs: readonly string[]) {
       select sha256, at from objects o join (select sha256, max(at) as at from used group by sha256) u using (sha256)
       order by sha256 for no key update of o
     )
-    update objects o set released_at = greatest(released_at, at) from locked where o.sha256 = locked.sha256
+    update objects o set released_at = greatest(released_at, at), is_held = false from locked where o.sha256 = locked.sha256
   `;
 }
 
@@ -141,24 +117,26 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       `.execute(db);
       return rows.length;
     },
-    async unwantedObjects(before, withReleased) {
-      const { rows } = await sql<{ objects: number; bytes: number }>`
-        with wanted as materialized (${REFERENCED_OBJECTS})
-        select count(*)::int as objects, coalesce(sum(size), 0)::float8 as bytes from objects o
-        where ${isIdle(before, withReleased)} and not exists (select from wanted w where w.sha256 = o.sha256)
-      `.execute(db);
-      return rows[0] ?? { objects: 0, bytes: 0 };
-    },
-    async findUnwanted(before, limit, withReleased) {
-      const { rows } = await sql<{ sha256: string }>`
-        with wanted as materialized (${REFERENCED_OBJECTS})
-        select sha256 from objects o
-        where ${isIdle(before, withReleased)} and not exists (select from wanted w where w.sha256 = o.sha256) limit ${limit}
-      `.execute(db);
-      return rows.map(({ sha256 }) => sha256);
-    },
+    unwantedObjects: (before, withReleased) =>
+      inTransaction(db, async (tx) => {
+        tx.send(USE_INDEXES);
+        const { rows } = await sql<{ objects: number; bytes: number }>`
+          select count(*)::int as objects, coalesce(sum(size), 0)::float8 as bytes
+          from ${unreferenced(sql`not is_held and ${isIdle(before, withReleased)}`)} o
+        `.execute(tx);
+        return rows[0] ?? { objects: 0, bytes: 0 };
+      }),
+    findUnwanted: (before, limit, withReleased) =>
+      inTransaction(db, async (tx) => {
+        tx.send(USE_INDEXES);
+        const { rows } = await sql<{ sha256: string }>`
+          select sha256 from ${unreferenced(sql`not is_held and ${isIdle(before, withReleased)}`)} o limit ${limit}
+        `.execute(tx);
+        return rows.map(({ sha256 }) => sha256);
+      }),
     sweepObjects: ({ before, withReleased, among }, remove) =>
       inTransaction(db, async (tx) => {
+        tx.send(USE_INDEXES);
         const locked = await sql<{ sha256: string }>`
           select sha256 from objects where sha256 = any(${[...among]}::text[]) and ${isIdle(before, withReleased)} order by sha256 for update skip locked
         `.execute(tx);
@@ -171,9 +149,12 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         await remove(gone);
         await sql`
           with deleted as (delete from objects where sha256 = any(${gone.map((o) => o.sha256)}::text[]) returning sha256),
-          unlisted as (delete from chunk_lists l using deleted where l.sha256 = deleted.sha256),
-          unused as (delete from copy_uses c using deleted where c.sha256 = deleted.sha256)
-          delete from object_owners w using deleted where w.sha256 = deleted.sha256
+          unlisted as (delete from chunk_lists l using deleted where l.sha256 = deleted.sha256 returning list),
+          lists as (select sha256 from objects where sha256 in (select list from unlisted except table deleted) for no key update skip locked),
+          released as (update objects o set is_held = false from lists where o.sha256 = lists.sha256),
+          unused as (delete from copy_uses c using deleted where c.sha256 = deleted.sha256),
+          disowned as (delete from object_owners o using deleted where o.sha256 = deleted.sha256 returning o.*)
+          ${addToTotals(sql`select tenant, counted_as, -${SIZE_OF_OWNED} from disowned o where counted_as is not null`)}
         `.execute(tx);
         await sql`delete from bucket_reads where object = any(${gone.map((o) => o.sha256)}::text[])`.execute(tx);
         return gone;
@@ -194,7 +175,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         return rows.length === 1;
       }),
     async pruneCheckpoints(dryRun) {
-      const isObsolete = sql`not exists (select from jobs j where j.id = c.job_id and ${KEEPS_CHECKPOINTS})`;
+      const isObsolete = sql`(select ${KEEPS_CHECKPOINTS} from jobs j where j.id = c.job_id) is not true`;
       const { rows } = await (
         dryRun
           ? sql`select c.device from checkpoints c where ${isObsolete}`
@@ -209,18 +190,22 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       `.execute(db);
       return rows.length === 1;
     },
-    async endSweep(holder, dueAt) {
-      await sql`update sweeps set holder = null, held_until = 0, due_at = ${dueAt} where id = 1 and holder = ${holder}`.execute(db);
+    async endSweep(holder, dueAt, ending) {
+      const problem = ending?.problem === undefined ? null : storableText(ending.problem);
+      await sql`
+        update sweeps set holder = null, held_until = 0, due_at = ${dueAt}, problem = ${problem},
+          swept_at = coalesce(${problem === null ? (ending?.at ?? null) : null}::bigint, swept_at)
+        where id = 1 and holder = ${holder}
+      `.execute(db);
+    },
+    async sweepStatus() {
+      const { rows } = await sql<SweepStatus>`select swept_at as "lastAt", problem from sweeps`.execute(db);
+      return rows[0] ?? { lastAt: null, problem: null };
     },
   };
 }
 
 async function unwantedAmong(tx: Tx, hashes: readonly string[]): Promise<readonly ObjectRef[]> {
   if (hashes.length === 0) return [];
-  const { rows } = await sql<ObjectRef>`
-    with wanted as materialized (select w.sha256 from (${REFERENCED_OBJECTS}) w where w.sha256 = any(${hashes}::text[]))
-    select sha256, size from objects o
-    where sha256 = any(${hashes}::text[]) and not exists (select from wanted w where w.sha256 = o.sha256)
-  `.execute(tx);
-  return rows;
+  return (await sql<ObjectRef>`select sha256, size from ${unreferenced(sql`sha256 = any(${hashes}::text[])`)} o`.execute(tx)).rows;
 }

@@ -46,6 +46,7 @@ import { appendMethods } from './shards/appended-shards.ts';
 import { reuseMethods } from './shards/reused-shards.ts';
 import { resolveSpec } from './jobs/resolve-spec.ts';
 import { seal } from './jobs/seal.ts';
+import { storageCountMethods } from './storage/storage-counts.ts';
 import { storedModelMethods } from './stored-models.ts';
 import { servingMethods } from './serving.ts';
 import { answerMethods } from './answers.ts';
@@ -132,6 +133,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     ...attemptReportMethods(db),
     ...gridHistoryMethods(db),
     ...retentionMethods(db),
+    ...storageCountMethods(db),
     ...erasureMethods(db),
     ...reuseMethods(db),
     ...appendMethods(db, fenceNumbers),

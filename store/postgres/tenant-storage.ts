@@ -1,19 +1,19 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { STORAGE_KINDS, type TenantStorage } from '#contract/data/storage.ts';
-import { SERVER_JOB_MARK } from '#contract/jobs/private-job.ts';
 
 import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '../tenant-policy.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
-import { KEEPS_CHECKPOINTS } from './objects.ts';
+import { cancelOnAbort } from './cancel-on-abort.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
-import { chunkedAttempts } from './shards/chunks.ts';
-import { REUSED_OBJECTS } from './shards/reused-shards.ts';
+import { countObjects, isCountable, KIND_OF_OWNED, SHARDS_OF_JOB, SIZE_OF_OWNED } from './storage/count-storage.ts';
+import { hashesIn, IS_NO_SERVER, PARTS_OF_JOB } from './storage/job-parts.ts';
+import { KEEPS_CHECKPOINTS, USE_INDEXES } from './storage/references.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
-/** The hashes that stand as whole strings in a JSON column, and other strings of that length, which no tenant owns. */
-const hashesIn = (column: string) =>
-  sql`(select word from unnest(string_to_array(${sql.ref(column)}::text, '"')) word where length(word) = 64)`;
+/** A measurement is put off while so many rows should have been counted an hour ago, as after an upgrade. A job counts as ten shards. */
+const MAX_BACKLOG = { rows: 100_000, ageMs: 3_600_000 };
+const PUT_OFF_MS = 10_000;
 
 /** Deletes upload reservations. It skips locked rows to avoid a deadlock; their lock holder is deleting or renewing them. */
 const deleteReservations = (where: RawBuilder<unknown>) => sql`
@@ -29,36 +29,27 @@ export function releaseUploadsOf(jobs: readonly string[]): RawBuilder<unknown> {
   )`);
 }
 
-/**
- * Everything that the tenant stores: references to objects (`sha256`, as in `REFERENCED_OBJECTS`), and `bytes` in the database. The array
- * of job ids makes each branch use its index. Like stored models, the replicas of model servers do not count.
- */
+const answersUntil = (tenant: string) => sql`(select coalesce(max(answers_until), -1) from storage_totals where tenant = ${tenant})`;
+
+/** What the tenant stores besides its totals: references to objects (`sha256`), and `bytes` in the database. */
 function partsOf(tenant: string) {
-  const ofVotes = sql`job_id, 'outputs', case when bytes is null then sha256 end, octet_length(bytes)`;
   const ofDeployment = (table: string, bytes: string) =>
     sql`select deployment, null, sum(octet_length(${sql.ref(bytes)})) from ${sql.table(table)} where deployment in (select id from deployed) group by 1`;
   return sql`
-    with own as materialized (select id, deployment from jobs where tenant = ${tenant} and strpos(id::text, ${SERVER_JOB_MARK}) <> 9),
-      deployed as materialized (select id, name, versions, state_bytes from deployments where tenant = ${tenant})
-    select case when d.id is null then 'job' else 'deployment' end, coalesce(d.name, own.id::text), kind, sha256, bytes from (
-      select id, 'inputs', word, null::bigint from jobs j, lateral ${hashesIn('j.spec')} h where tenant = ${tenant}
-      union all select id, 'inputs', null, octet_length(spec::text) from jobs where tenant = ${tenant}
-      union all select job_id, 'inputs', case when bytes is null then sha256 end, octet_length(bytes) from appended_shards
-      union all select job_id, 'inputs', b -> 'object' ->> 'sha256', null from appended_shards, json_array_elements(bundles) b
-      union all select ${ofVotes} from shard_attempts where state = 'voted'
-      union all select ${ofVotes} from (${chunkedAttempts(sql`d.state = 'voted' and c.job_id in (select id from own)`)}) a
-      union all select job_id, 'outputs', sha256, null from (${REUSED_OBJECTS}) r
-      union all select job_id, 'outputs', null, octet_length(votes::text) from reused_shards
-      union all select job_id, 'outputs', failed_files ->> 'sha256', null from attempt_reports where failed_files is not null
-      union all select job_id, 'outputs', null, size from checkpoints join jobs j on j.id = job_id where ${KEEPS_CHECKPOINTS}
-      union all (
-        select distinct on (part ->> 'sha256') job_id, 'outputs', null::text, (part ->> 'size')::bigint
-        from checkpoints, jsonb_array_elements(parts) part where job_id in (select id from own) order by part ->> 'sha256', job_id
+    with deployed as materialized (select id, name, versions, state_bytes from deployments where tenant = ${tenant}),
+      saved as materialized (
+        select c.job_id, j.deployment, c.size, c.parts, j.is_kept from checkpoints c, lateral (
+          select deployment, ${KEEPS_CHECKPOINTS} as is_kept from jobs j where j.id = c.job_id and tenant = ${tenant} and ${IS_NO_SERVER} offset 0
+        ) j
       )
-      union all select job_id, 'logs', null, octet_length(bytes) from attempt_logs
-      union all select job_id, 'logs', null, pg_column_size(record) from attempt_reports where record is not null
-    ) p (job, kind, sha256, bytes) join own on own.id = p.job left join deployed d on d.id = own.deployment
-    where p.job = any(array(select id from own))
+    select case when d.id is null then 'job' else 'deployment' end, coalesce(d.name, p.job::text), kind, sha256, bytes from (
+      select id, deployment, p.* from jobs j, ${PARTS_OF_JOB} p where tenant = ${tenant} and counted is null
+      union all select job_id, deployment, 'outputs', null, size from saved where is_kept
+      union all (
+        select distinct on (part ->> 'sha256') job_id, deployment, 'outputs', null::text, (part ->> 'size')::bigint
+        from saved, jsonb_array_elements(parts) part order by part ->> 'sha256', job_id
+      )
+    ) p (job, deployment, kind, sha256, bytes) left join deployed d on d.id = p.deployment
     union all select 'deployment', d.name, 'deployments', sha256, bytes from (
       select id, word, null::bigint from deployed d, lateral ${hashesIn('d.versions')} h
       union all select id, null, state_bytes from deployed where state_bytes > 0
@@ -69,8 +60,9 @@ function partsOf(tenant: string) {
     union all select 'schedule', name, 'inputs', null, octet_length(steps::text) from schedules where tenant = ${tenant}
     union all select 'environment', id, 'environments', built -> 'archive' ->> 'sha256', null from environments where tenant = ${tenant}
     union all select 'file', id, 'files', sha256, null from api_files where tenant = ${tenant}
-    union all select null, null, 'files', null, octet_length(r.body) from batch_results r join batches b on b.id = r.batch where b.tenant = ${tenant}
-    union all select null, null, 'logs', null, octet_length(statement) from answers where tenant = ${tenant}
+    union all select null, null, 'files', null, octet_length(r.body) from batches b, lateral (select body from batch_results where batch = b.id offset 0) r
+    where b.tenant = ${tenant} and counted_bytes is null
+    union all select null, null, 'logs', null, octet_length(statement) from answers where tenant = ${tenant} and at > ${answersUntil(tenant)}
   `;
 }
 
@@ -80,30 +72,79 @@ interface Measured extends Pick<TenantStorage, 'largest'> {
   readonly named: string[];
 }
 
+const totalsOf = (tenant: string) => sql`
+  select unnest(array['inputs', 'outputs', 'logs', 'files']), unnest(array[inputs, outputs, logs, files]) from storage_totals where tenant = ${tenant}
+`;
+
+/** The last complete measurement, if a new one would have to read much of the tenant's history. */
+function putOff(db: Database, tenant: string, at: number): Promise<TenantStorage | undefined> {
+  const { rows: most, ageMs } = MAX_BACKLOG;
+  return inTransaction(db, async (tx) => {
+    tx.send(USE_INDEXES);
+    const { rows } = await sql<{ storedBytes: number; quotaBytes: number | null; uploads: number }>`
+      select stored_bytes as "storedBytes", storage_bytes as "quotaBytes",
+        (select coalesce(sum(size), 0)::bigint from upload_reservations where tenant = name and at > ${at - RESERVED_MS}) as uploads
+      from tenants where name = ${tenant} and ${most} <= (
+        select coalesce(sum(n), 0) from (
+          (select 10 + ${SHARDS_OF_JOB} from jobs j where tenant = ${tenant} and ${isCountable(at - ageMs)} limit ${most / 10})
+          union all (select 1 from object_owners where tenant = ${tenant} and needs_count limit ${most})
+          union all (select 1 from answers where tenant = ${tenant} and at > ${answersUntil(tenant)} and at < ${at - ageMs} limit ${most})
+        ) backlog (n)
+      )
+    `.execute(tx);
+    if (rows[0] === undefined) return undefined;
+    const { storedBytes, quotaBytes, uploads } = rows[0];
+    tx.send(sql`update tenants set measure_at = ${at + PUT_OFF_MS} where name = ${tenant}`);
+    return { tenant, usedBytes: storedBytes + uploads, quotaBytes, kinds: allKinds({ uploads }), largest: [], isCounting: true };
+  });
+}
+
+function allKinds(some: Measured['kinds'] = {}): TenantStorage['kinds'] {
+  return Object.fromEntries(STORAGE_KINDS.map((kind) => [kind, some[kind] ?? 0])) as TenantStorage['kinds'];
+}
+
 /** An object with several kinds counts under the alphabetically first, so a job's environment counts as `environments`, not `inputs`. */
 function measurement(tenant: string, at: number) {
   return sql<Measured>`
     with parts as materialized (
       select type, id, min(kind) as kind, sha256, coalesce(sum(bytes), 0) as bytes
       from (${partsOf(tenant)}) p (type, id, kind, sha256, bytes) group by type, id, sha256, case when sha256 is null then kind end
+    ), examined as (
+      select sha256, min(kind) as kind from (
+        select sha256, kind from parts where sha256 is not null
+        union all select sha256, null from object_owners where tenant = ${tenant} and needs_count
+        union all select sha256, null from stored_models
+        union all select sha256, null from upload_reservations where tenant = ${tenant}
+      ) p group by sha256
     ), owned as materialized (
-      select sha256, p.kind, coalesce(w.size, o.size) as size
-      from (select sha256, min(kind) as kind from parts group by sha256) p join object_owners w using (sha256) join objects o using (sha256)
-      where w.tenant = ${tenant} and sha256 not in (select sha256 from stored_models)
+      select o.sha256, o.counted_as, ${SIZE_OF_OWNED} as size, case when o.sha256 not in (select sha256 from stored_models)
+        then least(e.kind, case when needs_count then ${KIND_OF_OWNED} else counted_as end) end as kind
+      from examined e, lateral (select * from object_owners where sha256 = e.sha256 and tenant = ${tenant} offset 0) o
     ), reserved as materialized (
       select sha256, size, sha256 in (
-        select sha256 from owned union all select sha256 from stored_models
+        select sha256 from owned where kind is not null union all select sha256 from stored_models
         union all select word from model_servers m, lateral ${hashesIn('m.server')} h
       ) as is_named
       from upload_reservations where tenant = ${tenant} and at > ${at - RESERVED_MS}
     ), kinds as (
       select kind, sum(bytes) as bytes from (
-        select kind, bytes from parts union all select kind, size from owned union all select 'uploads', size from reserved where not is_named
-      ) k group by kind
-    ), largest as (
+        select kind, bytes from parts union all ${totalsOf(tenant)}
+        union all select kind, size from owned union all select counted_as, -size from owned
+        union all select 'uploads', size from reserved where not is_named
+      ) k where kind is not null group by kind
+    ), holders as materialized (
       select type, id, sum(p.bytes + coalesce(o.size, 0)) as bytes
-      from parts p left join owned o on o.sha256 = p.sha256 and (p.type <> 'job' or o.kind <> 'environments')
-      where type is not null group by type, id order by 3 desc, id limit ${MAX_LARGEST}
+      from parts p left join owned o on o.sha256 = p.sha256 and o.kind is not null and (p.type <> 'job' or o.kind <> 'environments')
+      where type is not null group by type, id
+    ), largest as (
+      select type, id, sum(bytes) as bytes from (
+        table holders union all select 'job', id::text, (counted ->> 'total')::bigint from jobs where id = any(
+          array(select id::uuid from holders where type = 'job') || array(
+            select id from jobs where tenant = ${tenant} and counted ->> 'total' is not null
+            order by (counted ->> 'total')::bigint desc, id limit ${MAX_LARGEST}
+          )
+        )
+      ) h group by type, id order by 3 desc, id limit ${MAX_LARGEST}
     )
     select coalesce((select json_object_agg(kind, bytes) from kinds), '{}') as kinds,
       coalesce((select json_agg(l order by bytes desc, id) from largest l where bytes > 0), '[]') as largest,
@@ -113,14 +154,16 @@ function measurement(tenant: string, at: number) {
 
 export function storageMethods(db: Database): StorageMethods {
   return {
-    measureStorage: (tenant, at) =>
-      inTransaction(db, async (tx) => {
+    async measureStorage(tenant, at, signal) {
+      const earlier = await putOff(db, tenant, at);
+      if (earlier !== undefined) return earlier;
+      while (await countObjects(db, tenant)) signal?.throwIfAborted();
+      return inTransaction(db, async (tx) => {
         // An older measurement must not replace a newer one. The tenant's row is locked only at the end, because claims need it.
         tx.send(sql`select pg_advisory_xact_lock(${ADVISORY_LOCKS.storage}::int, hashtext(${tenant}))`);
-        // Compiling this query would take longer than running it.
-        tx.send(sql`set local jit = off`);
-        const [measured] = (await measurement(tenant, at).execute(tx)).rows;
-        const kinds = Object.fromEntries(STORAGE_KINDS.map((kind) => [kind, measured?.kinds[kind] ?? 0])) as TenantStorage['kinds'];
+        tx.send(USE_INDEXES);
+        const [measured] = (await cancelOnAbort(db, tx, signal, () => measurement(tenant, at).execute(tx))).rows;
+        const kinds = allKinds(measured?.kinds);
         const usedBytes = Object.values(kinds).reduce((sum, bytes) => sum + bytes, 0);
         // The next measurement waits at least ten times as long as this one took.
         const { rows } = await sql<{ quota: number | null }>`
@@ -130,7 +173,8 @@ export function storageMethods(db: Database): StorageMethods {
         `.execute(tx);
         tx.send(deleteReservations(sql`tenant = ${tenant} and sha256 = any(${measured?.named ?? []}::text[])`));
         return { tenant, usedBytes, quotaBytes: rows[0]?.quota ?? null, kinds, largest: measured?.largest ?? [] };
-      }),
+      });
+    },
     async storageLevels() {
       const { rows } = await sql<StorageLevel & { name: string }>`
         select name, storage_bytes as "quotaBytes", stored_bytes as "storedBytes", measure_at as "measureAt" from tenants

@@ -1,5 +1,5 @@
 import { sizeText } from '#contract/data/size-text.ts';
-import { deleteCommand, type TenantStorage } from '#contract/data/storage.ts';
+import { COUNTING_NOTE, deleteCommand, type TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { totalSize } from '#runtime/chunks/object-batch.ts';
@@ -13,10 +13,17 @@ export interface StorageServices {
 
 type Levels = ReadonlyMap<string, StorageLevel>;
 
+interface Measurement {
+  readonly result: Promise<TenantStorage>;
+  /** Is aborted when no caller is left. */
+  readonly unwanted: AbortController;
+  callers: number;
+}
+
 /** One coordinator's pending measurements and cached storage levels. */
 interface Meter {
   /** By tenant: the end of its last measurement, and the measurement that is queued behind it. */
-  readonly tenants: Map<string, { ended: Promise<unknown>; next?: Promise<TenantStorage> | undefined }>;
+  readonly tenants: Map<string, { ended: Promise<unknown>; next?: Measurement | undefined }>;
   levels?: { readonly at: number; readonly value: Levels };
 }
 
@@ -29,19 +36,27 @@ function meterOf({ store }: StorageServices): Meter {
 }
 
 /** A measurement that starts after this call. Callers share it, so that a tenant's refused requests occupy one database connection. */
-export function measureStorage(services: StorageServices, tenant: string, at: number): Promise<TenantStorage> {
+export function measureStorage(services: StorageServices, tenant: string, at: number, signal?: AbortSignal): Promise<TenantStorage> {
   const meter = meterOf(services);
   const { tenants } = meter;
   const queue = tenants.get(tenant) ?? { ended: Promise.resolve() };
   tenants.set(tenant, queue);
-  if (queue.next === undefined) {
-    queue.next = queue.ended.then(() => {
+  signal?.throwIfAborted();
+  if (queue.next === undefined || queue.next.unwanted.signal.aborted) {
+    const unwanted = new AbortController();
+    const result = queue.ended.then(() => {
+      unwanted.signal.throwIfAborted();
       queue.next = undefined;
-      return services.store.measureStorage(tenant, at).finally(() => delete meter.levels);
+      return services.store.measureStorage(tenant, at, unwanted.signal).finally(() => delete meter.levels);
     });
-    queue.ended = queue.next.catch(() => undefined);
+    queue.next = { result, unwanted, callers: 0 };
+    queue.ended = result.catch(() => undefined);
   }
-  return queue.next;
+  const shared = queue.next;
+  shared.callers += 1;
+  const leave = (): void => void (--shared.callers === 0 && shared.unwanted.abort(signal?.reason));
+  signal?.addEventListener('abort', leave, { once: true });
+  return shared.result.finally(() => signal?.removeEventListener('abort', leave));
 }
 
 /** The tenants with a quota. Those that `isWanted` chooses are measured first, if that is due. */
@@ -88,7 +103,7 @@ export async function releaseBytes(services: StorageServices, tenant: string, sh
   await services.store.discardUploads(tenant, sha256);
 }
 
-function refusal({ tenant, usedBytes, kinds, largest }: TenantStorage, quota: number, wanted: number): GridError {
+function refusal({ tenant, usedBytes, kinds, largest, isCounting }: TenantStorage, quota: number, wanted: number): GridError {
   const things = largest.map((thing) => ({ bytes: thing.bytes, command: deleteCommand(thing) }));
   if (kinds.uploads > 0) things.push({ bytes: kinds.uploads, command: 'corpgrid usage --discard-uploads' });
   const commands = things
@@ -97,11 +112,12 @@ function refusal({ tenant, usedBytes, kinds, largest }: TenantStorage, quota: nu
     .map(({ bytes, command }) => `\`${command}\` (${sizeText(bytes)})`);
   const raise = `an admin can raise the quota with \`corpgrid tenants set ${tenant} --storage SIZE\``;
   const problem = wanted === 0 ? 'so it can start no new work' : `and ${sizeText(wanted)} more do not fit`;
+  const later = isCounting ? `${COUNTING_NOTE}, so a deletion makes room only afterwards; ` : '';
   return new GridError(
     'STORAGE_QUOTA',
     `the tenant ${tenant} stores ${sizeText(usedBytes)} of its quota of ${sizeText(quota)}, ${problem}`,
     {
-      fix: wanted > quota || commands.length === 0 ? raise : `make room with ${commands.join(' or ')}; or ${raise}`,
+      fix: later + (wanted > quota || commands.length === 0 ? raise : `make room with ${commands.join(' or ')}; or ${raise}`),
     },
   );
 }

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 
 import { print } from '#bin/terminal/print.ts';
 import type { VerifyReport } from '#contract/api/upkeep/object-faults.ts';
@@ -19,8 +19,9 @@ export function objectCommands(program: Command): void {
       .description('delete objects unused for two days and data past its retention period; also runs automatically four times a day'),
   )
     .option('--dry-run', 'report what would be deleted, without deleting it')
-    .action(async (options: GridOptions & { dryRun?: true }) => {
-      printResult(options, await clientOf(options).sweepObjects(options.dryRun === true), printSwept);
+    .addOption(new Option('--full', 'first check the storage totals and look for untracked objects; also runs monthly').conflicts('dryRun'))
+    .action(async (options: GridOptions & { dryRun?: true; full?: true }) => {
+      printResult(options, await clientOf(options).sweepObjects(options.dryRun === true, options.full), printSwept);
     });
   withGrid(objects.command('verify').description('read every stored object and check its SHA-256; exits 1 if any is damaged or missing'))
     .option('--quarantine', 'move damaged objects aside, so that the next submission uploads them again')

@@ -14,6 +14,7 @@ import { printColumns } from '../../terminal/print.ts';
 import { withGrid, withNotify } from '../jobs/job-commands.ts';
 import { changeOf, withSettings } from '../setting-options.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
+import { noteCounting } from './storage-usage.ts';
 
 async function printTenants(client: GridClient, list: readonly TenantSummary[]): Promise<void> {
   const storage = await client.tenantStorage(list.length === 1 ? list[0]?.name : undefined);
@@ -27,8 +28,10 @@ async function printTenants(client: GridClient, list: readonly TenantSummary[]):
     'CACHED DATA': (t) => cacheWords(t),
     STORED: (t) => sizeText(storage.find(({ tenant }) => tenant === t.name)?.usedBytes ?? 0),
     'STORAGE QUOTA': (t) => (t.storageBytes === undefined ? 'none' : sizeText(t.storageBytes)),
+    'KEEP DAYS': (t) => t.keepDays ?? 'default',
     NOTIFY: (t) => targetsText(t.notify) || 'none',
   });
+  noteCounting(storage);
   for (const { name, forbidExec } of list) if (forbidExec) note(`exec is forbidden in the jobs of ${name}`);
 }
 

@@ -14,6 +14,7 @@ import { isOver } from '#sdk/client/follow-job.ts';
 import { durationText, parseSeconds } from '#sdk/client/run-flags/units.ts';
 
 import { printColumns } from '../../terminal/print.ts';
+import type { DeleteOptions } from './delete-command.ts';
 import { forEachJob } from './for-each-job.ts';
 import { ignoreHangupUnderNohup } from './hangup.ts';
 import type { ResultsOptions } from './results-command.ts';
@@ -197,17 +198,12 @@ export function jobCommands(program: Command): void {
   withGrid(
     program
       .command('delete')
-      .argument('<id...>')
-      .description('delete finished jobs with their outputs and receipts, also from devices; their transparency log entries remain'),
-  ).action(async (ids: string[], options: GridOptions) => {
-    const client = clientOf(options);
-    const deleted: unknown[] = [];
-    for (const given of ids) {
-      const id = await findJob(client, given, undefined, note);
-      deleted.push(await client.deleteJob(id));
-      if (!options.json) print(`deleted ${id}`);
-    }
-    if (options.json) printJson(deleted);
-    else if (process.stderr.isTTY) note(`\`${CLI} erasures\` shows which devices have erased their copies`);
-  });
+      .argument('[id...]')
+      .description('delete finished jobs with their outputs and receipts, also from devices; their transparency log entries remain')
+      .option('--older-than <duration>', 'instead of ids: your jobs that ended longer ago than this, such as 90d')
+      .option('--tenant <name>', 'with --older-than, for an admin: everybody’s jobs in this tenant')
+      .addOption(new Option('--all-tenants', 'with --older-than, for an admin: everybody’s jobs').conflicts('tenant'))
+      .option('--dry-run', 'with --older-than: show how many jobs and bytes that is, and delete nothing')
+      .option('--yes', 'with --older-than: do not ask'),
+  ).action(async (ids: string[], options: DeleteOptions) => (await import('./delete-command.ts')).deleteJobs(ids, options));
 }

@@ -1,7 +1,11 @@
 import { z } from 'zod';
 
 /** `POST /api/objects/sweep`. */
-export const SweepOrder = z.strictObject({ dryRun: z.boolean().default(false) });
+export const SweepOrder = z.strictObject({
+  dryRun: z.boolean().default(false),
+  /** Runs the monthly check first, which reads everything. */
+  full: z.boolean().optional(),
+});
 export type SweepOrder = z.infer<typeof SweepOrder>;
 
 /** What a sweep deleted, or would delete. */
@@ -25,6 +29,6 @@ export interface SweepReport {
   readonly checkpoints: number;
   /** Abandoned uploads. A dry run does not count them. */
   readonly uploads: number;
-  /** Stored objects that had no database row. They get one, and are deleted later if unreferenced. A dry run does not count them. */
+  /** Stored objects that had no database row. They get one, and are deleted later if unreferenced. Only a full check finds them. */
   readonly adopted: number;
 }

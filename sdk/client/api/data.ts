@@ -1,3 +1,4 @@
+import type { OldJobsOrder, OldJobsQuery } from '#contract/api/upkeep/old-jobs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { ApiRequest, RouteCalls } from './transport.ts';
@@ -26,6 +27,15 @@ export function dataRoutes({ call, open }: RouteCalls) {
     openImported: (id: string) => open('GET /api/jobs/:id/imported', { params: { id } }),
     /** For an admin key all tenants, or the named one; other keys see their own. */
     tenantStorage: (tenant?: string) => call('GET /api/storage', { query: { tenant } }),
+    previewOldJobs: (query: OldJobsQuery, signal?: AbortSignal) => call('GET /api/old-jobs', { query, isSlow: true, signal }),
+    /** Returns the number of deleted jobs, and reports it meanwhile to `onProgress`. */
+    async deleteOldJobs(body: OldJobsOrder, onProgress?: (jobs: number) => void): Promise<number> {
+      for (let deleted = 0; ; onProgress?.(deleted)) {
+        const { jobs, hasMore } = await call('POST /api/old-jobs/delete', { body, isSlow: true });
+        deleted += jobs;
+        if (!hasMore) return deleted;
+      }
+    },
     /** Stops counting the tenant's uploads that nothing uses. */
     discardUploads: (tenant?: string) => call('DELETE /api/storage/uploads', { query: { tenant } }),
   };

@@ -12,7 +12,8 @@ export function operationRoutes({ call }: RouteCalls) {
     examineActor: (path: string) => call('GET /api/actors/examine', { query: { path } }),
     notices: (filter: NoticeFilter = {}) => call('GET /api/notices', { query: filter }),
     noticeSecret: (tenant?: string, rotate = false) => call(`${rotate ? 'POST' : 'GET'} /api/notices/secret`, { query: { tenant } }),
-    sweepObjects: (dryRun: boolean) => call('POST /api/objects/sweep', { body: { dryRun }, isSlow: true }),
+    sweepObjects: (dryRun: boolean, full = false) =>
+      call('POST /api/objects/sweep', { body: { dryRun, ...(full && { full }) }, isSlow: true }),
     verifyObjects: (quarantine: boolean) => call('POST /api/objects/verify', { body: { quarantine }, isSlow: true }),
     logHead: () => call('GET /api/log'),
     /** Proves that the log extends the one that had `from` entries. */

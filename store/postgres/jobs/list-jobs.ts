@@ -12,6 +12,15 @@ import type { Database } from '../transaction.ts';
 
 type ListedRecord = ListedJobRecord & { outline: JobOutline | null; tally: JobTally | null };
 
+const DAY_MS = 86_400_000;
+
+/** Where a job has the names by which lists find it, until they are indexed in its `counted`. */
+const NAMES = {
+  name: sql`coalesce(j.outline ->> 'name', j.spec ->> 'name')`,
+  schedule: sql`coalesce(j.outline, j.spec) -> 'schedule' ->> 'name'`,
+  project: sql`case when j.outline is null then j.spec -> 'project' ->> 'id' else j.outline -> 'session' ->> 'project' end`,
+};
+
 interface CacheEntry {
   readonly id: string;
   readonly outline: JobOutline;
@@ -30,22 +39,31 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant} and not ${isServer}`;
   const servers = query.areServers ? sql`and ${isServer}` : sql``;
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
-  const onDevice = device === undefined ? sql`` : sql`and j.id in (${jobsOfDevice(device)})`;
   const idOf = (digit: string): RawBuilder<unknown> => sql`${prefix?.padEnd(32, digit)}::uuid`;
   const listed = prefix === undefined ? sql`j.deployment is null` : sql`j.id between ${idOf('0')} and ${idOf('f')}`;
-  const named = name === undefined ? sql`` : sql`and coalesce(j.outline ->> 'name', j.spec ->> 'name') = ${name}`;
   const owned = by === undefined ? sql`` : sql`and j.submitted_by in (${by}, ${personName(by)}, ${by + LINK_SESSION})`;
-  const open = areOpen ? sql`and j.finished_at is null` : sql``;
-  const scheduled = schedule === undefined ? sql`` : sql`and coalesce(j.outline, j.spec) -> 'schedule' ->> 'name' = ${schedule}`;
-  const projectOfJob = sql`case when j.outline is null then j.spec -> 'project' ->> 'id' else j.outline -> 'session' ->> 'project' end`;
-  const inProject = project === undefined ? sql`` : sql`and ${projectOfJob} = ${project}`;
+  const open = areOpen ? sql`and j.finished_at is null and j.counted is null` : sql``;
   const chosen = ids === undefined ? sql`` : sql`and j.id = any(${[...ids]}::uuid[])`;
-  const { rows } = await sql<ListedRecord>`
+  const newest = (more: RawBuilder<unknown>) => sql`(
     select ${LISTED_JOB_COLUMNS}, j.tally, case when j.outline -> 'commandLine' is not null then j.outline end as outline
-    from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${owned} ${open} ${named} ${chosen} ${scheduled} ${inProject}
-      ${servers}
+    from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${owned} ${open} ${chosen} ${servers} ${more}
     order by j.submitted_at desc, j.id desc limit ${limit}
-  `.execute(db);
+  )`;
+  const names = Object.entries({ name, schedule, project }).filter(([, value]) => value !== undefined) as [keyof typeof NAMES, string][];
+  const uncounted = sql.join(
+    names.map(([field, value]) => sql`and ${NAMES[field]} = ${value}`),
+    sql` `,
+  );
+  const counted = sql.join(
+    names.map(([field, value]) => sql`and j.counted ->> ${sql.lit(field)} = ${value}`),
+    sql` `,
+  );
+  async function select(more: RawBuilder<unknown>): Promise<ListedRecord[]> {
+    const named = sql`${newest(sql`and j.counted is null ${uncounted} ${more}`)} union all ${newest(sql`${counted} ${more}`)}`;
+    const statement = names.length === 0 ? newest(more) : sql`${named} order by "submittedAt" desc, id desc limit ${limit}`;
+    return (await sql<ListedRecord>`${statement}`.execute(db)).rows;
+  }
+  const rows = await (device === undefined ? select(sql``) : selectOnDevice(select, device, limit, before?.submittedAt ?? at));
   const outlines = await readOutlines(
     db,
     rows.flatMap(({ id, outline }) => (outline === null ? id : [])),
@@ -69,12 +87,27 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   return jobs;
 }
 
+/** A job's work is not older than the job, so a short period that fills the list spares reading the device's whole history. */
+async function selectOnDevice(
+  select: (condition: RawBuilder<unknown>) => Promise<ListedRecord[]>,
+  device: string,
+  limit: number,
+  until: number,
+): Promise<ListedRecord[]> {
+  for (let days = 1; days < 1_000; days *= 3) {
+    const from = until - days * DAY_MS;
+    const rows = await select(sql`and j.submitted_at >= ${from} and j.id in (${jobsOfDevice(device, from - 2 * DAY_MS)})`);
+    if (rows.length === limit) return rows;
+  }
+  return select(sql`and j.id in (${jobsOfDevice(device, -DAY_MS)})`);
+}
+
 /**
  * Only live attempts are indexed by device, so the ended ones come from the usage: its sums, and the few entries that are not summed yet.
  */
-function jobsOfDevice(device: string): RawBuilder<unknown> {
+function jobsOfDevice(device: string, fromDay: number): RawBuilder<unknown> {
   return sql`
-    select nullif(job, '')::uuid from device_work where device = ${device}
+    select nullif(job, '')::uuid from device_work where device = ${device} and day >= ${fromDay}
     union select job_id from usage_entries where device = ${device}
     union select job_id from shard_attempts where device = ${device} and state in ('leased', 'suspect', 'expired')
     union select c.job_id from chunk_attempts a join shard_chunks c on c.first_id = a.chunk where a.device = ${device} and a.state = 'leased'

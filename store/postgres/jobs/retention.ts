@@ -1,56 +1,39 @@
 import { sql, type RawBuilder } from 'kysely';
 
 import { retentionEvent } from '../../erasure-events.ts';
-import type { FinishedJobs, RetentionMethods, InferenceRecords } from '../../retention.ts';
+import type { FinishedJobs, RetentionMethods, StorageCountMethods } from '../../retention.ts';
 import { insertAuditEvents } from '../access-log.ts';
 import { orderErasures } from '../devices/erasures.ts';
 import { releaseObjectsOf } from '../objects.ts';
 import { isJobId } from '../rows.ts';
+import { addToTotals, countedIn, markObjectsOf } from '../storage/count-storage.ts';
+import { USE_INDEXES } from '../storage/references.ts';
 import { releaseUploadsOf } from '../tenant-storage.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 import { sumEntries } from '../usage-totals.ts';
-
-/** The states of unfinished jobs, as in the predicate of the index `jobs_open`. */
-const UNFINISHED = sql`('queued', 'running', 'paused', 'sealing')`;
-const FINISHED = sql`('done', 'failed', 'cancelled')`;
-
-/** The jobs that unfinished jobs need or that retries inherited from, as text, each with the job that refers to it. */
-const JOB_DEPENDENCIES = sql`
-  select needed, j.id as by from jobs j, json_array_elements_text(j.spec -> 'needs') needed where j.state in ${UNFINISHED}
-  union all
-  select j.spec -> 'shards' ->> 'outputsOf', j.id from jobs j
-  where j.state in ${UNFINISHED} and j.spec -> 'shards' ->> 'outputsOf' is not null
-  union all
-  select source, j.id from jobs j, json_array_elements_text(j.spec -> 'from') source
-  where j.state in ${UNFINISHED} and j.spec -> 'received' is null
-  union all
-  select j.retry_of::text, j.id from jobs j where j.retry_of is not null
-`;
-const HAS_NO_DEPENDENTS = sql`not exists (select from needs n where n.needed = j.id::text)`;
+import { countInferenceRecords, deleteInBatches, pruneInferenceRecords } from '../storage/prune-records.ts';
+import { HAS_NO_DEPENDENTS, isOld, JOB_DEPENDENCIES, previewDeletion } from '../storage/old-jobs.ts';
 
 /** The number of deleted jobs that are cleared together. */
 const MAX_JOBS_PER_PASS = 100;
-/** The number of keys that one full table scan returns. These queries have no index. */
-const MAX_KEYS_PER_SCAN = 100_000;
-const MAX_BATCH_ROWS = 2_000;
 /** Limits a batch of logs by size too, because their deletion writes as many bytes to the write-ahead log. */
 const LOG_BYTES_PER_ROW = 64 * 1024;
-/** A batch of the OpenAI API may have fifty thousand results. */
-const MAX_BATCHES_PER_DELETE = 5;
 
-export function retentionMethods(db: Database): RetentionMethods {
+export function retentionMethods(db: Database): Omit<RetentionMethods, keyof StorageCountMethods> {
   return {
     deleteJobs: (which, at) => deleteJobs(db, which, at),
-    async finishedJobs(before) {
+    async finishedJobs(finishedBefore, scope) {
       const { rows } = await sql<{ n: number }>`
         with needs as materialized (${JOB_DEPENDENCIES})
-        select count(*)::int as n from jobs j where j.state in ${FINISHED} and j.finished_at < ${before} and ${HAS_NO_DEPENDENTS}
+        select count(*)::int as n from jobs j where ${isOld({ ...scope, finishedBefore })} and ${HAS_NO_DEPENDENTS}
       `.execute(db);
       return rows[0]?.n ?? 0;
     },
+    previewDeletion: (which, signal) => previewDeletion(db, which, signal),
     async neededBy(job) {
       const { rows } = await sql<{ by: string }>`
-        select by from (${JOB_DEPENDENCIES}) needs (needed, by) where needed = ${job} order by by limit 1
+        select by from (${JOB_DEPENDENCIES}) needs (needed, by) where needed = ${job}
+        union all select id from jobs where retry_of = ${isJobId(job) ? job : null}::uuid order by by limit 1
       `.execute(db);
       return rows[0]?.by ?? null;
     },
@@ -59,37 +42,40 @@ export function retentionMethods(db: Database): RetentionMethods {
       if (only === undefined) await clearRemainingRows(db);
       return false;
     },
-    pruneInferenceRecords: (before, dryRun) => (dryRun ? countInferenceRecords(db, before) : pruneInferenceRecords(db, before)),
+    pruneInferenceRecords: (before, dryRun, scope) => (dryRun ? countInferenceRecords : pruneInferenceRecords)(db, before, scope),
   };
 }
 
 function deleteJobs(db: Database, which: FinishedJobs, at: number): Promise<readonly string[]> {
   const [chosen, limit] =
     'ids' in which
-      ? [sql`j.id = any(${which.ids.filter(isJobId)}::uuid[])`, which.ids.length]
-      : [sql`j.finished_at < ${which.finishedBefore}`, which.limit];
+      ? [sql`j.id = any(${which.ids.filter(isJobId)}::uuid[]) and j.state in ('done', 'failed', 'cancelled')`, which.ids.length]
+      : [isOld(which), which.limit];
   return inTransaction(db, async (tx) => {
+    tx.send(USE_INDEXES);
     const locked = await sql<{ id: string }>`
       with needs as materialized (${JOB_DEPENDENCIES})
-      select j.id from jobs j where j.state in ${FINISHED} and ${chosen} and ${HAS_NO_DEPENDENTS} limit ${limit} for update of j skip locked
+      select j.id from jobs j where ${chosen} and ${HAS_NO_DEPENDENTS} limit ${limit} for update of j skip locked
     `.execute(tx);
     if (locked.rows.length === 0) return [];
     // Summing usage reads the jobs' rows, so it must finish before they are deleted.
     while (await sumEntries(tx));
     tx.send(releaseUploadsOf(locked.rows.map(({ id }) => id)));
     tx.send(releaseObjectsOf(locked.rows.map(({ id }) => id)));
+    tx.send(markObjectsOf(sql`j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and j.counted is not null`));
     // A new statement sees the jobs that were created before the locks were granted.
     const { rows } = await sql<{ id: string; tenant: string; submitted_at: number }>`
       with needs as materialized (${JOB_DEPENDENCIES}),
         gone as (delete from jobs j where j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and ${HAS_NO_DEPENDENTS}
-          returning j.id, j.tenant, j.submitted_at),
+          returning j.id, j.tenant, j.submitted_at, j.counted),
+        uncounted as (${addToTotals(countedIn('gone', -1))}),
         noted as (insert into deleted_jobs (job_id) select id from gone),
         unsealed as (delete from manifests m using gone where m.job_id = gone.id)
-      select * from gone order by id
+      select id, tenant, submitted_at from gone order by id
     `.execute(tx);
     const gone = sql`select * from json_to_recordset(${JSON.stringify(rows)}::json) as gone (id uuid, tenant text, submitted_at bigint)`;
     tx.send(orderErasures(gone, 'deleted', at));
-    if ('finishedBefore' in which) tx.send(insertAuditEvents(rows.map((job) => retentionEvent(job, at))));
+    if ('finishedBefore' in which && which.request === undefined) tx.send(insertAuditEvents(rows.map((job) => retentionEvent(job, at))));
     return rows.map(({ id }) => id);
   });
 }
@@ -117,30 +103,41 @@ async function clearShards(db: Database, limit: number, only: readonly string[] 
     `.execute(db);
     if ((reports.numAffectedRows ?? 0n) >= limit) return true;
   }
-  const chunks = await inTransaction(db, (tx) =>
-    sql`
-      with chosen as materialized (select first_id from shard_chunks where job_id = any(${jobs}::uuid[]) limit ${limit} for update),
-        attempts as (delete from chunk_attempts a using chosen where a.chunk = chosen.first_id)
-      delete from shard_chunks c using chosen where c.first_id = chosen.first_id
-    `.execute(tx),
-  );
-  if ((chunks.numAffectedRows ?? 0n) >= limit) return true;
-  const { numAffectedRows = 0n } = await inTransaction(db, (tx) =>
-    sql`
-      with chosen as materialized (select id from job_shards where job_id = any(${jobs}::uuid[]) limit ${limit} for update),
-        attempts as (delete from shard_attempts a using chosen where a.shard_id = chosen.id)
-      delete from job_shards s using chosen where s.id = chosen.id
-    `.execute(tx),
-  );
-  if (numAffectedRows < limit) await sql`update deleted_jobs set cleared = true where job_id = any(${jobs}::uuid[])`.execute(db);
+  const chunks = await deleteWithAttempts(db, {
+    chosen: sql`select first_id as id from shard_chunks where job_id = any(${jobs}::uuid[]) limit ${limit}`,
+    attempts: sql`chunk_attempts a using chosen where a.chunk = chosen.id`,
+    owners: sql`shard_chunks c using chosen where c.first_id = chosen.id`,
+  });
+  if (chunks >= limit) return true;
+  const shards = await deleteWithAttempts(db, {
+    chosen: sql`select id from job_shards where job_id = any(${jobs}::uuid[]) limit ${limit}`,
+    attempts: sql`shard_attempts a using chosen where a.shard_id = chosen.id`,
+    owners: sql`job_shards s using chosen where s.id = chosen.id`,
+  });
+  if (shards < limit) await sql`update deleted_jobs set cleared = true where job_id = any(${jobs}::uuid[])`.execute(db);
   return true;
+}
+
+/** Deletes shards or chunks with their attempts, and the signatures that no other vote has. Returns the number of shards or chunks. */
+function deleteWithAttempts(db: Database, parts: Readonly<Record<'chosen' | 'attempts' | 'owners', RawBuilder<unknown>>>): Promise<number> {
+  return inTransaction(db, async (tx) => {
+    tx.send(USE_INDEXES);
+    const { rows } = await sql<{ count: number; signatures: string[] }>`
+      with chosen as materialized (${parts.chosen} for update),
+        attempts as (delete from ${parts.attempts} returning signature_seq), owners as (delete from ${parts.owners})
+      select count(*), array(select distinct signature_seq::text from attempts where signature_seq is not null) as signatures from chosen
+    `.execute(tx);
+    tx.send(sql`
+      delete from vote_signatures s where seq = any(${rows[0]?.signatures ?? []}::bigint[])
+        and not exists (select from shard_attempts where signature_seq = s.seq offset 0)
+        and not exists (select from chunk_attempts where signature_seq = s.seq offset 0)
+    `);
+    return rows[0]?.count ?? 0;
+  });
 }
 
 /** Deletes the rows that remain after the shards, and then the entry in `deleted_jobs`. */
 async function clearRemainingRows(db: Database): Promise<void> {
-  const { rows } = await sql`select from deleted_jobs limit 1`.execute(db);
-  if (rows.length === 0) return;
-  await deleteUnusedSignatures(db);
   for (;;) {
     const { numAffectedRows = 0n } = await sql`
       with chosen as materialized (select job_id from deleted_jobs where cleared limit ${MAX_JOBS_PER_PASS}),
@@ -155,10 +152,10 @@ async function clearRemainingRows(db: Database): Promise<void> {
 }
 
 /**
- * Deletes signatures that no vote refers to; one signature can cover votes of several jobs. A signature is written together with all its
- * votes, so it cannot gain a reference later. `except` keeps the planner from scanning all attempts for each signature.
+ * Deletes the signatures that no vote refers to, which remain if two transactions have each deleted a part of their votes. A signature is
+ * written together with all its votes, so it cannot gain a reference later. It reads all votes.
  */
-function deleteUnusedSignatures(db: Database): Promise<number> {
+export function deleteUnusedSignatures(db: Database): Promise<number> {
   return deleteInBatches<number>({
     find: sql`
       select seq as key from vote_signatures except (
@@ -166,59 +163,7 @@ function deleteUnusedSignatures(db: Database): Promise<number> {
         union all select signature_seq from chunk_attempts where signature_seq is not null
       )
     `,
-    remove: (seqs) => sql`delete from vote_signatures where seq = any(${seqs}::bigint[])`,
+    remove: (seqs) => sql`delete from vote_signatures where seq = any(${seqs}::bigint[])`.execute(db),
     db,
   });
-}
-
-async function pruneInferenceRecords(db: Database, before: InferenceRecords): Promise<InferenceRecords> {
-  const answers = await deleteInBatches<string>({
-    find: sql`select id as key from answers where at < ${before.answers}`,
-    remove: (ids) => sql`delete from answers where id = any(${ids}::text[])`,
-    db,
-  });
-  const usage = await deleteInBatches<string>({
-    find: sql`select id as key from usage where at < ${before.usage}`,
-    remove: (ids) => sql`delete from usage where id = any(${ids}::text[])`,
-    db,
-  });
-  const batches = await deleteInBatches<string>({
-    find: sql`select id as key from batches where not open and created_at < ${before.batches}`,
-    remove: (ids) => sql`
-      with gone as (delete from batches where id = any(${ids}::text[]) returning body::json as body),
-        results as (delete from batch_results where batch = any(${ids}::text[]))
-      delete from api_files where id in (select body ->> 'output_file_id' from gone union all select body ->> 'error_file_id' from gone)
-    `,
-    batchSize: MAX_BATCHES_PER_DELETE,
-    db,
-  });
-  return { answers, usage, batches };
-}
-
-async function countInferenceRecords(db: Database, before: InferenceRecords): Promise<InferenceRecords> {
-  const { rows } = await sql<InferenceRecords>`
-    select (select count(*)::int from answers where at < ${before.answers}) as answers,
-      (select count(*)::int from usage where at < ${before.usage}) as usage,
-      (select count(*)::int from batches where not open and created_at < ${before.batches}) as batches
-  `.execute(db);
-  return rows[0] ?? { answers: 0, usage: 0, batches: 0 };
-}
-
-interface BatchedDelete<Key> {
-  readonly db: Database;
-  /** A query with the single column `key`. */
-  readonly find: RawBuilder<unknown>;
-  readonly remove: (keys: readonly Key[]) => RawBuilder<unknown>;
-  readonly batchSize?: number;
-}
-
-/** Finds many keys in one scan and deletes them in small batches, so that no lock is held for long. Returns the number of keys. */
-async function deleteInBatches<Key>({ db, find, remove, batchSize = MAX_BATCH_ROWS }: BatchedDelete<Key>): Promise<number> {
-  for (let total = 0; ;) {
-    const { rows } = await sql<{ key: Key }>`${find} limit ${MAX_KEYS_PER_SCAN}`.execute(db);
-    const keys = rows.map(({ key }) => key);
-    for (let n = 0; n < keys.length; n += batchSize) await remove(keys.slice(n, n + batchSize)).execute(db);
-    total += keys.length;
-    if (keys.length < MAX_KEYS_PER_SCAN) return total;
-  }
 }

@@ -108,6 +108,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs': { access: 'anyKey', query: { limit: '100' } },
   'GET /api/jobs/:id': job,
   'DELETE /api/jobs/:id': { ...job, of: the.cancelledJob },
+  'GET /api/old-jobs': { access: 'admin', query: { olderThanSeconds: '86400', tenant: TENANT, allTenants: 'false' } },
+  'POST /api/old-jobs/delete': { access: 'admin', body: { finishedBefore: 1, tenant: TENANT, allTenants: false } },
   'POST /api/jobs/:id/erase': { ...job, of: the.cancelledJob },
   'GET /api/erasures': { access: 'anyKey', query: { limit: '100', open: 'false', tenant: TENANT } },
   'GET /api/erasures/:id': { access: 'tenantOrAdmin', of: the.erasure },

@@ -1,4 +1,5 @@
 import type { EnvironmentMethods, EnvironmentRow } from '#store/environments.ts';
+import { isIn } from './retention.ts';
 import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
@@ -39,10 +40,10 @@ export function environmentMethods(connection: Connection, tables: Tables): Envi
       change('deleteEnvironment', id, (tx, row) => {
         if (row?.build === build) tx.remove(environments, id);
       }),
-    pruneEnvironments: (before, dryRun) =>
+    pruneEnvironments: (before, dryRun, scope) =>
       connection.transaction('pruneEnvironments', async (tx) => {
         await tx.statement();
-        const unused = [...environments.values()].filter(({ usedAt }) => usedAt < before);
+        const unused = [...environments.values()].filter(({ usedAt, tenant }) => usedAt < before && isIn(scope, tenant));
         if (!dryRun) for (const { id } of unused) tx.remove(environments, id);
         return unused.length;
       }),

@@ -22,6 +22,7 @@ type Objects = Pick<
   | 'pruneCheckpoints'
   | 'takeSweep'
   | 'endSweep'
+  | 'sweepStatus'
 >;
 
 /** While the job's upload is unfinished, the text has only the inputs that its tenant owns. */
@@ -199,11 +200,14 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         tx.set(sweep, { holder, heldUntil: until });
         return true;
       }),
-    endSweep: (holder, dueAt) =>
+    sweepStatus: () => connection.read('sweepStatus', () => tables.sweep.status),
+    endSweep: (holder, dueAt, ending) =>
       connection.transaction('endSweep', async (tx) => {
         await tx.statement();
         await tx.lock('sweep', [1], 'update');
-        if (tables.sweep.holder === holder) tx.set(tables.sweep, { holder: null, heldUntil: 0, dueAt });
+        const problem = ending?.problem ?? null;
+        const lastAt = (problem === null ? ending?.at : undefined) ?? tables.sweep.status.lastAt;
+        if (tables.sweep.holder === holder) tx.set(tables.sweep, { holder: null, heldUntil: 0, dueAt, status: { lastAt, problem } });
       }),
   };
 }

@@ -1,8 +1,10 @@
+import { personName } from '#contract/api/person.ts';
+import { isPrivateJob, isServerJob } from '#contract/jobs/private-job.ts';
 import { fenceText } from '#contract/primitives.ts';
 
 import { retentionEvent } from '#store/erasure-events.ts';
 import { requiredJobsOf } from '#store/rules/needed-jobs.ts';
-import type { RetentionMethods, InferenceRecords } from '#store/retention.ts';
+import type { InferenceRecords, OldJobs, RetentionMethods, TenantScope } from '#store/retention.ts';
 import type { JobRow } from '#store/rows.ts';
 import { insertAuditEvents } from './access-log.ts';
 import { orderErasure } from './erasures.ts';
@@ -19,8 +21,14 @@ function needed(tables: Tables): ReadonlyMap<string, string> {
   return new Map(rows.flatMap((row) => referredBy(row).map((id) => [id, row.id] as const)));
 }
 
-function isOld({ row }: MemoryJob, before: number): boolean {
-  return row.finishedAt !== null && row.finishedAt < before;
+export function isIn({ tenant, except = [] }: TenantScope = {}, name: string): boolean {
+  return tenant === undefined ? !except.includes(name) : tenant === name;
+}
+
+function isOld({ row }: MemoryJob, { finishedBefore, request, ...scope }: OldJobs): boolean {
+  if (request && (isPrivateJob(row.id) || isServerJob(row.id) || row.spec.deployment !== undefined)) return false;
+  if (request?.by !== undefined && personName(request.by) !== personName(row.submittedBy)) return false;
+  return row.finishedAt !== null && row.finishedAt < finishedBefore && isIn(scope, row.tenant);
 }
 
 export function retentionMethods(connection: Connection, tables: Tables): RetentionMethods {
@@ -33,8 +41,7 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
   return {
     deleteJobs: (which, at) =>
       connection.transaction('deleteJobs', async (tx) => {
-        const isSelected = (job: MemoryJob): boolean =>
-          'ids' in which ? which.ids.includes(job.row.id) : isOld(job, which.finishedBefore);
+        const isSelected = (job: MemoryJob): boolean => ('ids' in which ? which.ids.includes(job.row.id) : isOld(job, which));
         const limit = 'ids' in which ? which.ids.length : which.limit;
         await tx.statement();
         const locked = new Set<MemoryJob>();
@@ -49,11 +56,30 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
           tx.remove(tables.manifests, job.row.id);
           tx.put(tables.deletedJobs, job.row.id, job);
           orderErasure(tx, tables, job, 'deleted', at);
-          if ('finishedBefore' in which) insertAuditEvents(tx, tables, [retentionEvent(job.row, at)]);
+          if ('finishedBefore' in which && !which.request) insertAuditEvents(tx, tables, [retentionEvent(job.row, at)]);
         }
         return gone.map(({ row }) => row.id).sort();
       }),
-    finishedJobs: (before) => connection.read('finishedJobs', () => idle().filter((job) => isOld(job, before)).length),
+    finishedJobs: (finishedBefore, scope) =>
+      connection.read('finishedJobs', () => idle().filter((job) => isOld(job, { ...scope, finishedBefore })).length),
+    // Unlike PostgreSQL, it leaves out the jobs that only an old retry needs, and counts only the specs' bytes.
+    previewDeletion: (which) =>
+      connection.read('previewDeletion', () => {
+        const sizes = idle().flatMap((job) => (isOld(job, which) ? JSON.stringify(job.row.spec).length : []));
+        return { jobs: sizes.length, bytes: sizes.reduce((sum, size) => sum + size, 0) };
+      }),
+    // Its measurements and sweeps read everything, so it keeps no totals.
+    countStorage: () => Promise.resolve(false),
+    holdObjects: () => Promise.resolve(null),
+    checkStorage: () => Promise.resolve(null),
+    takeFullCheck: (at, nextAt, hasChecked) =>
+      connection.transaction('takeFullCheck', async (tx) => {
+        await tx.statement();
+        await tx.lock('sweep', [1], 'update');
+        const isDue = hasChecked || tables.sweep.fullCheckAt <= at;
+        if (isDue) tx.set(tables.sweep, { fullCheckAt: nextAt });
+        return isDue;
+      }),
     neededBy: (id) => connection.read('neededBy', () => needed(tables).get(id) ?? null),
     clearDeleted: (_shards, only) =>
       connection.transaction('clearDeleted', async (tx) => {
@@ -64,10 +90,10 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
         tx.remove(tables.deletedJobs, job.row.id);
         return true;
       }),
-    pruneInferenceRecords: (before, dryRun) =>
+    pruneInferenceRecords: (before, dryRun, scope) =>
       connection.transaction('pruneInferenceRecords', async (tx) => {
         await tx.statement();
-        return pruneInferenceRecords(tx, tables, before, dryRun);
+        return pruneInferenceRecords(tx, tables, before, dryRun, scope);
       }),
   };
 }
@@ -87,10 +113,18 @@ function clear(tx: Transaction, tables: Tables, { row, shards }: MemoryJob): voi
   for (const [name, { job }] of tables.refusals) if (job === row.id) tx.remove(tables.refusals, name);
 }
 
-function pruneInferenceRecords(tx: Transaction, tables: Tables, before: InferenceRecords, dryRun: boolean): InferenceRecords {
-  const answers = [...tables.answers.values()].filter(({ at }) => at < before.answers);
-  const usage = [...tables.usage.values()].filter(({ at }) => at < before.usage);
-  const batches = [...tables.batches.values()].filter(({ open, createdAt }) => !open && createdAt < before.batches);
+function pruneInferenceRecords(
+  tx: Transaction,
+  tables: Tables,
+  before: InferenceRecords,
+  dryRun: boolean,
+  scope?: TenantScope,
+): InferenceRecords {
+  const answers = [...tables.answers.values()].filter(({ at, tenant }) => at < before.answers && isIn(scope, tenant));
+  const usage = [...tables.usage.values()].filter(({ at, tenant }) => at < before.usage && isIn(scope, tenant));
+  const batches = [...tables.batches.values()].filter(
+    ({ open, createdAt, tenant }) => !open && createdAt < before.batches && isIn(scope, tenant),
+  );
   if (!dryRun) {
     for (const { id } of answers) tx.remove(tables.answers, id);
     for (const { id } of usage) tx.remove(tables.usage, id);

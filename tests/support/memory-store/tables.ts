@@ -23,7 +23,7 @@ import type { AppendedShard } from '#store/appended-shards.ts';
 import type { LogRow, StoredAttemptReport } from '#store/attempt-reports.ts';
 import type { HistoryBucketRow } from '#store/grid-history.ts';
 import type { ClockRecord } from '#store/clock/clock-record.ts';
-import type { CheckpointRow } from '#store/objects.ts';
+import type { CheckpointRow, SweepStatus } from '#store/objects.ts';
 import { FIRST_STAMP } from '#store/pools.ts';
 import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
 import type { ReputationUnderChange } from '#store/rules/reputation-rules.ts';
@@ -169,7 +169,7 @@ export interface Tables {
   /** By object, and then by owner. */
   readonly chunkLists: Map<string, ReadonlyMap<string, ChunkListRow & { readonly samples: readonly number[]; readonly at: number }>>;
   readonly copyUses: Map<string, readonly CopyUseRow[]>;
-  readonly sweep: { dueAt: number; holder: string | null; heldUntil: number; clock: ClockRecord };
+  readonly sweep: { dueAt: number; holder: string | null; heldUntil: number; status: SweepStatus; fullCheckAt: number; clock: ClockRecord };
   /** By job, shard and device. Null: dropped. */
   readonly checkpoints: Map<string, CheckpointRow | null>;
   readonly models: Map<string, ModelRow>;
@@ -259,7 +259,14 @@ export function emptyTables(): Tables {
     objectOwners: new Map(),
     chunkLists: new Map(),
     copyUses: new Map(),
-    sweep: { dueAt: 0, holder: null, heldUntil: 0, clock: { checkedAt: 0, jumps: [] } },
+    sweep: {
+      dueAt: 0,
+      holder: null,
+      heldUntil: 0,
+      status: { lastAt: null, problem: null },
+      fullCheckAt: 0,
+      clock: { checkedAt: 0, jumps: [] },
+    },
     checkpoints: new Map(),
     models: new Map(),
     modelsFirstSeen: new Map(),

@@ -5,6 +5,7 @@ import { seededRandom } from '#runtime/simulation/random.ts';
 import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { Store } from '#store/store.ts';
+import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 import { jobId, spec, USED } from '#tests/contract/store-scene.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { memoryStoreWithCluster, takePartitions, withCluster } from '#tests/support/take-partitions.ts';
@@ -90,4 +91,18 @@ describe('a sweep', () => {
     expect(await sweep({ store, at: NOW, keepMs: DAY, objects: memoryObjects(), shouldContinue })).toMatchObject({ usage: 1 });
     expect(await sweep({ store, at: NOW, keepMs: 40 * DAY, objects: memoryObjects(), shouldContinue })).toMatchObject({ usage: 0 });
   });
+});
+
+it.each([
+  { own: 5, grid: undefined, jobs: 2 },
+  { own: 5, grid: 30, jobs: 2 },
+  { own: 30, grid: 5, jobs: 1 },
+  { own: undefined, grid: 5, jobs: 2 },
+  { own: undefined, grid: undefined, jobs: 0 },
+])('a tenant’s retention period of $own days goes before the grid’s of $grid', async ({ own, grid, jobs }) => {
+  const store = await withJobs([1, 10, 100]);
+  await store.setTenantPolicy('acme', { ...DEFAULT_POLICY, keepDays: own }, 0);
+  await store.setTenantPolicy('other', { ...DEFAULT_POLICY, keepDays: 1 }, 0);
+  const options = { store, objects: memoryObjects(), at: NOW, keepMs: grid && grid * DAY };
+  expect([await previewSweep(options), await sweep({ ...options, shouldContinue })]).toMatchObject([{ jobs }, { jobs }]);
 });

@@ -31,7 +31,8 @@ describe('the retention actor', () => {
       const objects = memoryObjects();
       const { store } = database.connect();
       let looks = 0;
-      const counted: Objects = { ...objects, list: () => ((looks += 1), objects.list()) };
+      let listings = 0;
+      const counted: Objects = { ...objects, endUploads: async () => ((looks += 1), 0), list: () => ((listings += 1), objects.list()) };
       subject(stage, 'one', database, counted);
       subject(stage, 'two', database, counted);
       const ref = objects.keep(new Uint8Array([1]));
@@ -45,6 +46,16 @@ describe('the retention actor', () => {
       expect(await objects.head(ref.sha256)).toEqual(ref);
       for (let passed = 0; passed < UNWANTED_MS + SWEEP_INTERVAL_MS; passed += SWEEP_INTERVAL_MS) await host.advance(SWEEP_INTERVAL_MS);
       expect(await objects.head(ref.sha256)).toBeNull();
+      expect(listings).toBe(1);
+    }));
+
+  it('lists the object store in a full sweep', () =>
+    withSystem(async (stage) => {
+      const objects = memoryObjects();
+      objects.keep(new Uint8Array([1]));
+      const report = subject(stage, 'one', createMemoryDatabase(), objects).sweep({ dryRun: false, full: true }, ASK);
+      await stage.host.settle();
+      expect(await report).toMatchObject({ adopted: 1, objects: 0 });
     }));
 
   it('sweeps on request unless a sweep is running, and deletes nothing in a dry run', () =>
@@ -99,8 +110,10 @@ describe('the retention actor', () => {
       subject(stage, 'one', database, sometimes);
       await host.advance(CHECK_INTERVAL_MS);
       expect(await objects.head(ref.sha256)).toEqual(ref);
+      expect(await database.connect().store.sweepStatus()).toEqual({ lastAt: null, problem: 'away' });
       away = false;
       for (let minutes = 0; minutes < 11; minutes++) await host.advance(CHECK_INTERVAL_MS);
+      expect(await database.connect().store.sweepStatus()).toEqual({ lastAt: expect.any(Number), problem: null });
       expect(await objects.head(ref.sha256)).toBeNull();
     }));
 

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { fullCheck } from '#actors/retention/full-check.ts';
 import { sweep, UNWANTED_MS } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
@@ -100,10 +101,10 @@ describe('a sweep', () => {
     expect(left).toEqual([young]);
   });
 
-  it('records untracked objects, and deletes them when they expire', async () => {
+  it('deletes the untracked objects that a full check has recorded, when they expire', async () => {
     const { store, objects } = places();
     for (let n = 0; n < 1_100; n++) objects.keep(new Uint8Array([n & 255, n >> 8]));
-    expect(await sweep({ store, objects, at: NOW, shouldContinue })).toMatchObject({ objects: 0, adopted: 1_100 });
+    expect(await fullCheck({ store, objects, now: () => NOW })).toBe(1_100);
     expect(await sweep({ store, objects, at: NOW + UNWANTED_MS, shouldContinue })).toMatchObject({ objects: 0, adopted: 0 });
     expect(await sweep({ store, objects, at: NOW + UNWANTED_MS + 1, shouldContinue })).toMatchObject({ objects: 1_100, adopted: 0 });
   });

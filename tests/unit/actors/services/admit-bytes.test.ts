@@ -11,3 +11,12 @@ it('a call is not admitted, only to time out, just after its tenant was measured
   await measureStorage(services, 'shop', 0);
   expect(await fullTenants(services, 0)).toEqual(['shop']);
 });
+
+it('a shared measurement is cancelled when its last caller has left', async () => {
+  const started = Promise.withResolvers<AbortSignal>();
+  const services = { store: { measureStorage: (_tenant, _at, signal) => (started.resolve(signal), new Promise(() => {})) } };
+  const callers = [new AbortController(), new AbortController()];
+  for (const { signal } of callers) void measureStorage(services, 'shop', 0, signal);
+  const query = await started.promise;
+  expect(callers.map((caller) => (caller.abort(), query.aborted))).toEqual([false, true]);
+});

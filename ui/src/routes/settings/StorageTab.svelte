@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { deleteCommand, STORAGE_KINDS } from '#contract/data/storage.ts';
+  import { COUNTING_NOTE, deleteCommand, STORAGE_KINDS } from '#contract/data/storage.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
@@ -11,12 +11,14 @@
   import Section from '../../parts/Section.svelte';
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
+  import DeleteOldJobs from './DeleteOldJobs.svelte';
 
   /** What each tenant stores, and the largest things that it can delete. */
   const { http } = useSession();
   const may = useMay();
   const polled = usePolled(http.tenantStorage, () => [], 60_000);
   const largest = $derived((polled.value ?? []).flatMap(({ tenant, largest: things }) => things.map((thing) => ({ tenant, ...thing }))));
+  const counting = $derived((polled.value ?? []).flatMap(({ tenant, isCounting }) => (isCounting ? tenant : [])));
   const titleOf = (word: string): string => word.charAt(0).toUpperCase() + word.slice(1);
   let confirm: Confirm;
 </script>
@@ -24,6 +26,7 @@
 <p class="quiet">A tenant at its quota can read and delete, but not upload or start work. An admin sets quotas under Tenants.</p>
 <ReadState {polled} what="storage" verb="is" />
 {#if polled.value}
+  {#if counting.length > 0}<p role="status">The stored size of {counting.join(', ')} is out of date: {COUNTING_NOTE}.</p>{/if}
   <DataTable rows={polled.value} key={({ tenant }) => tenant}>
     {#snippet columns({ tenant, usedBytes, quotaBytes, kinds })}
       <Column name="Tenant" kind="header">{tenant}{#if usedBytes >= (quotaBytes ?? Infinity)}&nbsp;(full){/if}</Column>
@@ -49,6 +52,7 @@
       </DataTable>
     </Section>
   {/if}
+  {#if may('POST /api/old-jobs/delete')}<DeleteOldJobs tenants={polled.value.map(({ tenant }) => tenant)} ondeleted={polled.refresh} />{/if}
 {/if}
 
 <Confirm bind:this={confirm} confirm="Discard">

@@ -39,6 +39,7 @@
       <Column name="Max running" kind="number" width="11%">{quota(tenant.maxRunning)}</Column>
       <Column name="Max GPUs" kind="number" width="11%">{quota(tenant.maxGpus)}</Column>
       <Column name="Storage quota" kind="number" width="11%">{tenant.storageBytes === undefined ? 'no limit' : bytes(tenant.storageBytes)}</Column>
+      <Column name="Retention" kind="number" width="10%">{tenant.keepDays === undefined ? 'default' : `${count(tenant.keepDays)} d`}</Column>
       <Column name="Cached data" kind="number" width="11%">{cacheWords(tenant)}</Column>
       <Column name="Actions" kind="actions" width="88px"><Button aria-label="Edit {tenant.name}" onclick={() => (edited = tenant)}>Edit</Button></Column>
     {/snippet}

@@ -1,0 +1,76 @@
+import { type RawBuilder, sql } from 'kysely';
+
+import { LINK_SESSION, personName } from '#contract/api/person.ts';
+import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
+
+import type { OldJobs } from '../../retention.ts';
+import { cancelOnAbort } from '../cancel-on-abort.ts';
+import { type Database, inTransaction } from '../transaction.ts';
+import { COUNT_OF_JOB, hashesIn, IS_NO_SERVER } from './job-parts.ts';
+import { anyJob, JOBS_WITH_INPUT, JOBS_WITH_OUTPUT, specObjects, USE_INDEXES } from './references.ts';
+import { tenantsIn } from './tenants-in.ts';
+
+/** Which finished jobs can be deleted, and what that frees. */
+
+/** The states of unfinished jobs, as in the predicate of the index `jobs_open`. */
+const UNFINISHED = sql`('queued', 'running', 'paused', 'sealing')`;
+
+/** The jobs that unfinished jobs need, as text, each with the job that refers to it. */
+export const JOB_DEPENDENCIES = sql`
+  select needed, j.id as by from jobs j, json_array_elements_text(j.spec -> 'needs') needed where j.state in ${UNFINISHED}
+  union all
+  select j.spec -> 'shards' ->> 'outputsOf', j.id from jobs j
+  where j.state in ${UNFINISHED} and j.spec -> 'shards' ->> 'outputsOf' is not null
+  union all
+  select source, j.id from jobs j, json_array_elements_text(j.spec -> 'from') source
+  where j.state in ${UNFINISHED} and j.spec -> 'received' is null
+`;
+const IS_NOT_NEEDED = sql`not exists (select from needs n where n.needed = j.id::text)`;
+/** It needs `JOB_DEPENDENCIES` as `needs`. A retry depends on the job whose results it has inherited. */
+export const HAS_NO_DEPENDENTS = sql`${IS_NOT_NEEDED} and not exists (select from jobs r where r.retry_of = j.id offset 0)`;
+
+/** The condition on the job `j`. */
+export function isOld({ finishedBefore, request, ...scope }: OldJobs): RawBuilder<unknown> {
+  const by = request?.by;
+  const isOfUsers = sql`and j.deployment is null and ${IS_NO_SERVER} and j.id not between ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid`;
+  return sql`(
+    j.tenant = any(${tenantsIn('jobs', scope)}) and j.finished_at < ${finishedBefore} and j.state not in ${UNFINISHED}
+    ${request === undefined ? sql`` : isOfUsers}
+    ${by === undefined ? sql`` : sql`and j.submitted_by in (${by}, ${personName(by)}, ${by + LINK_SESSION})`}
+  )`;
+}
+
+/** It counts the stored outputs of the jobs in full, and the files of their specs if nothing else has them. */
+export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSignal): Promise<{ jobs: number; bytes: number }> {
+  const stays = sql`j.id not in (select id from chosen)`;
+  // As for quotas, what another tenant has makes no difference.
+  const isSeen = which.tenant === undefined ? sql`true` : sql`j.tenant = ${which.tenant}`;
+  const ofTenant = (table: string) => sql`${sql.table(table)} j where ${isSeen}`;
+  return inTransaction(db, async (tx) => {
+    tx.send(USE_INDEXES);
+    const preview = sql<{ jobs: number; bytes: number }>`
+      with recursive needs as materialized (${JOB_DEPENDENCIES}),
+        old as materialized (select id, retry_of, ${IS_NOT_NEEDED} as is_free from jobs j where ${isOld(which)}),
+        kept (id, retry_of) as (
+          select id, retry_of from old j
+          where not is_free or exists (select from jobs r where r.retry_of = j.id and r.id not in (select id from old) offset 0)
+          union select old.id, old.retry_of from old join kept on kept.retry_of = old.id
+        ),
+        chosen as materialized (select id from old except select id from kept),
+        files as materialized (
+          select word as sha256 from chosen join jobs j using (id), lateral ${hashesIn('j.spec')} h where ltrim(word, '0123456789abcdef') = ''
+          except (${specObjects(sql`j.counted is null and ${stays} and ${isSeen}`)} union all select sha256 from stored_models
+            union all select built -> 'archive' ->> 'sha256' from ${ofTenant('environments')}
+            union all select word from (select steps from ${ofTenant('schedules')}) s, lateral ${hashesIn('s.steps')} h)
+        )
+      select count(*) as jobs, (
+        coalesce(sum((c ->> 'inputs')::bigint + (c ->> 'outputs')::bigint + (c ->> 'logs')::bigint + (c ->> 'outputObjects')::bigint), 0) + (
+          select coalesce(sum((select max(coalesce(j.size, s.size)) from objects s, ${ofTenant('object_owners')} and j.sha256 = o.sha256 and s.sha256 = o.sha256)), 0) from files o
+          where not ${anyJob(JOBS_WITH_INPUT, sql`${stays} and ${isSeen}`)} and not ${anyJob(JOBS_WITH_OUTPUT, isSeen)}
+        )
+      )::bigint as bytes
+      from (select coalesce(counted, ${COUNT_OF_JOB}) as c from chosen join jobs j using (id) offset 0) counts
+    `;
+    return (await cancelOnAbort(db, tx, signal, () => preview.execute(tx))).rows[0] ?? { jobs: 0, bytes: 0 };
+  });
+}

@@ -1,0 +1,59 @@
+<script lang="ts">
+  import { MAX_KEEP_DAYS } from '#contract/api/tenant-policy.ts';
+
+  import { useMay, useSession } from '../../app/context.ts';
+  import Confirm from '../../parts/Confirm.svelte';
+  import Form from '../../parts/Form.svelte';
+  import { bytes, count } from '../../parts/format.ts';
+  import NumberField from '../../parts/NumberField.svelte';
+  import Section from '../../parts/Section.svelte';
+  import SelectField from '../../parts/SelectField.svelte';
+
+  /** Deletes jobs by age, after a preview. */
+  const { tenants, ondeleted }: { tenants: readonly string[]; ondeleted: () => unknown } = $props();
+  const { http } = useSession();
+  const isAdmin = useMay()('POST /api/objects/sweep');
+  const ALL = '*';
+  const options = $derived([{ value: '', text: 'My jobs' }, ...tenants.map((value) => ({ value, text: `All jobs of ${value}` })), { value: ALL, text: 'All jobs of all tenants' }]);
+  let days = $state<number | null>(90);
+  let whose = $state('');
+  let freed = $state(0);
+  let status = $state('');
+  let confirm: Confirm;
+
+  const jobsText = (jobs: number): string => `${count(jobs)} ${jobs === 1 ? 'job' : 'jobs'}`;
+
+  async function preview(): Promise<void> {
+    status = '';
+    const owners = whose === ALL ? { allTenants: true } : { tenant: whose || undefined };
+    const found = await http.previewOldJobs({ ...owners, olderThanSeconds: Math.ceil((days ?? 0) * 86_400) });
+    if (found.jobs === 0) return void (status = 'No job that can be deleted is that old.');
+    freed = found.bytes;
+    confirm.ask(`Delete ${jobsText(found.jobs)}?`, async () => {
+      const jobs = await http.deleteOldJobs({ ...owners, finishedBefore: found.finishedBefore }, (some) => (status = `Deleted ${count(some)} of ${jobsText(found.jobs)}.`));
+      status = `Deleted ${jobsText(jobs)}. Their data leaves the disk with the next sweep.`;
+      await ondeleted();
+    });
+  }
+</script>
+
+<Section title="Delete old jobs" hint="Jobs that an unfinished job or a later retry needs stay.">
+  <div class="narrow">
+    <Form submit="Preview" onsubmit={preview}>
+      <NumberField label="Ended more than this many days ago" name="olderThanSeconds" required min={0.000_02} max={MAX_KEEP_DAYS} step="any" bind:value={days} />
+      {#if isAdmin}<SelectField label="Whose jobs" name="tenant" {options} bind:value={whose} />{/if}
+    </Form>
+  </div>
+  <p role="status">{status}</p>
+</Section>
+
+<Confirm bind:this={confirm} confirm="Delete">
+  <p>That frees about {bytes(freed)}. Their outputs, logs and receipts are deleted for good, also from devices.</p>
+  {#if status}<p>{status}</p>{/if}
+</Confirm>
+
+<style>
+  .narrow {
+    max-width: 360px;
+  }
+</style>
