@@ -1,9 +1,11 @@
-import type { AnyEntity, Constructor, EntityClass, EntitySchema, MigrationObject } from '@mikro-orm/core';
-import { Migrator, type Migration } from '@mikro-orm/migrations';
+import type { AnyEntity, Constructor, EntityClass, EntitySchema, MigrationObject, Transaction } from '@mikro-orm/core';
+import { Migrator, type Migration, type MigrationStorage } from '@mikro-orm/migrations';
 import { defineConfig, MikroORM, type Options } from '@mikro-orm/postgresql';
-import { type Kysely, sql } from 'kysely';
+import { sql } from 'kysely';
 
+import { pause } from '#runtime/actor/pause.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { realHost } from '#runtime/host.ts';
 
 import { isRetryable, READ_ONLY } from './connection-errors.ts';
 import type { DatabaseLog } from './database-log.ts';
@@ -21,7 +23,7 @@ export interface OrmOptions {
   readonly log: DatabaseLog;
   /** The `application_name` of the connections. Default: `corpgrid`. */
   readonly applicationName?: string;
-  /** The maximum number of connections. Default: 10. At least 2 are used, because `migrate` holds its lock on a separate one. */
+  /** The maximum number of connections. Default: 10. */
   readonly poolSize?: number;
   /**
    * The timeout in ms for connecting and for each statement. A timeout also drops the connection, which TCP would otherwise keep for a
@@ -58,7 +60,8 @@ interface PgPool extends ClientPool {
 const BIGINT_TYPE_OID = 20;
 /** The key of the advisory lock for migrations: "corpgrid" as a big-endian 64-bit integer. */
 const MIGRATION_LOCK = 7_165_071_359_267_203_428n;
-const MIGRATION_WAIT = '120s';
+const MIGRATION_WAIT_MS = 120_000;
+const LOCK_POLL_MS = 200;
 
 /**
  * Opens MikroORM on the database. It connects at the first statement, and `orm.close()` closes all connections.
@@ -86,7 +89,7 @@ export function ormConfig(options: OrmOptions): Options {
     schemaGenerator: { ignoreRoutines: true, skipTables: ['recovery_handled'] },
     migrations: { migrationsList: [...migrations], snapshot: false, silent: true },
     // Idle connections are kept for a minute: opening one takes as long as dozens of statements, but a long-idle one may be dead.
-    pool: { max: Math.max(2, poolSize), idleTimeoutMillis: 60_000 },
+    pool: { max: poolSize, idleTimeoutMillis: 60_000 },
     driverOptions: {
       connectionString: url,
       application_name: applicationName,
@@ -181,30 +184,49 @@ export function parseInt8(text: string): number {
 }
 
 /**
- * Applies the pending migrations atomically and returns their names. With `progress`, it logs how far it is.
+ * Applies the pending migrations and returns the names of those that this call applied. With `progress`, it logs how far it is. A new
+ * database gets all of them in one transaction. Otherwise each commits by itself, so that an interrupted upgrade continues.
  *
- * Any number of processes may call this at once: an advisory lock lets one migrate, and the others then find nothing to do. The lock
- * belongs to a transaction, so it is released if its holder dies.
+ * Any number of processes may call this at once, and each needs only one connection. Every transaction takes an advisory lock, which is
+ * released if its holder dies.
  * @throws GridError DATABASE if another process holds the lock for over two minutes, or the server fails meanwhile; CONFLICT if the
  * database has unknown migrations; otherwise the driver's error
  */
 export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promise<readonly string[]> {
-  const kysely = orm.em.fork().getKysely();
+  const { migrator } = orm;
+  const host = progress?.host ?? realHost();
   const progressLog = progress && logProgress(orm, progress);
+
+  /** It waits between transactions, because a waiting one would occupy a connection of a pooler. */
+  async function whenLocked<T extends object>(work: LockedWork<T>): Promise<T> {
+    for (const deadline = host.clock.now() + MIGRATION_WAIT_MS; host.clock.now() < deadline; await pause(host, LOCK_POLL_MS)) {
+      const result = await tryLocked(orm, work);
+      if (result !== null) return result;
+      progressLog?.wait();
+    }
+    throw lockHeld();
+  }
+
   try {
-    return await kysely.transaction().execute(async (transaction) => {
-      await sql`select set_config('lock_timeout', ${MIGRATION_WAIT}, true)`.execute(transaction);
-      if (!(await tryLock(transaction))) {
-        progressLog?.wait();
-        await waitForLock(transaction);
-      }
-      await refuseNewer(orm);
-      // A new database has no rows to migrate, so it gets no warning.
-      if ((await orm.migrator.getExecuted()).length === 0) progressLog?.end();
-      else progressLog?.begin((await orm.migrator.getPending()).length);
-      const applied = await orm.migrator.up();
-      return applied.map((migration) => migration.name);
-    });
+    // This creates the table of migrations. The migrator's first call takes its own connection, so it comes after that transaction.
+    await whenLocked(() => storageOf(orm).getExecutedMigrations());
+    progressLog?.begin(null);
+    const { length: count } = await migrator.getPending();
+    const applied: string[] = [];
+    for (;;) {
+      const step = await whenLocked(async (transaction, pid) => {
+        await refuseNewer(orm);
+        const pending = await migrator.getPending();
+        const [next] = pending;
+        if (next === undefined) return [];
+        // A new database has no rows to migrate, so it gets no warning.
+        const isNew = (await migrator.getExecuted()).length === 0;
+        progressLog?.begin(isNew ? null : { migration: next.name, number: count - pending.length + 1, count, pid });
+        return migrator.up({ transaction, ...(!isNew && { migrations: [next.name] }) });
+      });
+      if (step.length === 0) return applied;
+      applied.push(...step.map(({ name }) => name));
+    }
   } catch (error) {
     throw isRetryable(error) ? interrupted(error) : error;
   } finally {
@@ -212,18 +234,27 @@ export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promis
   }
 }
 
-/** Takes the migration lock only if it is free. */
-async function tryLock(transaction: Kysely<unknown>): Promise<boolean> {
-  const tried = sql<{ taken: boolean }>`select pg_try_advisory_xact_lock(${MIGRATION_LOCK.toString()}::bigint) as taken`;
-  return (await tried.execute(transaction)).rows[0]?.taken === true;
+/** `pid` is the id of the transaction's PostgreSQL process. */
+type LockedWork<T> = (transaction: Transaction, pid: number) => Promise<T>;
+
+function storageOf({ migrator }: MikroORM): MigrationStorage {
+  return (migrator as Migrator).getStorage();
 }
 
-async function waitForLock(transaction: Kysely<unknown>): Promise<void> {
-  try {
-    await sql`select pg_advisory_xact_lock(${MIGRATION_LOCK.toString()}::bigint)`.execute(transaction);
-  } catch (error) {
-    throw isLockTimeout(error) ? lockHeld(error) : error;
-  }
+/** Runs `work` in a transaction that holds the migration lock, and in which the migrator reads its table. Null if the lock is taken. */
+function tryLocked<T>(orm: MikroORM, work: LockedWork<T>): Promise<T | null> {
+  return orm.em.getConnection().transactional(async (transaction) => {
+    const { rows } = await sql<{ pid: number }>`
+      select pg_backend_pid() as pid where pg_try_advisory_xact_lock(${MIGRATION_LOCK.toString()}::bigint)
+    `.execute(transaction);
+    if (rows[0] === undefined) return null;
+    storageOf(orm).setMasterMigration(transaction);
+    try {
+      return await work(transaction, rows[0].pid);
+    } finally {
+      storageOf(orm).unsetMasterMigration();
+    }
+  });
 }
 
 /** A marker among the applied migrations while an import is in progress. A database that has it holds only part of a grid. */
@@ -247,21 +278,16 @@ export async function refuseNewer(orm: MikroORM): Promise<void> {
   });
 }
 
-function isLockTimeout(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === '55P03';
-}
-
-function lockHeld(cause: unknown): GridError {
+function lockHeld(): GridError {
   return new GridError('DATABASE', 'Another CorpGrid process has been migrating this database for more than two minutes.', {
     fix: 'Wait until it has finished, then start again; pg_locks (locktype "advisory") shows its connection.',
-    cause,
   });
 }
 
 function interrupted(cause: unknown): GridError {
   const why = messageOf(cause);
   return new GridError('DATABASE', `PostgreSQL failed during the database migration: ${why}`, {
-    fix: 'Start again: no data is lost, and all steps are repeated. If it fails again, check the log, disk and memory of PostgreSQL.',
+    fix: 'Start again: no data is lost, and the migration continues. If it fails again, check the log, disk and memory of PostgreSQL.',
     cause,
   });
 }

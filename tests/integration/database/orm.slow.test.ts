@@ -47,13 +47,26 @@ class Broken extends Migration {
   }
 }
 
+class Third extends Migration {
+  override up(): void {
+    this.addSql('create table half (id int)');
+  }
+}
+
 class Endless extends Migration {
   override up(): void {
     this.addSql('select pg_sleep(900)');
   }
 }
 
-const WAITS = "select 1 from pg_locks where locktype = 'advisory' and not granted";
+class SlowIndex extends Migration {
+  override up(): void {
+    this.addSql('insert into entries select n, 0, to_jsonb(n) from generate_series(2, 10000) n');
+    this.addSql("create function slow(id int) returns int immutable language sql as 'select id from pg_sleep(900 * (id = 5000)::int)'");
+    this.addSql('create index on entries (slow(id))');
+  }
+}
+
 const SLEEPS = "select 1 from pg_stat_activity where query = 'select pg_sleep(900)'";
 const END_SLEEP = "select pg_terminate_backend(pid) from pg_stat_activity where query = 'select pg_sleep(900)'";
 
@@ -68,42 +81,78 @@ async function database(): Promise<Database> {
   return opened;
 }
 
-async function orm(url: string, list: Parameters<typeof openOrm>[0]['migrations'] = migrations): Promise<MikroORM> {
-  const opened = await openOrm({ url, entities: [Entry], migrations: list, log: logRecord() });
+async function orm(url: string, list: Parameters<typeof openOrm>[0]['migrations'] = migrations, poolSize = 10): Promise<MikroORM> {
+  const opened = await openOrm({ url, entities: [Entry], migrations: list, log: logRecord(), poolSize });
   onTestFinished(() => opened.close(true));
   return opened;
 }
 
-it('of many concurrent starts, one migrates and the others wait and find nothing to do', async () => {
+it('of many concurrent starts with one connection each, one migrates and the others wait and find nothing to do', async () => {
   const { url } = await database();
-  const starters = await Promise.all(Array.from({ length: 5 }, () => orm(url)));
+  const starters = await Promise.all(Array.from({ length: 5 }, () => orm(url, migrations, 1)));
   const applied = await Promise.all(starters.map((starter) => migrate(starter)));
   expect(applied.toSorted((a, b) => b.length - a.length)).toEqual([['first', 'second'], [], [], [], []]);
   expect(await starters[0]?.em.fork().count(Entry)).toBe(1);
 });
 
-it('a start waits for the lock, and gets it when its holder dies', async () => {
+it('a start waits for the lock without holding a connection, and gets it when its holder dies', async () => {
   const { url } = await database();
   const holder = await connectSql(url, 30_000);
   await holder.query('begin; select pg_advisory_xact_lock(7165071359267203428)');
-  const waiting = await orm(url);
+  const waiting = await orm(url, migrations, 1);
+  const [host, log] = [virtualHost(1), logRecord()];
   let done = false;
-  const applied = migrate(waiting).finally(() => (done = true));
-  const watcher = await connectSql(url, 30_000);
-  await waitUntil('the starter waits', async () => (await watcher.query(WAITS)).length === 1);
+  const applied = migrate(waiting, { host, log }).finally(() => (done = true));
+  await waitUntil('the starter waits', () => host.advance(1_000).then(() => log.lines.length > 0));
   expect(done).toBe(false);
-  await watcher.query("select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory' and granted");
+  await waiting.em.getConnection().execute("select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory' and granted");
+  await waitUntil('it has migrated', () => host.advance(200).then(() => done));
   expect(await applied).toEqual(['first', 'second']);
-  await Promise.all([holder.close(), watcher.close()]);
+  await holder.close();
 });
 
-it('a failing migration rolls back the whole run, and frees the lock', async () => {
+it('a start gives up when another process keeps the lock', async () => {
+  const { url } = await database();
+  const holder = await connectSql(url, 30_000);
+  await holder.query('begin; select pg_advisory_xact_lock(7165071359267203428)');
+  const host = virtualHost(1);
+  let failure: unknown;
+  void migrate(await orm(url), { host, log: logRecord() }).catch((error: unknown) => (failure = error));
+  await waitUntil('it gives up', () => host.advance(60_000).then(() => failure !== undefined));
+  expect(failure).toMatchObject({ code: 'DATABASE', message: expect.stringContaining('two minutes') });
+  await holder.close();
+});
+
+it('a failing migration of a new database rolls back the whole run, and frees the lock', async () => {
   const { url } = await database();
   await expect(migrate(await orm(url, [...migrations, { name: 'third', class: Broken }]))).rejects.toMatchObject({ code: '22012' });
   const healthy = await orm(url);
   const tables = await healthy.em.fork().getConnection().execute("select 1 from pg_tables where tablename in ('entries', 'half')");
   expect(tables).toEqual([]);
   expect(await migrate(healthy)).toEqual(['first', 'second']);
+});
+
+it('a failing upgrade keeps its finished steps, and the next start continues', async () => {
+  const { url } = await database();
+  await migrate(await orm(url, migrations.slice(0, 1)));
+  await expect(migrate(await orm(url, [...migrations, { name: 'third', class: Broken }], 1))).rejects.toMatchObject({ code: '22012' });
+  const repaired = await orm(url, [...migrations, { name: 'third', class: Third }], 1);
+  expect(await migrate(repaired)).toEqual(['third']);
+  expect(await repaired.em.fork().count(Entry)).toBe(1);
+});
+
+it('the progress of an index build has a percentage', async () => {
+  const { url } = await database();
+  await migrate(await orm(url));
+  const [host, log] = [virtualHost(1), logRecord()];
+  const applied = migrate(await orm(url, [...migrations, { name: 'index', class: SlowIndex }]), { host, log }).catch(() => {});
+  await waitUntil('the build is reported', async () => {
+    await host.advance(15_000);
+    return log.lines.some((line) => /step 1 of 1 is running, and builds an index of entries \(scanning table: [45]\d%\)/.test(line));
+  });
+  const watcher = await connectSql(url, 30_000);
+  await watcher.query('select pg_terminate_backend(pid) from pg_stat_progress_create_index');
+  await Promise.all([applied, watcher.close()]);
 });
 
 it('the pool can be closed after the database was lost during a migration', async () => {
@@ -148,11 +197,13 @@ it('a long migration logs its progress, and that it is safe to stop', async () =
 
   const [otherHost, otherLog] = [virtualHost(2), logRecord()];
   const waiting = migrate(second, { host: otherHost, log: otherLog }).catch((error: unknown) => error);
-  await waitUntil('the other one waits', async () => (await watcher.query(WAITS)).length === 1);
-  await otherHost.advance(3_000);
+  await waitUntil('the other one waits', () => otherHost.advance(1_000).then(() => otherLog.lines.length > 0));
   expect(otherLog.lines).toEqual([expect.stringMatching(/^warn Waiting for another CorpGrid process/)]);
   for (const work of [applied, waiting]) {
-    await waitUntil('it migrates', async () => (await watcher.query(END_SLEEP)).length === 1);
+    await waitUntil('it migrates', async () => {
+      await otherHost.advance(200);
+      return (await watcher.query(END_SLEEP)).length === 1;
+    });
     expect(await work).toMatchObject({ code: 'DATABASE' });
   }
   await watcher.close();

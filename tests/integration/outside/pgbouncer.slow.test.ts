@@ -5,8 +5,10 @@ import { sql } from 'kysely';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { choosePort } from '#runtime/database/embedded/free-port.ts';
-import { openOrm } from '#runtime/database/orm.ts';
+import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { realHost } from '#runtime/host.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
 import { expectRight } from '#tests/faults/evidence.ts';
 import { startAgents, startTestGrid } from '#tests/faults/grid-under-test.ts';
 import { startDaemon } from '#tests/support/daemon.ts';
@@ -59,6 +61,18 @@ it('the statement timeout of the lease connections does not leak to other client
   const pooled = await startPgBouncer(1);
   await statementTimeout(pooled, { timeoutMs: 20_000 });
   expect(await statementTimeout(pooled)).toBe('0');
+});
+
+it('two processes migrate together behind a pool of 2', async () => {
+  const direct = await openOrm({ url: postgres.url, entities: [], migrations: [], log: logRecord() });
+  onTestFinished(() => direct.close());
+  await direct.em.getConnection().execute('create database together');
+  const url = new URL(await startPgBouncer(2));
+  url.pathname = '/together';
+  const starters = await Promise.all([1, 2].map(() => openOrm({ url: url.href, entities, migrations, log: logRecord() })));
+  for (const starter of starters) onTestFinished(() => starter.close());
+  const applied = await Promise.all(starters.map((starter) => migrate(starter)));
+  expect(applied.flat()).toEqual(migrations.map(({ name }) => name));
 });
 
 it('a grid migrates and runs a job through PgBouncer in transaction mode', async () => {
