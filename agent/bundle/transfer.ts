@@ -6,6 +6,7 @@ import { stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { messageOf } from '#runtime/errors.ts';
+import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
 import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
@@ -101,11 +102,14 @@ export function storedBytes(
 /** Throws for a failed response: a plain Error if it is worth retrying, and otherwise a TransferError. */
 export async function expectOk(response: Response, what: string): Promise<void> {
   if (response.ok) return;
-  const body = response.status === 400 ? await response.text() : '';
+  const body = response.status === 400 || response.status === 413 ? await response.text() : '';
   if (!response.bodyUsed) await response.body?.cancel();
   const message = storeAnswered(what, response.status);
   if (response.status >= 500 || response.status === 429) throw new Error(message);
   const options = { failure: { code: 'transfer' } } as const;
+  if (response.status === 413 && !body.includes('"TOO_LARGE"')) {
+    throw new TransferError(`${message}; ${bodyLimitText('the store')}: ${BODY_LIMIT_FIX}`, options);
+  }
   if (/<Code>(?:ExpiredToken|TokenRefreshRequired)</.test(body)) throw new ExpiredCredentialsError(message, options);
   // Garage reports an expired address with 400, other stores with 403.
   const isAddress = response.status === 403 || body.includes('Date is too old');

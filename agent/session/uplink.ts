@@ -1,6 +1,7 @@
 import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import type { AgentHello, FromAgent, AttemptSpec } from '#contract/agent/agent-link.ts';
+import { withoutExplanation } from '#contract/agent/legacy/failure-texts.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient } from '#runtime/link/client.ts';
@@ -56,7 +57,8 @@ export class Uplink {
   failed({ fence, job, shard }: AttemptName, { reason, fault, facts, cause: given = { code: 'other' } }: AttemptFailure): void {
     const { reports, codes } = this.accepts;
     const cause = { ...given, failure: { cause: given.code === 'stale-epoch' ? 'other' : given.code, message: reason, ...facts } } as const;
-    this.send({ type: 'attemptFailed', fence, job, shard, reason, ...(reports && fault && { fault }), ...(codes && { cause }) });
+    const text = codes ? reason : withoutExplanation(reason);
+    this.send({ type: 'attemptFailed', fence, job, shard, reason: text, ...(reports && fault && { fault }), ...(codes && { cause }) });
   }
 
   confirmStop(fence: Fence): void {

@@ -81,6 +81,15 @@ export async function checkObjects(environment: Environment, dataFolder: string)
   const settings = s3SettingsOf(environment);
   if (settings === null) return ok(`files below ${dataFolder}`);
   const objects = await openS3Objects({ settings, clock: realHost().clock });
-  await objects.checkUploads().finally(() => objects.close());
-  return ok(`bucket ${settings.bucket} at ${settings.endpoint} answers`);
+  try {
+    await objects.checkUploads();
+    const answers = `bucket ${settings.bucket} at ${settings.endpoint} answers`;
+    const fix = 'allow the key s3:ListBucketMultipartUploads and s3:AbortMultipartUpload, so that sweeps can delete abandoned parts';
+    return await objects.checkSweeps().then(
+      () => ok(answers),
+      () => warn(`${answers}, but does not list its unfinished uploads`, fix),
+    );
+  } finally {
+    objects.close();
+  }
 }

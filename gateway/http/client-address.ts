@@ -24,6 +24,11 @@ export function parseTrustedProxies(text: string, name: string): BlockList {
   return trusted;
 }
 
+/** Whether a trusted proxy has forwarded the request. */
+export function isForwarded(peer: string, headers: IncomingHttpHeaders, trusted: BlockList | undefined): boolean {
+  return headers['x-forwarded-for'] !== undefined && trusted !== undefined && isIP(peer) !== 0 && trusted.check(peer, familyOf(peer));
+}
+
 /** Each proxy appends its peer to `X-Forwarded-For`. What comes before the last untrusted address is the client's own claim. */
 export function clientAddress(peer: string, headers: IncomingHttpHeaders, trusted: BlockList | undefined): string {
   if (trusted === undefined) return peer;

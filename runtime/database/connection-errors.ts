@@ -27,6 +27,8 @@ const LOST_SYSTEM = new Set([
   'ENETUNREACH',
   'ENETDOWN',
   'EAI_AGAIN',
+  // Consul and Docker withdraw a server's name while it is down.
+  'ENOTFOUND',
 ]);
 const LOST_TEXT = [
   'connection terminated',

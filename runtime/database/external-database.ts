@@ -1,3 +1,5 @@
+import { isIP } from 'node:net';
+
 import { GridError } from '#runtime/errors.ts';
 import { checkDatabaseUrl, redactPasswords, serverName } from './database-url.ts';
 import { connectSql, type SqlClient } from './sql-client.ts';
@@ -16,7 +18,7 @@ export async function connectExternal(text: string, { writable = false } = {}): 
   try {
     client = await connectSql(text, CONNECT_MS);
   } catch (error) {
-    throw unreachable(serverName(url), error);
+    throw unreachable(url, error);
   }
   try {
     await refuseOld(client, serverName(url));
@@ -72,11 +74,21 @@ const FIXES: Record<string, string> = {
   '3D000': 'There is no such database on that server: create it, or correct its name.',
 };
 
-function unreachable(server: string, cause: unknown): GridError {
+/** The driver compares the certificate of a server at an IP address with `localhost`, so only its authority can be verified. */
+const AT_ADDRESS =
+  'The name in a certificate cannot be verified for an IP address. Use the host name of the certificate, or verify only its authority: download that authority’s certificate, and end the URL with ?uselibpqcompat=true&sslmode=verify-ca&sslrootcert=/PATH/TO/FILE.';
+
+function fixOf(code: string, { hostname }: URL): string {
+  const isCertificate = FIXES[code] === UNKNOWN_AUTHORITY || code === 'ERR_TLS_CERT_ALTNAME_INVALID';
+  if (isCertificate && isIP(hostname.replaceAll(/[[\]]/g, '')) !== 0) return AT_ADDRESS;
+  return FIXES[code] ?? 'Check that the server runs and can be reached from here.';
+}
+
+function unreachable(url: URL, cause: unknown): GridError {
   const code = cause instanceof Error && 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
   const why = cause instanceof Error && cause.message !== '' ? redactPasswords(cause.message) : code;
-  return new GridError('DATABASE', `No connection to PostgreSQL at ${server}: ${why}.`, {
+  return new GridError('DATABASE', `No connection to PostgreSQL at ${serverName(url)}: ${why}.`, {
     path: 'DATABASE_URL',
-    fix: `${FIXES[code] ?? 'Check that the server runs and can be reached from here.'} This concerns DATABASE_URL.`,
+    fix: `${fixOf(code, url)} This concerns DATABASE_URL.`,
   });
 }

@@ -1,5 +1,6 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
+import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 
 import type { S3Settings } from './s3-settings.ts';
@@ -23,6 +24,7 @@ const FIXES_BY_STATUS: Record<number, string> = {
   400: 'Check that S3_REGION is the region of the server: "auto" for R2, the s3_region of its configuration for Garage.',
   403: 'The server refuses the key: check S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY and the policy of the bucket.',
   404: 'Create the bucket, or correct S3_BUCKET.',
+  413: BODY_LIMIT_FIX,
 };
 
 /** The HTTP status of the server's response; undefined if there was no response. */
@@ -61,7 +63,8 @@ export function unreachable(error: unknown, { endpoint, bucket, region }: S3Sett
   }
   const status = statusOfS3(error);
   const silence = TIMEOUT_NAMES.has(name) ? 'it does not respond' : code || message;
-  const why = status === undefined ? silence : `${name === 'Unknown' || name === '' ? 'HTTP' : name} ${status}`;
+  const answer = status === 413 ? bodyLimitText('it') : `${name === 'Unknown' || name === '' ? 'HTTP' : name} ${status}`;
+  const why = status === undefined ? silence : answer;
   const fix =
     FIXES[name] ??
     FIXES[code] ??

@@ -47,6 +47,8 @@ export interface S3ObjectsOptions {
 export interface S3Objects extends Objects {
   /** Makes a signed test upload. @throws GridError UNREACHABLE if the server accepts none */
   checkUploads(): Promise<void>;
+  /** Lists unfinished uploads, as a sweep does. @throws GridError UNREACHABLE if the key may not */
+  checkSweeps(): Promise<void>;
   close(): void;
 }
 
@@ -189,6 +191,7 @@ export async function openS3Objects({
     },
 
     checkUploads: () => signer.check(),
+    checkSweeps: async () => void (await bucket.unfinishedUploads().next()),
     close: () => client.destroy(),
   };
 }

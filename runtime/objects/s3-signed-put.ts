@@ -56,32 +56,36 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
     return { method: 'PUT', url, headers };
   }
 
-  /** Whether the server accepts the upload. @throws after a transient failure, which decides nothing */
-  async function accepts({ url, method, headers }: SignedRequest, body: Uint8Array): Promise<boolean> {
-    const response = await fetch(url, { method, headers, body, signal: AbortSignal.timeout(PROBE_MS) });
-    await response.body?.cancel();
-    if (response.status === 429 || (response.status >= 500 && response.status !== 501)) throw new Error(`HTTP ${response.status}`);
-    return response.ok;
-  }
-
-  async function probe(): Promise<HashHeader | undefined> {
+  /**
+   * Whether the server accepts `body` at a URL that is signed for `ref`. Each upload has its own key, because R2 allows one write a second
+   * to a key.
+   * @throws after a transient failure, which decides nothing
+   */
+  async function accepts(hashHeader: HashHeader, ref: ObjectRef, body: Uint8Array): Promise<boolean> {
     const Key = `uploads/${randomUUID()}`;
-    const body = randomBytes(32);
-    const ref = { sha256: createHash('sha256').update(body).digest('hex'), size: body.length };
-    let unchecked: HashHeader | undefined;
     try {
-      for (const hashHeader of HASH_HEADERS) {
-        const request = await sign(hashHeader, Key, ref, PROBE_TTL_SECONDS);
-        if (!(await accepts(request, body))) continue;
-        if (!(await accepts(request, randomBytes(body.length)))) return hashHeader;
-        // The release of data format 1 used the first header without a test, so grids on a server that ignores it keep working.
-        if (hashHeader === HASH_HEADERS[0]) unchecked = hashHeader;
-      }
-      return unchecked;
+      const { url, method, headers } = await sign(hashHeader, Key, ref, PROBE_TTL_SECONDS);
+      const response = await fetch(url, { method, headers, body, signal: AbortSignal.timeout(PROBE_MS) });
+      await response.body?.cancel();
+      if (response.status === 429 || (response.status >= 500 && response.status !== 501)) throw new Error(`HTTP ${response.status}`);
+      return response.ok;
     } finally {
       // If this fails, the sweep deletes it with the other stale uploads.
       await client.send(new DeleteObjectCommand({ Bucket, Key }), { abortSignal: AbortSignal.timeout(PROBE_MS) }).catch(() => undefined);
     }
+  }
+
+  async function probe(): Promise<HashHeader | undefined> {
+    const body = randomBytes(32);
+    const ref = { sha256: createHash('sha256').update(body).digest('hex'), size: body.length };
+    let unchecked: HashHeader | undefined;
+    for (const hashHeader of HASH_HEADERS) {
+      if (!(await accepts(hashHeader, ref, body))) continue;
+      if (!(await accepts(hashHeader, ref, randomBytes(body.length)))) return hashHeader;
+      // The release of data format 1 used the first header without a test, so grids on a server that ignores it keep working.
+      if (hashHeader === HASH_HEADERS[0]) unchecked = hashHeader;
+    }
+    return unchecked;
   }
 
   async function find(): Promise<HashHeader> {

@@ -1,3 +1,5 @@
+import { isIP } from 'node:net';
+
 import { Redis } from 'ioredis';
 
 import { GridError } from '#runtime/errors.ts';
@@ -32,9 +34,11 @@ export async function connectRedis(text: string): Promise<Redis> {
     reconnectOnError: ({ message }: Error) => message.includes('READONLY'),
   };
   const sentinel = sentinelOptions(url);
+  // ioredis sends no server name by itself, and a proxy may route by it. TLS allows no address as that name.
+  const hasServerName = url.protocol === 'rediss:' && isIP(url.hostname.replaceAll(/[[\]]/g, '')) === 0;
   const client =
     sentinel === null
-      ? new Redis(text, options)
+      ? new Redis(text, { ...options, ...(hasServerName && { tls: { servername: url.hostname } }) })
       : new Redis({
           ...options,
           ...sentinel,

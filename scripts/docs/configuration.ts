@@ -48,7 +48,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
   Coordinator: {
     DATABASE_URL: {
       meaning:
-        'A PostgreSQL 15 or newer, instead of the embedded one. For a private certificate authority, such as that of Amazon RDS, add `?sslmode=verify-full&sslrootcert=FILE`. `sslmode=require` verifies too, and `no-verify` does not',
+        'A PostgreSQL 15 or newer, instead of the embedded one. For a private certificate authority, such as that of Amazon RDS, add `?sslmode=verify-full&sslrootcert=FILE`. `sslmode=require` verifies too, and `no-verify` does not. For a server at an IP address, such as Cloud SQL, add `?uselibpqcompat=true&sslmode=verify-ca&sslrootcert=FILE`',
     },
     REDIS_URL: {
       meaning:

@@ -181,7 +181,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       // The last attempt cannot be repeated, so one slow check of a busy coordinator must not end it.
       const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isText, isRepeatable: isRepeatable && untried.size > 0 });
       if (!(answer instanceof GridError) && answer.ok) return answer;
-      const error = answer instanceof GridError ? answer : await problemOf(answer, url);
+      const error = answer instanceof GridError ? answer : await problemOf(answer, new URL(at, url).origin);
       if (init.signal?.aborted === true) throw error;
       const isBroken = answer instanceof GridError;
       let mayRepeat = isBroken ? isRepeatable || wasNotDelivered(answer.cause) : answer.headers.get(STANDBY_HEADER) !== null;

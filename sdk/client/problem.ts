@@ -1,5 +1,6 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
+import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
 
 /** Reads the errors that a grid returns. It uses no schema, because loading zod would take a third of a short command's time. */
 
@@ -47,11 +48,11 @@ export async function problemOf(response: Pick<Response, 'status' | 'text'>, url
   const openAi = textAt(body, 'error', 'message');
   if (openAi !== undefined && textAt(body, 'error', 'code') === 'model_failed') return new GridError('MODEL_FAILED', openAi);
   if (openAi !== undefined) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi);
-  return (
-    errorOfProblem(body, url) ??
-    new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, {
-      path: '--url',
-      fix: 'check the address',
-    })
-  );
+  const known = errorOfProblem(body, url);
+  if (known !== null) return known;
+  if (response.status === 413) return new GridError('TOO_LARGE', bodyLimitText(url), { fix: BODY_LIMIT_FIX });
+  return new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, {
+    path: '--url',
+    fix: 'check the address',
+  });
 }

@@ -1,4 +1,5 @@
 import { GridError } from '#runtime/errors.ts';
+import { BODY_LIMIT_FIX } from '#runtime/net/body-limit.ts';
 import { bucketRegionIn } from '#runtime/objects/s3-errors.ts';
 
 /** A bucket cannot be used. Only UNREACHABLE may end by itself. */
@@ -16,6 +17,7 @@ const BY_STATUS: Readonly<Record<number, readonly [GridError['code'], string]>> 
   403: ['FORBIDDEN', KEYS],
   404: ['NOT_FOUND', 'check the URL, and the endpoint in the bucket’s secret'],
   412: ['CONFLICT', 'the object changed meanwhile, so try again when nothing writes to it'],
+  413: ['BAD_CONFIGURATION', `a proxy is in front of it, so ${BODY_LIMIT_FIX}`],
 };
 const REDIRECT = ['BAD_CONFIGURATION', 'redirects are not followed, so put the bucket’s own endpoint and region into its secret'] as const;
 const TRANSIENT = new Set(['RequestTimeout', 'ConditionalRequestConflict', 'SlowDown']);

@@ -11,6 +11,11 @@ export function storeAnswered(what: string, status: number): string {
   return `${what}: the store answered ${status}`;
 }
 
+/** A reason without the explanation that an agent adds to `storeAnswered`. */
+export function withoutExplanation(reason: string): string {
+  return reason.replace(/(: the store answered \d{3}); .*/s, '$1');
+}
+
 export function stalledFor(ms: number): string {
   return `nothing moved for ${ms} ms`;
 }

@@ -58,6 +58,8 @@ class Handler(BaseHTTPRequestHandler):
             self.answer(429, json.dumps({"code": "BUSY", "message": "too many", "path": "shards", "fix": "wait"}).encode())
         elif self.path == "/page" or (self.path == "/restarting" and is_first):
             self.answer(502, b"<html>")
+        elif self.path == "/limited":
+            self.answer(413, b"<html>")
         elif self.path != "/broken":
             self.answer(200, body or b"{}")
 
@@ -147,6 +149,12 @@ def test_a_problem_is_a_typed_error_that_survives_pickling(grid: Connection) -> 
 def test_another_server_is_not_a_grid(grid: Connection) -> None:
     with pytest.raises(UnreachableError, match=r"is not a grid \(HTTP 502\)"):
         grid.request("GET", "/page")
+
+
+def test_a_proxys_body_limit_is_named(grid: Connection) -> None:
+    with pytest.raises(GridError, match=r"(?s)a proxy in front of .*client_max_body_size") as raised:
+        grid.request("POST", "/limited")
+    assert raised.value.code == "TOO_LARGE"
 
 
 def test_a_wrong_address_fails_at_once(dead_url: str) -> None:

@@ -2,6 +2,7 @@ import type { ProblemJson } from '#contract/api/live.ts';
 import type { ObjectOffer } from '#contract/data/uploads.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
+import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
 import { BATCH_UPLOADS } from '#sdk/client/api/data.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { UploadClient } from '#sdk/client/upload-all.ts';
@@ -47,8 +48,9 @@ function send<T>(key: string, method: string, path: string, body?: Blob, onSent?
     request.addEventListener('load', () => {
       const { status } = request;
       const fallback = { code: status >= 502 ? UNREACHABLE.code : 'INTERNAL', message: `The coordinator responded with status ${status}.` };
+      const bodyLimit = { code: 'TOO_LARGE', message: bodyLimitText('the grid'), fix: BODY_LIMIT_FIX };
       if (status < 300) resolve(request.response as T);
-      else reject(errorOf(asProblem(request.response, fallback)));
+      else reject(errorOf(asProblem(request.response, status === 413 ? bodyLimit : fallback)));
     });
     request.send(body);
   });

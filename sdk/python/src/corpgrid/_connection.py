@@ -322,6 +322,9 @@ class Connection:
         with contextlib.suppress(ValueError):
             if (error := error_of_problem(jsonlib.loads(answer), origin)) is not None:
                 return error
+        if status == 413:
+            fix = "ask an admin to raise the proxy's limit for request bodies; for nginx, set `client_max_body_size 0`"
+            return grid_error("TOO_LARGE", f"a proxy in front of {origin} limits the size of request bodies (HTTP 413)", fix=fix)
         if origin in self._credentials.urls:
             return grid_error("UNREACHABLE", f"the server at {origin} is not a grid (HTTP {status})", path="url", fix="check the address")
         message = f"the object store at {origin} refused the transfer (HTTP {status})"

@@ -181,3 +181,7 @@ describe('asStartRefusal', () => {
     expect(asStartRefusal(error)).toBe(error);
   });
 });
+
+it('a host name that has disappeared is a lost connection', () => {
+  expect(isConnectionLost(Object.assign(new Error('getaddrinfo ENOTFOUND db'), { code: 'ENOTFOUND' }))).toBe(true);
+});

@@ -30,10 +30,13 @@ it('PostgreSQL 14 is refused, with its version and the fix', async () => {
   });
 });
 
-it('names sslrootcert for a server of an unknown authority, and that advice completes the TLS handshake', async () => {
+it.each([
+  { host: 'localhost', name: 'localhost', advice: 'sslmode=verify-full&sslrootcert=' },
+  { host: '127.0.0.1', name: 'db.example.com', advice: 'uselibpqcompat=true&sslmode=verify-ca&sslrootcert=' },
+])('names sslrootcert for $host with an unknown authority, and that advice completes the TLS handshake', async ({ host, name, advice }) => {
   const { caFile, certFile, keyFile } = await writeCompanyCertificate(await temporaryFolder('authority'), {
     type: 'dns',
-    value: 'localhost',
+    value: name,
   });
   const identity = { cert: await readFile(certFile), key: await readFile(keyFile) };
   let startUp = '';
@@ -46,9 +49,9 @@ it('names sslrootcert for a server of an unknown authority, and that advice comp
   ).listen(0, '127.0.0.1');
   await once(listener, 'listening');
   onTestFinished(() => void listener.close());
-  const url = `postgres://grid:secret@localhost:${(listener.address() as AddressInfo).port}/grid?sslmode=verify-full`;
-  await expect(connectExternal(url)).rejects.toMatchObject({ fix: expect.stringContaining('sslrootcert=') });
+  const url = `postgres://grid:secret@${host}:${(listener.address() as AddressInfo).port}/grid`;
+  await expect(connectExternal(`${url}?sslmode=verify-full`)).rejects.toMatchObject({ fix: expect.stringContaining(`?${advice}`) });
   expect(startUp).toBe('');
-  await expect(connectExternal(`${url}&sslrootcert=${caFile}`)).rejects.toThrow('terminated');
+  await expect(connectExternal(`${url}?${advice}${caFile}`)).rejects.toThrow('terminated');
   expect(startUp).toContain('user\0grid');
 });

@@ -65,3 +65,18 @@ it('refuses a server that rejects the payload hash and ignores the checksum, and
   isFixed = true;
   await expect(objects.checkUploads()).resolves.toBeUndefined();
 });
+
+it('writes no key twice, which R2 refuses within a second', async () => {
+  const written = new Set<string | undefined>();
+  const objects = await objectsOn(({ url = '' }) => (written.size < written.add(url.split('?')[0]).size ? 200 : 429));
+  await expect(objects.checkUploads()).resolves.toBeUndefined();
+});
+
+it('names the body limit of a proxy in front of the server', async () => {
+  const objects = await objectsOn(() => 413);
+  const bytes = randomBytes(10);
+  await expect(objects.put(bytes, refOf(bytes))).rejects.toMatchObject({
+    message: expect.stringContaining('a proxy in front of it limits the size'),
+    fix: expect.stringContaining('client_max_body_size'),
+  });
+});

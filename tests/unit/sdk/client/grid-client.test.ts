@@ -227,3 +227,17 @@ it.each([nodeRequest, directRequest])(
     expect(await Promise.race([outcome, new Promise((resolve) => setImmediate(resolve))])).toMatchObject({ name: 'AbortError' });
   },
 );
+
+it('names the body limit of a proxy, and keeps the grid’s own refusal of a large request', async () => {
+  const { url } = await scriptedHttp({
+    '/api/jobs': (response) => void response.writeHead(413).end('<html>'),
+    '/api/keys': json({ code: 'TOO_LARGE', message: 'the limit is 1 MiB' }, 413),
+  });
+  const client = createGridClient({ url, key: 'cg_test' });
+  await expect(client.post('/api/jobs', {})).rejects.toMatchObject({
+    code: 'TOO_LARGE',
+    message: expect.stringContaining(`a proxy in front of ${url}`),
+    fix: expect.stringContaining('client_max_body_size'),
+  });
+  await expect(client.post('/api/keys', {})).rejects.toMatchObject({ code: 'TOO_LARGE', message: 'the limit is 1 MiB' });
+});
