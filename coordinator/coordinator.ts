@@ -10,7 +10,7 @@ import { recordStart } from '#store/dump/last-start.ts';
 import { enterCluster } from './enter-cluster.ts';
 import { openBackups } from './open-backups.ts';
 import { openGateway } from './open-gateway.ts';
-import { readMaintenance } from './open-maintenance.ts';
+import { openMaintenance } from './open-maintenance.ts';
 import { openStorage } from './open-storage.ts';
 import { createOperator, type Operator } from './operator.ts';
 import { startActors, type GatewayHooks } from './start-actors.ts';
@@ -44,9 +44,10 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     const storage = await openStorage(startup);
     const { tls, services } = storage;
     const backups = await openBackups(startup, storage);
+    const maintenance = await openMaintenance(startup, storage, backups);
     let hooks: GatewayHooks | undefined;
     const actors = await startActors(startup, storage, () => hooks);
-    const { gateway, audience, jobs } = await openGateway(startup, storage, actors, () => readMaintenance(startup, storage, backups));
+    const { gateway, audience, jobs } = await openGateway(startup, storage, actors, maintenance);
     const address = (): string => options.advertise ?? listenUrl(listen, gateway.port, hostname(), tls === undefined ? 'http' : 'https');
     hooks = { audience, revive: gateway.revive, address, jobs };
 

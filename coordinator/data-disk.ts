@@ -3,7 +3,7 @@ import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import { databaseReserve, diskFullError, diskOf, FREE_SPACE_FIX, objectReserve } from '#runtime/os/disk-space.ts';
+import { diskFullError, FREE_SPACE_FIX, isFullForDatabase, lacksInodes, measureDisk, objectReserve } from '#runtime/os/disk-space.ts';
 
 export interface DataDisk {
   readonly dataFolder: string;
@@ -18,10 +18,10 @@ export function watchDataDisk({ dataFolder, hasDatabase, hasObjects }: DataDisk)
   let reading: Promise<GridError | null> | undefined;
 
   async function read(): Promise<GridError | null> {
-    const disk = hasDatabase || hasObjects ? await diskOf(dataFolder).catch(() => null) : null;
+    const disk = hasDatabase || hasObjects ? await measureDisk(dataFolder).catch(() => null) : null;
     if (disk === null) return null;
-    const needed = hasObjects ? objectReserve(disk.total) : databaseReserve(disk.total);
-    return disk.free < needed ? diskFullError(dataFolder, disk.free, { fix: FREE_SPACE_FIX }) : null;
+    const isFull = hasObjects ? disk.free < objectReserve(disk.total) || lacksInodes(disk) : isFullForDatabase(disk);
+    return isFull ? diskFullError(dataFolder, disk, { fix: FREE_SPACE_FIX }) : null;
   }
 
   return () => (reading ??= read().finally(() => (reading = undefined)));

@@ -1,6 +1,6 @@
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { adjustReserve } from '#runtime/os/disk-reserve.ts';
-import { databaseReserve, diskFullError, diskOf, isShort } from '#runtime/os/disk-space.ts';
+import { diskFullError, diskOf, isFullForDatabase, isShort } from '#runtime/os/disk-space.ts';
 import { recycleWal, vacuumLogs } from '#store/postgres/reclaim-space.ts';
 import type { Database } from '#store/postgres/transaction.ts';
 import type { Store } from '#store/store.ts';
@@ -40,7 +40,7 @@ export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host
   async function measure(): Promise<void> {
     const disk = await diskOf(dataFolder).catch(() => null);
     limitsWal = disk !== null && disk.free < WAL_ROOM_BYTES;
-    isFull = disk !== null && disk.free < databaseReserve(disk.total);
+    isFull = disk !== null && isFullForDatabase(disk);
   }
 
   async function makeRoom(): Promise<void> {
@@ -53,7 +53,7 @@ export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host
     claim: (request) => (isFull ? Promise.resolve([]) : store.claim(request)),
     async recordAttemptReports(reports) {
       await measure();
-      if (isFull) throw diskFullError(dataFolder, undefined);
+      if (isFull) throw diskFullError(dataFolder, null);
       return store.recordAttemptReports(reports);
     },
     async moveJob(job, epoch, from, to, ...rest) {

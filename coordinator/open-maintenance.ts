@@ -1,18 +1,30 @@
 import { X509Certificate } from 'node:crypto';
 
 import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
-import { diskOf, isShort } from '#runtime/os/disk-space.ts';
 
 import type { DailyBackups } from './daily-backups.ts';
+import { openDiskHistory } from './disk-history.ts';
 import type { Storage } from './open-storage.ts';
 import type { Startup } from './startup.ts';
 
-export async function readMaintenance({ dataFolder, host }: Startup, { tls }: Storage, backups?: DailyBackups): Promise<Maintenance> {
-  const disk = await diskOf(dataFolder);
-  return {
-    at: host.clock.wall(),
-    disk: { freeBytes: disk.free, totalBytes: disk.total, isShort: isShort(disk) },
-    backup: backups?.status ?? null,
-    certificateEndsAt: tls === undefined ? null : new X509Certificate(tls.cert).validToDate.getTime(),
+/** Starts to sample the disk, and returns the function that reads what an admin must watch. */
+export async function openMaintenance(
+  startup: Startup,
+  { services, tls }: Storage,
+  backups?: DailyBackups,
+): Promise<() => Promise<Maintenance>> {
+  const { dataFolder, host, shutdown } = startup;
+  const history = await openDiskHistory(dataFolder, host);
+  shutdown.add('disk history', () => history.stop());
+  return async () => {
+    // The disk matters most while the database is down.
+    const [disk, sweep] = await Promise.all([history.read(), services.store.sweepStatus().catch(() => undefined)]);
+    return {
+      at: host.clock.wall(),
+      disk,
+      backup: backups?.status ?? null,
+      ...(sweep && { sweep }),
+      certificateEndsAt: tls === undefined ? null : new X509Certificate(tls.cert).validToDate.getTime(),
+    };
   };
 }

@@ -77,6 +77,27 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full.
           description: Delete finished jobs and run `corpgrid objects sweep`, or enlarge the disk.
+      - alert: CorpGridInodesShort
+        expr: corpgrid_disk_free_inodes / corpgrid_disk_inodes < 0.1 and corpgrid_disk_free_inodes < 100000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} has few inodes left.
+          description: Each stored file takes one. Delete finished jobs and run `corpgrid objects sweep`, or enlarge the disk.
+      - alert: CorpGridDiskFillsUp
+        expr: corpgrid_disk_remaining_seconds < 14 * 86400
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} will have no {{ $labels.resource }} left within two weeks.
+          description: Set a retention or delete finished jobs, or enlarge the disk.
+      - alert: CorpGridSweepFailed
+        expr: max by (job) (corpgrid_sweep_failed) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The last sweep has failed, so old jobs and unused files may stay.
+          description: '`corpgrid doctor` gives the cause.'
       - alert: CorpGridBackupOverdue
         expr: corpgrid_backup_age_seconds > 2 * 86400 or corpgrid_backup_failed == 1
         for: 2h

@@ -7,9 +7,9 @@ import { connect } from 'node:tls';
 
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
-import { diskOf } from '#runtime/os/disk-space.ts';
+import { hasFewInodes, lacksInodes, measureDisk } from '#runtime/os/disk-space.ts';
 
-import { fail, ok, type Verdict } from './finding.ts';
+import { fail, ok, type Verdict, warn } from './finding.ts';
 import { rateDisk } from './thresholds.ts';
 
 /** Checks folders, keys and ports. Nothing is created or changed. */
@@ -23,7 +23,11 @@ function nearest(folder: string): string {
 
 export async function checkDisk(folder: string): Promise<Verdict> {
   const place = nearest(folder);
-  return rateDisk(place, (await diskOf(place)).free);
+  const disk = await measureDisk(place);
+  const space = rateDisk(place, disk.free);
+  if (space.state === 'fail' || !hasFewInodes(disk)) return space;
+  const rate = lacksInodes(disk) ? fail : warn;
+  return rate(`only ${disk.inodes?.free} inodes (one for each file) free at ${place}`, 'delete some files, or name another folder');
 }
 
 export async function checkFolder(folder: string): Promise<Verdict> {

@@ -160,11 +160,20 @@ async function deploymentMetrics({ services: { store } }: MetricsSource, scope: 
 }
 
 async function maintenanceMetrics({ maintenance }: MetricsSource): Promise<Metric[]> {
-  const { at, disk, backup, certificateEndsAt } = await maintenance();
+  const { at, disk, backup, sweep, certificateEndsAt } = await maintenance();
   const lastAt = backup?.lastAt ?? null;
+  const fullAt = { bytes: disk.fullAt ?? Infinity, inodes: disk.inodes?.fullAt ?? Infinity };
   return [
     gauge('disk_free_bytes', 'Free space on the disk of the data folder of this coordinator.', disk.freeBytes),
     gauge('disk_bytes', 'The size of that disk of this coordinator.', disk.totalBytes),
+    gauge('disk_free_inodes', 'Free inodes on that disk of this coordinator, if it has a limit.', disk.inodes?.free ?? []),
+    gauge('disk_inodes', 'All inodes of that disk of this coordinator, if it has a limit.', disk.inodes?.total ?? []),
+    gauge(
+      'disk_remaining_seconds',
+      'The time until that disk of this coordinator is full, at the rate of the last week; +Inf without growth.',
+      countBy('resource', ['bytes', 'inodes'] as const, (resource) => (fullAt[resource] - at) / 1_000),
+    ),
+    gauge('sweep_failed', '1 if the last sweep failed.', sweep ? Number(sweep.problem !== null) : []),
     gauge('backup_age_seconds', 'The age of the last backup of this coordinator, if any.', lastAt === null ? [] : (at - lastAt) / 1_000),
     gauge(
       'backup_failed',

@@ -15,7 +15,7 @@ export function prometheusText(metrics: readonly Metric[]): string {
   const lines = metrics.flatMap(({ name, help, type, values }) => [
     `# HELP ${name} ${escaped(help)}`,
     `# TYPE ${name} ${type}`,
-    ...values.map(({ labels = {}, value }) => `${name}${labelText(labels)} ${value}`),
+    ...values.map(({ labels = {}, value }) => `${name}${labelText(labels)} ${value === Infinity ? '+Inf' : value}`),
   ]);
   return `${lines.join('\n')}\n`;
 }

@@ -2,7 +2,7 @@ import { mkdir, readdir, rm, stat } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
 
-import { diskOf, isShort, objectReserve } from '#runtime/os/disk-space.ts';
+import { diskOf, isShort, lacksInodes, objectReserve } from '#runtime/os/disk-space.ts';
 import { isMissing, nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
@@ -191,9 +191,9 @@ function diskRoom(
   let refused = { bytes: 0, at: 0 };
   return {
     hasRoom: async (bytes: number): Promise<boolean> => {
-      const { free, total } = await diskOf(folder);
-      const fits = free - bytes >= (reserveBytes ?? objectReserve(total));
-      if (!fits && bytes < total) refused = { bytes, at: clock.wall() };
+      const disk = await diskOf(folder);
+      const fits = disk.free - bytes >= (reserveBytes ?? objectReserve(disk.total)) && !lacksInodes(disk);
+      if (!fits && bytes < disk.total) refused = { bytes, at: clock.wall() };
       return fits;
     },
     capacity: (): Promise<number> => diskOf(folder).then(({ total }) => total - objectReserve(total)),

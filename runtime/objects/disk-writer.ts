@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 
 import { GridError } from '#runtime/errors.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
-import { FREE_SPACE_FIX } from '#runtime/os/disk-space.ts';
+import { FREE_SPACE_FIX, lacksOnlyInodes, measureDisk } from '#runtime/os/disk-space.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
@@ -55,7 +55,7 @@ export function diskWriter({ folder, uploads, stagedFileOf, maxSize, hasRoom, on
 
   /** @throws GridError UNREACHABLE if writing this many bytes would use up the reserve */
   async function checkFreeSpace(bytes: number): Promise<void> {
-    if (!(await hasRoom(bytes))) throw noSpace(folder);
+    if (!(await hasRoom(bytes))) throw await noSpace(folder);
   }
 
   /** Moves a file into the store. A large copy that it replaces is freed in the background. */
@@ -78,7 +78,7 @@ export function diskWriter({ folder, uploads, stagedFileOf, maxSize, hasRoom, on
       await replace(file, ref.sha256);
       await syncFolder(folderOf(ref.sha256));
     } catch (error) {
-      throw asDiskFullError(error, folder);
+      throw await asDiskFullError(error, folder);
     }
   }
 
@@ -103,7 +103,7 @@ export function diskWriter({ folder, uploads, stagedFileOf, maxSize, hasRoom, on
       await syncFolder(folderOf(ref.sha256));
       return { ref, existed };
     } catch (error) {
-      throw asDiskFullError(error, folder);
+      throw await asDiskFullError(error, folder);
     } finally {
       await rm(temporary, { force: true });
     }
@@ -121,7 +121,7 @@ export function diskWriter({ folder, uploads, stagedFileOf, maxSize, hasRoom, on
         await (ref.size > LARGE_BYTES ? replace(temporary, ref.sha256) : rename(temporary, fileOf(ref.sha256)));
       } catch (error) {
         await rm(temporary, { force: true });
-        throw asDiskFullError(error, folder);
+        throw await asDiskFullError(error, folder);
       }
     });
     await syncFoldersOf(refs.map(({ sha256 }) => sha256));
@@ -190,14 +190,15 @@ async function linkOnce(from: string, to: string): Promise<boolean> {
 }
 
 /** Reports a full disk as an expected failure instead of an internal error. */
-function asDiskFullError(error: unknown, folder: string): unknown {
+async function asDiskFullError(error: unknown, folder: string): Promise<unknown> {
   const { code } = error as NodeJS.ErrnoException;
   if (code !== 'ENOSPC' && code !== 'EDQUOT') return error;
   return noSpace(folder, error);
 }
 
-function noSpace(folder: string, cause?: unknown): GridError {
-  return new GridError('UNREACHABLE', `disk full: the object store in ${folder} has no space left`, {
+async function noSpace(folder: string, cause?: unknown): Promise<GridError> {
+  const lacking = (await measureDisk(folder).then(lacksOnlyInodes, () => false)) ? 'inodes (one for each file)' : 'space';
+  return new GridError('UNREACHABLE', `disk full: the object store in ${folder} has no ${lacking} left`, {
     fix: FREE_SPACE_FIX,
     cause,
   });

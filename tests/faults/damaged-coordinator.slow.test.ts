@@ -22,6 +22,7 @@ const REPAIRED = [
   'pg18.owner',
   'pg18.log',
   'reserve',
+  'disk-history.json',
   'tls/cert.pem',
   'usage/a.jsonl',
 ];

@@ -6,10 +6,14 @@ import { expect, it } from 'vitest';
 
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-it('a full disk is reported as "disk full" with its folder, and work resumes once there is space', async () => {
+async function outputOf(file: string): Promise<string> {
   const namespace = process.getuid?.() === 0 ? ['--mount'] : ['--user', '--map-root-user', '--mount'];
-  const scenario = [process.execPath, path.join(import.meta.dirname, 'full-disk.scenario.ts'), await temporaryFolder('full-disk')];
-  const { stdout } = await promisify(execFile)('unshare', [...namespace, ...scenario]);
+  const scenario = [process.execPath, path.join(import.meta.dirname, file), await temporaryFolder('full-disk')];
+  return (await promisify(execFile)('unshare', [...namespace, ...scenario])).stdout;
+}
+
+it('a full disk is reported as "disk full" with its folder, and work resumes once there is space', async () => {
+  const stdout = await outputOf('full-disk.scenario.ts');
   const { folder, ofAgent, ofCoordinator, afterwards, ofOutput, freed, toFullDisk, starts } = JSON.parse(stdout);
   const full = (name: string): unknown => expect.stringMatching(new RegExp(`disk full.*${path.join(folder, name)}`));
   const refused = (name: string): unknown => ({ code: 3, stdout: expect.any(String), stderr: full(name) });
@@ -33,4 +37,13 @@ it('a full disk is reported as "disk full" with its folder, and work resumes onc
   expect(toFullDisk.stderr).toContain('disk full');
   expect(starts).toEqual({ existing: refused('data'), fresh: refused('fresh'), agent: refused('desk') });
   expect(JSON.stringify([starts, toFullDisk])).not.toMatch(/\\n +at /);
+}, 240_000);
+
+it('new work is refused before the inodes run out, and jobs can be deleted without any', async () => {
+  expect(JSON.parse(await outputOf('no-inodes.scenario.ts'))).toMatchObject({
+    few: { disk: { isShort: true, inodes: { isShort: true } }, submission: 0 },
+    refused: { code: 3, stderr: expect.stringMatching(/disk full: only \d+ inodes/) },
+    withoutInodes: [{ code: 0 }, { code: 0 }],
+    deletedObjects: 5,
+  });
 }, 240_000);

@@ -7,7 +7,7 @@ import { DATA_FOLDER } from '../settings.ts';
 export function dbCommands(program: Command): void {
   const db = program
     .command('db')
-    .description('back up, restore, export or import the whole grid; requires access to the coordinator’s data folder');
+    .description('back up, restore, export, import or compact the whole grid; requires access to the coordinator’s data folder');
   const withData = (command: Command, argument = '<file>'): Command =>
     command
       .argument(argument)
@@ -38,4 +38,12 @@ export function dbCommands(program: Command): void {
       await interruptible((signal) => runRestore(folder, options, signal));
     },
   );
+  db.command('compact')
+    .description('return the embedded database’s free space to the file system; locks each table while it is rewritten')
+    .option('--data <dir>', 'data folder of the coordinator', DATA_FOLDER)
+    .option('--json', 'print one JSON document')
+    .action(async (options: DbOptions) => {
+      const { runCompact } = await import('./run-compact.ts');
+      await interruptible((signal) => runCompact(options, signal));
+    });
 }

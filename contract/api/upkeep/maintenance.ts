@@ -8,13 +8,27 @@ const BackupStatus = z.object({
 });
 export type BackupStatus = z.infer<typeof BackupStatus>;
 
+/** When new work will be refused, at the last week's rate of growth. Null without growth, and during the first day. */
+const FullAt = z.number().nullable();
+
 /** What the admin of the responding coordinator must watch. Times are those of its wall clock, in ms. */
 export const Maintenance = z.object({
   at: z.number(),
   /** The disk of the data folder. */
-  disk: z.object({ freeBytes: z.number(), totalBytes: z.number(), isShort: z.boolean() }),
+  disk: z.object({
+    freeBytes: z.number(),
+    totalBytes: z.number(),
+    /** Whether it has little space or few inodes left. */
+    isShort: z.boolean(),
+    /** Absent from version 0.4.0 and older. */
+    fullAt: FullAt.optional(),
+    /** Absent from version 0.4.0 and older, and if the file system has no limit. */
+    inodes: z.object({ free: z.number(), total: z.number(), isShort: z.boolean(), fullAt: FullAt }).optional(),
+  }),
   /** Null without `--backup`. */
   backup: BackupStatus.nullable(),
+  /** The grid's last complete sweep, and why the last try failed. Absent from version 0.4.0 and older, and without a database. */
+  sweep: z.object({ lastAt: z.number().nullable(), problem: z.string().nullable() }).optional(),
   /** Null without TLS. */
   certificateEndsAt: z.number().nullable(),
 });
