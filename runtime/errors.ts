@@ -89,3 +89,10 @@ export function statusOf(error: unknown): number {
   if (isListed(error)) return ERRORS[error.code].status;
   return Refusal.is(error) && TRANSIENT.has(error.code) ? 503 : 500;
 }
+
+/** Explains an HTTP 413 that came without the error of a coordinator or of S3. */
+export function bodyLimitText(server: string): string {
+  return `a proxy in front of ${server} limits the size of request bodies (HTTP 413)`;
+}
+
+export const BODY_LIMIT_FIX = 'ask an admin to raise the proxy’s limit for request bodies; for nginx, set `client_max_body_size 0`';

@@ -1,6 +1,5 @@
 import { Refusal } from '#runtime/actor/errors.ts';
-import { GridError } from '#runtime/errors.ts';
-import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
+import { BODY_LIMIT_FIX, bodyLimitText, GridError } from '#runtime/errors.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 
 import type { S3Settings } from './s3-settings.ts';

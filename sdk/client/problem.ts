@@ -1,6 +1,5 @@
 import { Refusal } from '#runtime/actor/errors.ts';
-import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
-import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
+import { BODY_LIMIT_FIX, bodyLimitText, ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
 
 /** Reads the errors that a grid returns. It uses no schema, because loading zod would take a third of a short command's time. */
 

@@ -1,5 +1,4 @@
-import { GridError } from '#runtime/errors.ts';
-import { BODY_LIMIT_FIX } from '#runtime/net/body-limit.ts';
+import { BODY_LIMIT_FIX, GridError } from '#runtime/errors.ts';
 import { bucketRegionIn } from '#runtime/objects/s3-errors.ts';
 
 /** A bucket cannot be used. Only UNREACHABLE may end by itself. */

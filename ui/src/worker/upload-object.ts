@@ -1,8 +1,7 @@
 import type { ProblemJson } from '#contract/api/live.ts';
 import type { ObjectOffer } from '#contract/data/uploads.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
-import { type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
-import { BODY_LIMIT_FIX, bodyLimitText } from '#runtime/net/body-limit.ts';
+import { BODY_LIMIT_FIX, bodyLimitText, type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
 import { BATCH_UPLOADS } from '#sdk/client/api/data.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { UploadClient } from '#sdk/client/upload-all.ts';
