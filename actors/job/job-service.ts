@@ -156,9 +156,10 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       // The deletion of a retry frees the job before it, so a short batch is not the last.
       for (const until = clock.now() + DELETING_MS; clock.now() < until;) {
         const gone = await store.deleteJobs({ ...which, limit: JOBS_PER_TRANSACTION }, clock.wall());
-        if (gone.length === 0) return { jobs: deleted, hasMore: false };
+        // The deletion skips locked jobs, and the preview does not.
+        if (gone.length === 0 && (await store.previewDeletion(which)).jobs === 0) return { jobs: deleted, hasMore: false };
         deleted += gone.length;
-        feed.gone(gone);
+        if (gone.length > 0) feed.gone(gone);
       }
       return { jobs: deleted, hasMore: true };
     },

@@ -44,6 +44,8 @@ const CLOCK_SAMPLE_MS = 5_000;
 export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
 /** The delay after a failed sweep. */
 const RETRY_MS = 600_000;
+/** A full check that has not succeeded is repeated after this time. */
+const CHECK_AGAIN_MS = 86_400_000;
 /** The sweeping coordinator renews its claim before every batch; one that is silent for this long is considered dead. */
 const HOLD_MS = 600_000;
 const KEEP_EVENTS_MS = 365 * 86_400_000;
@@ -59,30 +61,35 @@ export const retentionActor = defineActor({
   start(context, { services, clockWatch, holder, keepMs, keepEventsMs = KEEP_EVENTS_MS, feed }: RetentionArgs) {
     const { store, objects, log } = services;
     let busy = false;
-    let isCounting = false;
     const stopped = new AbortController();
     context.onStop(() => stopped.abort());
-    const check = (): Promise<number> => fullCheck({ store, objects, now: () => context.clock.wall(), signal: stopped.signal });
 
-    /** Keeps the storage totals current, and runs the full check if it is due. One that is interrupted waits for its next turn. */
-    async function count(): Promise<void> {
-      if (isCounting) return;
-      isCounting = true;
-      try {
-        await clockWatch.check();
-        const at = context.clock.wall();
-        await countAll(store, at, () => !stopped.signal.aborted);
-        if (await store.takeFullCheck(at, at + FULL_CHECK_MS, false)) log.info({ adopted: await check() }, 'checked the stored data');
-      } finally {
-        isCounting = false;
-      }
+    /** Starts the work at every check, unless it is still running. */
+    function repeat(what: string, work: () => Promise<unknown>): void {
+      let isRunning = false;
+      context.every(CHECK_INTERVAL_MS, () => {
+        if (isRunning) return;
+        isRunning = true;
+        context.pipe(clockWatch.check().then(work), (result) => {
+          isRunning = false;
+          // The database or the object store is unavailable. The work stays due.
+          if (!result.ok) log.warn({ error: result.error }, `${what} did not finish`);
+        });
+      });
+    }
+
+    /** Returns the number of adopted objects. */
+    async function checkEverything(): Promise<number> {
+      const adopted = await fullCheck({ store, objects, now: () => context.clock.wall(), signal: stopped.signal });
+      const at = context.clock.wall();
+      await store.takeFullCheck(at, at + FULL_CHECK_MS, true);
+      log.info({ adopted }, 'checked the stored data');
+      return adopted;
     }
 
     async function checkAndRun(): Promise<SweepReport | null> {
       await clockWatch.check();
-      const adopted = await check();
-      const at = context.clock.wall();
-      await store.takeFullCheck(at, at + FULL_CHECK_MS, true);
+      const adopted = await checkEverything();
       const report = await run(true);
       return report && { ...report, adopted };
     }
@@ -141,14 +148,11 @@ export const retentionActor = defineActor({
     // The next check reports a failure.
     context.pipe(clockWatch.check(), () => {});
     context.every(CLOCK_SAMPLE_MS, () => clockWatch.sample());
-    context.every(CHECK_INTERVAL_MS, () => {
-      context.pipe(run(false), (result) => {
-        // The database or the object store is unavailable. The sweep stays due.
-        if (!result.ok) log.warn({ error: result.error }, 'a retention sweep did not finish');
-      });
-      context.pipe(count(), (result) => {
-        if (!result.ok) log.warn({ error: result.error }, 'counting the stored data did not finish');
-      });
+    repeat('a retention sweep', () => run(false));
+    repeat('the count of stored data', () => countAll(store, context.clock.wall(), () => !stopped.signal.aborted));
+    repeat('the check of stored data', async () => {
+      const at = context.clock.wall();
+      if (await store.takeFullCheck(at, at + CHECK_AGAIN_MS, false)) await checkEverything();
     });
 
     return {

@@ -10,8 +10,9 @@ import type { SqlClient } from '#runtime/database/sql-client.ts';
  */
 
 const DAY_MS = 86_400_000;
+const OLDEST_MS = 365 * DAY_MS;
 /** The history ends so long ago that its unused objects can be swept. */
-const [OLDEST_MS, NEWEST_MS] = [365 * DAY_MS, 3 * DAY_MS];
+const NEWEST_MS = 3 * DAY_MS;
 /** The text of a repeated output is a job's id and a hash. */
 const OUTPUT_BYTES = 36 + 64;
 

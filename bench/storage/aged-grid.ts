@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
 import { followJob } from '#sdk/client/follow-job.ts';
@@ -77,10 +78,11 @@ export async function addHistory(grid: Grid, db: SqlClient, members: readonly Me
 
 /** A server process reports what it has read up to ten seconds late, or when it ends. The coordinator replaces idle connections that end. */
 async function rowsRead(db: SqlClient): Promise<number> {
-  await db.query(`
-    select pg_terminate_backend(pid, 5000) from pg_stat_activity
+  const ending = await db.query<{ pid: number }>(`
+    select pid, pg_terminate_backend(pid) from pg_stat_activity
     where state = 'idle' and backend_type = 'client backend' and query !~* '^listen' and pid not in (select pid from pg_locks where locktype = 'advisory')
   `);
+  while (ending.some(({ pid }) => existsSync(`/proc/${pid}`))) await setTimeout(2);
   await db.query('select pg_stat_force_next_flush()');
   const [read] = await db.query<{ rows: string }>(`
     select (select sum(seq_tup_read) from pg_stat_user_tables) + (select sum(idx_tup_read) from pg_stat_user_indexes) as rows

@@ -78,7 +78,13 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     return { finishedBefore, ...(await services.store.previewDeletion(which, untilClosed(reply))) };
   });
 
-  serve('POST /api/old-jobs/delete', async ({ body, by }) => jobs.removeOld(await oldJobs(body, by)));
+  serve('POST /api/old-jobs/delete', async ({ body, by }) => {
+    const which = await oldJobs(body, by);
+    const deleted = await jobs.removeOld(which);
+    if (deleted.hasMore && deleted.jobs === 0)
+      throw new GridError('CONFLICT', 'another operation on the remaining old jobs is in progress', { fix: 'try again' });
+    return { ...deleted, tenant: which.tenant };
+  });
 
   for (const action of ['pause', 'resume', 'cancel'] as const) {
     serve(`POST /api/jobs/:id/${action}`, ({ params, scope }) => jobs.control(params.id, action, scope));

@@ -4,6 +4,7 @@ export const ADVISORY_LOCKS = {
   parallelLimit: 24_002,
   usageTotals: 24_009,
   storage: 24_082,
+  storageTotals: 24_083,
   backup: 24_100,
   copies: 24_110,
 } as const;

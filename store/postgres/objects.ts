@@ -92,12 +92,14 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       await sql`${PREPARED} ${upsertObjects(objects, at)}`.execute(db);
     },
     async grantObjects(tenants, objects, at) {
-      // An owner's row is written only under the lock of its object's row, which the sweep also takes.
+      // An owner's row is written only under the lock of its object's row, which the sweep also takes. A client's upload, which
+      // has a reservation, may be the missing input of a job that is counted already.
       await sql`
         ${PREPARED} with recorded as (${upsertObjects(objects, at)} returning sha256)
-        insert into object_owners (sha256, tenant, size)
-        select sha256, tenant, size from recorded join ${asRows(sorted(objects))} given (sha256, size) using (sha256)
-        cross join unnest(${[tenants].flat()}::text[]) tenant on conflict do nothing
+        insert into object_owners (sha256, tenant, size, needs_count)
+        select sha256, owner, size, exists (select from upload_reservations r where (r.tenant, r.sha256) = (owner, given.sha256) offset 0)
+        from recorded join ${asRows(sorted(objects))} given (sha256, size) using (sha256)
+        cross join unnest(${[tenants].flat()}::text[]) owner on conflict do nothing
       `.execute(db);
     },
     async ownedObjects(tenant, hashes) {

@@ -192,3 +192,19 @@ it('cancels a statement when its signal is aborted', async () => {
   left.abort(new Error('left'));
   await expect(endless).rejects.toThrow('left');
 });
+
+it('counts the input of a counted job that arrives later, and corrects a drift once in two concurrent checks', async () => {
+  const { scene, db } = await postgres();
+  const { store } = scene;
+  const module = object('module', 1_000_000);
+  const { spec: stored } = await scene.queuedJob({ module });
+  await scene.move(['queued'], 'cancelled');
+  await countAll(store, NOW, shouldContinue);
+  await store.reserveUpload('acme', [module], NOW);
+  await store.grantObjects('acme', [module], NOW);
+  const kinds = { inputs: module.size + JSON.stringify(stored).length, uploads: 0 };
+  expect(await store.measureStorage('acme', NOW)).toMatchObject({ kinds });
+  await sql`update storage_totals set inputs = inputs + 7`.execute(db);
+  await Promise.all([1, 2].map(() => fullCheck({ store, objects: { list: () => [] }, now: () => NOW })));
+  expect(await store.measureStorage('acme', NOW)).toMatchObject({ kinds });
+});

@@ -99,8 +99,8 @@ export async function admitBytes(
 
 /** Ends a reservation for data that the coordinator has stored itself, or has failed to store. A measurement takes its place first. */
 export async function releaseBytes(services: StorageServices, tenant: string, sha256: string, at: number): Promise<void> {
-  if ((await services.store.storageLevels()).has(tenant)) await measureStorage(services, tenant, at);
-  await services.store.discardUploads(tenant, sha256);
+  const storage = (await services.store.storageLevels()).has(tenant) ? await measureStorage(services, tenant, at) : undefined;
+  if (!storage?.isCounting) await services.store.discardUploads(tenant, sha256);
 }
 
 function refusal({ tenant, usedBytes, kinds, largest, isCounting }: TenantStorage, quota: number, wanted: number): GridError {

@@ -5,7 +5,7 @@ import { MAX_KEEP_DAYS } from '#contract/api/tenant-policy.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findJob } from '#sdk/client/find-one.ts';
-import { parseSeconds } from '#sdk/client/run-flags/units.ts';
+import { badFlag, parseSeconds } from '#sdk/client/run-flags/units.ts';
 
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -39,6 +39,8 @@ export async function deleteJobs(ids: readonly string[], options: DeleteOptions)
 async function deleteOld(olderThan: string, options: DeleteOptions): Promise<void> {
   const { tenant, allTenants, dryRun = false } = options;
   const client = clientOf(options);
+  if (/^[\d.]+m$/i.test(olderThan))
+    throw badFlag('--older-than', `${olderThan} could mean minutes or months`, 'write months as days, such as 180d, or minutes like 6min');
   const olderThanSeconds = parseSeconds(olderThan, '--older-than', MAX_KEEP_DAYS);
   const preview = await client.previewOldJobs({ olderThanSeconds, tenant, allTenants });
   const owners = allTenants ? 'of all tenants' : tenant === undefined ? 'of yours' : `of the tenant ${tenant}`;

@@ -31,5 +31,5 @@ export const OldJobsOrder = z.strictObject({ ...Owners, finishedBefore: z.number
 export type OldJobsOrder = z.infer<typeof OldJobsOrder>;
 
 /** One request deletes for a few seconds. Repeat it while `hasMore` is true. */
-export const DeletedJobs = z.object({ jobs: z.number(), hasMore: z.boolean() });
+export const DeletedJobs = z.object({ jobs: z.number(), hasMore: z.boolean(), tenant: z.string().optional() });
 export type DeletedJobs = z.infer<typeof DeletedJobs>;

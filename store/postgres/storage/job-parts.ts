@@ -47,7 +47,8 @@ export const COUNT_OF_JOB = sql`(
     'name', j.spec ->> 'name', 'schedule', j.spec -> 'schedule' ->> 'name', 'project', j.spec -> 'project' ->> 'id'
   )) from (
     select min(kind) as kind, sum(bytes) as bytes, case when sha256 not in (
-      select sha256 from stored_models union all select built -> 'archive' ->> 'sha256' from environments where built is not null
+      select sha256 from stored_models union all select built -> 'archive' ->> 'sha256' from environments e
+      where e.tenant = j.tenant and built is not null
     ) then ${sizeFor(sql`j.tenant`)} end as size
     from ${PARTS_OF_JOB} p group by sha256, case when sha256 is null then kind end
   ) p

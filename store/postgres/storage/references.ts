@@ -60,7 +60,8 @@ const KEY = sql`array[('x' || left(o.sha256, 15))::bit(60)::bigint]`;
  */
 export const JOBS_WITH_INPUT = sql`(
   select id from (select id, tenant, upload, spec from jobs where counted is not null and object_keys(spec::text) @> ${KEY} offset 0) j
-  where ${READY_SHARDS} is null or exists (select from ${SPEC_WORDS} word where strpos(word, o.sha256) > 0)
+  where case when ${READY_SHARDS} is null or exists (select from object_owners w where (w.sha256, w.tenant) = (o.sha256, j.tenant) offset 0)
+    then true else strpos(replace(j.spec::text, j.spec ->> 'shards', ''), o.sha256) > 0 end
   union all (
     select job_id from appended_shards where (bytes is null or bundles is not null)
       and object_keys(case when bytes is null then sha256 else '' end || coalesce(bundles::text, '')) @> ${KEY} offset 0

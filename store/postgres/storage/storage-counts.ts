@@ -1,8 +1,9 @@
 import { sql } from 'kysely';
 
 import { FULL_CHECK_MS, type StorageCountMethods } from '../../retention.ts';
+import { ADVISORY_LOCKS } from '../advisory-locks.ts';
 import { deleteUnusedSignatures } from '../jobs/retention.ts';
-import type { Database } from '../transaction.ts';
+import { type Database, inTransaction, type Tx } from '../transaction.ts';
 import { countedIn, countJobs, countObjects, countStorage, SIZE_OF_OWNED } from './count-storage.ts';
 import { correctHeld } from './held-objects.ts';
 
@@ -27,12 +28,13 @@ const CHECKS: readonly ((db: Database, after: string) => Promise<string | null>)
     return rows[0]?.last ?? null;
   },
   (db, after) => correctHeld(db, sql`true`, after),
-  (db) => correctTotals(db).then(() => null),
+  (db) => inTransaction(db, correctTotals).then(() => null),
   (db) => deleteUnusedSignatures(db).then(() => null),
 ];
 
-/** It adds the difference that one snapshot shows, so it needs no lock while it reads. */
-async function correctTotals(db: Database): Promise<void> {
+/** It adds the difference that one snapshot shows, so it only has to exclude another correction. */
+async function correctTotals(tx: Tx): Promise<void> {
+  tx.send(sql`select pg_advisory_xact_lock(${ADVISORY_LOCKS.storageTotals}::int, 0)`);
   const drift = (kind: string) => sql`${sql.id(kind)} = ${sql.id(kind)} + coalesce((d.bytes ->> ${sql.lit(kind)})::bigint, 0)`;
   await sql`
     with parts (tenant, kind, bytes) as (
@@ -46,7 +48,7 @@ async function correctTotals(db: Database): Promise<void> {
       where bytes <> 0 group by tenant
     )
     update storage_totals t set ${sql.join(['inputs', 'outputs', 'logs', 'files'].map(drift))} from drifts d where d.tenant = t.tenant
-  `.execute(db);
+  `.execute(tx);
 }
 
 export function storageCountMethods(db: Database): StorageCountMethods {

@@ -117,7 +117,7 @@ export const TESTED: readonly Tested[] = [
   [`${PYTHON}/_chunks.py`, '_PART_BYTES', 'an upload takes several requests', BATCHES],
   [`${PYTHON}/_batches.py`, '_MAX_BYTES', 'calls fill several batches', BATCHES],
   [`${PYTHON}/_batches.py`, '_MAX_CALLS', 'calls fill several batches', BATCHES],
-  [`${PYTHON}/_batches.py`, '_MAX_FILES', 'calls fill several batches', BATCHES],
+  [`${PYTHON}/_batches.py`, 'MAX_BUNDLES', 'calls fill several batches', BATCHES],
   [`${PYTHON}/_worker/messages.py`, 'BATCH_BYTES', 'a worker hands back the rest of its batch', BATCHES],
   [`${PYTHON}/_chunks.py`, 'CHUNK_BYTES', 'files are uploaded in chunks', `${SIZES} › test_files_are_as_on_the_client`],
   [`${PYTHON}/_file_set.py`, '_HELD_BYTES', 'files are read twice', `${SIZES} › test_files_are_as_on_the_client`],
