@@ -7,6 +7,7 @@ import { useProxy } from '#runtime/net/proxy.ts';
 import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { backUpGrid, type BackupReport } from '#store/dump/back-up-grid.ts';
+import { tuneHeapForDump } from '#store/dump/dump-heap.ts';
 import { migrations } from '#store/migrations.ts';
 
 import type { BackupReply, BackupRequest } from './open-backups.ts';
@@ -21,6 +22,7 @@ async function backUp({ databaseUrl, dataFolder, s3, ...options }: BackupRequest
   // The coordinator has already warned of the same settings.
   useProxy(process.env, () => {});
   trustSystemAuthorities();
+  tuneHeapForDump();
   const log = createLog('backup', 'warn');
   await using ends = new AsyncDisposableStack();
   const orm = await openOrm({ url: databaseUrl, entities: [], migrations, log });

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { readdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { addAbortSignal, type Readable } from 'node:stream';
@@ -9,6 +9,7 @@ import { sql } from 'kysely';
 import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import { objectFile } from '#runtime/objects/disk-reader.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
@@ -21,6 +22,7 @@ import { type DumpConnection, withDumpConnection } from './dump-connection.ts';
 import { checkDump, type DumpHeader } from './dump-file.ts';
 import { expire, keepObjectList } from './expire-backups.ts';
 import { type ExportOptions, type ExportReport, headerOf, type ObjectOutcome, writeExport } from './export-grid.ts';
+import { SMALL_BYTES } from './object-list.ts';
 
 /** A copy whose file looks unchanged is read again once in this many backups. */
 const BACKUPS_PER_RECHECK = 32;
@@ -103,10 +105,13 @@ async function addBackup(connection: DumpConnection, options: BackupOptions, hea
   /** It runs for every object, and the synchronous call takes a fraction of the CPU time. */
   const copyOf = (sha256: string) => statSync(objectFile(copiesFolder, sha256), { throwIfNoEntry: false });
 
+  /** False if `copy` has to decide. */
   function isCopied({ sha256, size }: ObjectRef): boolean {
-    if ((Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0) return false;
     const existingCopy = copyOf(sha256);
-    return existingCopy?.size === size && existingCopy.ctimeMs < verifiedAt;
+    if (existingCopy?.size !== size) return false;
+    const isRecheckDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0;
+    if (existingCopy.ctimeMs < verifiedAt && !isRecheckDue) return true;
+    return size <= SMALL_BYTES && sha256Hex(readFileSync(objectFile(copiesFolder, sha256))) === sha256;
   }
 
   async function copy({ sha256 }: ObjectRef): Promise<ObjectOutcome> {

@@ -1,5 +1,4 @@
 import { createHash, randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { createReadStream, createWriteStream } from 'node:fs';
 import { link, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -69,30 +68,39 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
   let lines = 0;
   // The file contains the grid's private key, so only its owner may read it.
   const written = pipeline(gzip, createWriteStream(temporaryFile, { flags: 'wx', mode: 0o600, flush: true }));
-  // `end` reports the error. Until then it must not be an unhandled rejection.
-  written.catch(() => {});
+  // A failed stream does not call back the write that is in progress. The next flush reports the error.
+  let endWrite = (): void => {};
+  written.catch(() => endWrite());
 
-  let block: Buffer[] = [];
-  let blockBytes = 0;
+  // Two buffers take turns. New ones for each block would cost more time in garbage collections than the compression does.
+  let block = Buffer.allocUnsafe(BLOCK_BYTES);
+  let spare = Buffer.allocUnsafe(BLOCK_BYTES);
+  let filled = 0;
+  let compressed = Promise.resolve();
 
   /** Waits for the previous block, so that one is compressed while the next is collected. */
   async function flush(): Promise<void> {
-    if (gzip.writableNeedDrain) await once(gzip, 'drain');
+    await compressed;
     if (gzip.destroyed) await written;
-    const bytes = Buffer.concat(block);
-    block = [];
-    blockBytes = 0;
+    const bytes = block.subarray(0, filled);
     hash.update(bytes);
-    gzip.write(bytes);
+    compressed = new Promise((resolve) => {
+      endWrite = resolve;
+      gzip.write(bytes, () => resolve());
+    });
+    [block, spare, filled] = [spare, block, 0];
   }
 
   async function putBytes(bytes: Buffer): Promise<number> {
     signal?.throwIfAborted();
+    for (let start = 0; start < bytes.length;) {
+      const copied = bytes.copy(block, filled, start);
+      start += copied;
+      filled += copied;
+      if (filled === BLOCK_BYTES) await flush();
+    }
     const count = countLines(bytes);
     lines += count;
-    block.push(bytes);
-    blockBytes += bytes.length;
-    if (blockBytes >= BLOCK_BYTES) await flush();
     return count;
   }
 
@@ -214,10 +222,13 @@ async function* blocksOf(file: string, signal?: AbortSignal): AsyncGenerator<Buf
   try {
     for await (const chunk of gunzip as AsyncIterable<Buffer>) {
       signal?.throwIfAborted();
+      const first = chunk.indexOf(NEWLINE) + 1;
       const end = chunk.lastIndexOf(NEWLINE) + 1;
-      if (length + (end === 0 ? chunk.length : chunk.indexOf(NEWLINE)) > MAX_LINE) throw damaged(file, 'it has a line that is too long');
-      if (end > 0) {
-        yield Buffer.concat([...parts, chunk.subarray(0, end)]);
+      if (length + (first || chunk.length) > MAX_LINE) throw damaged(file, 'it has a line that is too long');
+      if (first > 0) {
+        // Only the line that spans chunks is copied.
+        yield Buffer.concat([...parts, chunk.subarray(0, first)]);
+        yield chunk.subarray(first, end);
         parts = [];
         length = 0;
       }

@@ -35,9 +35,9 @@ function rowFilter(table: string, jobTables: readonly string[]): RawBuilder<unkn
   return jobTables.includes(table) ? sql`where (job_id ${IN_PRIVATE_ID_RANGE}) is not true` : sql``;
 }
 
-async function tablesOfJobs(tx: Queryable): Promise<string[]> {
+async function tablesWith(tx: Queryable, column: RawBuilder<unknown>): Promise<string[]> {
   const { rows } = await sql<{ name: string }>`
-    select table_name as name from information_schema.columns where table_schema = current_schema() and column_name = 'job_id'
+    select table_name as name from information_schema.columns where table_schema = current_schema() and ${column}
   `.execute(tx);
   return rows.map(({ name }) => name);
 }
@@ -73,16 +73,16 @@ export async function dumpObjectList(connection: DumpConnection, file: string, w
 /** Writes the rows of the connection's snapshot, and returns their number. */
 export async function dumpTables(connection: DumpConnection, writer: DumpWriter, onTable: OnTable): Promise<number> {
   let total = 0;
-  const jobTables = await tablesOfJobs(connection.db);
+  const jobTables = await tablesWith(connection.db, sql`column_name = 'job_id'`);
+  const jsonTables = await tablesWith(connection.db, sql`udt_name in ('json', '_json')`);
   for (const table of TABLES) {
     let rows = 0;
     await writer.put('T', JSON.stringify(table));
     onTable(table, rows);
     // A json column keeps its whitespace. Line breaks inside strings are escaped, so replacing raw ones is safe.
-    const query = sql`
-      select 'R ' || replace(replace(row_to_json(dumped)::text, chr(10), ' '), chr(13), ' ')
-      from ${sql.table(table)} dumped ${rowFilter(table, jobTables)}
-    `;
+    const json = sql`row_to_json(dumped)::text`;
+    const line = jsonTables.includes(table) ? sql`replace(replace(${json}, chr(10), ' '), chr(13), ' ')` : json;
+    const query = sql`select 'R ' || ${line} from ${sql.table(table)} dumped ${rowFilter(table, jobTables)}`;
     await connection.copyOut(query, async (bytes) => {
       rows += await writer.putBytes(bytes);
       onTable(table, rows);

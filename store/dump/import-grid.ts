@@ -8,7 +8,7 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import type { ObjectFault } from '#contract/api/upkeep/object-faults.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
-import { isSha256, type Objects } from '#runtime/objects/objects.ts';
+import { isSha256 } from '#runtime/objects/objects.ts';
 
 import { ClusterNode } from '../entities/cluster.ts';
 import { type DumpHeader, readBatches } from './dump-file.ts';
@@ -18,7 +18,7 @@ import { loadObjects, type ObjectTarget } from './load-objects.ts';
 export interface ImportOptions {
   readonly orm: MikroORM;
   /** Called after the tables are loaded, because they hold the object store's secret. */
-  readonly openObjects: () => Promise<ObjectTarget & Pick<Objects, 'delete'>>;
+  readonly openObjects: () => Promise<ObjectTarget>;
   readonly file: string;
   /** For a backup: the folder of the disk store with the objects that the file lists. */
   readonly copiesFolder?: string | undefined;
@@ -50,7 +50,7 @@ export async function importGrid(options: ImportOptions): Promise<ImportReport> 
   const { orm, header, file, onTable, signal } = options;
   await refuseForeignSchema(orm, header);
   await using stored = await openScratchFile(options.scratchFolder ?? tmpdir());
-  let objects: Awaited<ReturnType<ImportOptions['openObjects']>> | null = null;
+  let objects: ObjectTarget | null = null;
   try {
     // A killed process cannot undo its import, so the database is marked until the import is complete.
     await orm.migrator.logMigration(UNFINISHED_IMPORT);
@@ -79,7 +79,7 @@ async function openScratchFile(folder: string): Promise<FileHandle> {
   return file;
 }
 
-async function undo({ migrator }: MikroORM, stored: FileHandle, objects: Pick<Objects, 'delete'> | null): Promise<void> {
+async function undo({ migrator }: MikroORM, stored: FileHandle, objects: ObjectTarget | null): Promise<void> {
   // A full disk may have cut the last line short.
   for await (const line of stored.readLines({ start: 0 })) if (isSha256(line)) await objects?.delete(line);
   await migrator.down({ to: 0 });

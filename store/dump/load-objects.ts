@@ -10,13 +10,14 @@ import { diskReader, objectFile } from '#runtime/objects/disk-reader.ts';
 import type { HeldObject, ObjectRef, Objects } from '#runtime/objects/objects.ts';
 
 import { type DumpHeader, ObjectLine, parseLine, readDump } from './dump-file.ts';
-import { inParallel } from './object-list.ts';
+import { inParallel, SMALL_BYTES } from './object-list.ts';
 
-/** Objects up to this size are stored in batches, which share the cost of making them durable. */
-const SMALL_BYTES = 64 * 1024;
 const MAX_BATCH_OBJECTS = 256;
 
-export type ObjectTarget = Pick<Objects, 'put' | 'putAll' | 'head'>;
+export interface ObjectTarget extends Pick<Objects, 'put' | 'putAll' | 'head' | 'delete'> {
+  /** If it exists, the objects of `putAll` are durable only after this call. Their hashes are checked before `putAll`. */
+  flush?(): Promise<void>;
+}
 
 interface Source {
   readonly file: string;
@@ -47,7 +48,9 @@ export async function loadObjects(objects: ObjectTarget, source: Source, beforeS
     signal?.throwIfAborted();
     const absent = new Set<string>();
     await inParallel(entries, async ({ ref }) => {
-      if ((await objects.head(ref.sha256)) === null) absent.add(ref.sha256);
+      const found = await objects.head(ref.sha256);
+      // A power cut during an earlier restore may have left a file without its bytes.
+      if (found === null || (copiesFolder !== undefined && found.size !== ref.size)) absent.add(ref.sha256);
     });
     await beforeStoring([...absent]);
     const held: HeldObject[] = [];
@@ -79,6 +82,7 @@ export async function loadObjects(objects: ObjectTarget, source: Source, beforeS
     if (batch.length === MAX_BATCH_OBJECTS) await store(batch.splice(0));
   }
   await store(batch);
+  await objects.flush?.();
   return result;
 
   /** The data lines of the current object. They end once they exceed its size. */
@@ -104,7 +108,6 @@ function copyOf(folder: string | undefined, { sha256 }: ObjectRef): Entry['bytes
     });
   }
   const file = objectFile(folder, sha256);
-  // For a small file, synchronous calls take a fraction of the CPU time.
   const found = statSync(file, { throwIfNoEntry: false });
   if (found === undefined) return new Uint8Array();
   return found.size <= SMALL_BYTES ? readFileSync(file) : streamOf(folder, sha256);

@@ -13,6 +13,8 @@ export interface ListedObject extends ObjectRef {
   readonly isRequired: boolean;
 }
 
+/** Up to this size, the calls for an object cost more than its bytes. It is read synchronously, and stored in a batch. */
+export const SMALL_BYTES = 64 * 1024;
 const MAX_PARALLEL_OBJECTS = 8;
 
 /** Yields several hundred objects at a time. */

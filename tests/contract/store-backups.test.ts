@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { Readable } from 'node:stream';
@@ -116,11 +116,12 @@ it.each(['missing', 'damaged'])('an older backup keeps its copies if its object 
 
 it('a backup keeps the copies of more objects than it handles at once', async () => {
   const { store, scene, objects, folder, backUp } = await setUp();
+  await backUp();
   const inputs = Array.from({ length: 1_100 }, (_, n) => objects.keep(Buffer.from(String(n))));
   await store.recordObjects(inputs, 1);
   await scene.runningJob({ shards: { inputs } }, { id: jobId(1) });
   const copyOf = (sha256: string): string => objectFile(path.join(folder, BACKUP_OBJECTS), sha256);
-  expect(await backUp()).toMatchObject({ objects: inputs.length });
+  for (const [n, { sha256 }] of inputs.entries()) writeFileSync(copyOf(sha256), String(n));
   const strays = ['0', '8', 'f'].map((digit) => copyOf(digit.repeat(64)));
   for (const stray of strays) await writeFile(stray, '');
   expect(await backUp()).toMatchObject({ objects: inputs.length, copiedBytes: 0 });

@@ -45,7 +45,11 @@ describe('an export', () => {
     `;
     await run(orm, trigger);
     const up = target.migrator.up.bind(target.migrator);
-    vi.spyOn(target.migrator, 'up').mockImplementationOnce((options) => up(options).finally(() => run(target, trigger)));
+    vi.spyOn(target.migrator, 'up').mockImplementationOnce(async (options) => {
+      const applied = await up(options);
+      await run(target, trigger);
+      return applied;
+    });
     await take(file, target);
     const definitions = `
       select indexdef from pg_indexes where schemaname = 'public'

@@ -2,12 +2,17 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { watch } from 'node:fs';
-import { readdir, writeFile } from 'node:fs/promises';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { getPriority } from 'node:os';
 import path from 'node:path';
 
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 
+import { connectSql } from '#runtime/database/sql-client.ts';
+import { isAlive } from '#runtime/os/processes.ts';
+import { ADVISORY_LOCKS } from '#store/postgres/advisory-locks.ts';
 import { damage } from '#tests/support/damage.ts';
+import { startPostgres15 } from '#tests/support/postgres-15.ts';
 import { CORPGRID } from '#tests/support/run-corpgrid.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -65,5 +70,31 @@ it('a restore repeats the options of `up`, and the local agent keeps its device'
   for (const name of ['old', 'new']) {
     await grid.corpgrid('results', name, '--out', at(name));
     expect(await grid.corpgrid('verify', at(name))).toMatchObject({ code: 0 });
+  }
+}, 240_000);
+
+it('the automatic backup has a process of low priority, which cleans up and ends with its coordinator', async () => {
+  const postgres = await startPostgres15();
+  onTestFinished(() => postgres.end());
+  const grid = await startTestGrid({ environment: { DATABASE_URL: postgres.url } });
+  await grid.coordinator.stop();
+  const backups = await temporaryFolder('backups');
+  const blocker = await connectSql(postgres.url, 10_000);
+  onTestFinished(() => blocker.close());
+  const locks = (condition: string) => blocker.query(`select from pg_locks where ${condition}`);
+
+  for (const end of ['stop', 'kill'] as const) {
+    // The dump waits for this table, which an idle grid does not use.
+    await blocker.query('begin; lock table vote_signatures');
+    const coordinator = await grid.joinCoordinator({ folder: 'data', more: ['--backup', backups] });
+    const isWaiting = `relation = 'vote_signatures'::regclass and not granted`;
+    await waitUntil('the dump waits', async () => (await locks(isWaiting)).length > 0, 60_000);
+    const child = Number(await readFile(`/proc/${coordinator.pid}/task/${coordinator.pid}/children`, 'utf8'));
+    expect(getPriority(child)).toBeGreaterThan(0);
+    await coordinator[end]();
+    await waitUntil('its process has ended', () => !isAlive(child));
+    expect(await readdir(backups)).toEqual(['backup-objects']);
+    await blocker.query('rollback');
+    await waitUntil('the server has released the lock', async () => (await locks(`classid = ${ADVISORY_LOCKS.backup}`)).length === 0);
   }
 }, 240_000);

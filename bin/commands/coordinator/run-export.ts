@@ -10,10 +10,10 @@ import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { diskReader } from '#runtime/objects/disk-reader.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';
-import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { backUpGrid } from '#store/dump/back-up-grid.ts';
+import { tuneHeapForDump } from '#store/dump/dump-heap.ts';
 import { exportGrid, type ExportOptions } from '#store/dump/export-grid.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
@@ -64,6 +64,7 @@ async function readGrid<Report>(dataFolder: string, use: (source: Omit<ExportOpt
     });
   }
   const key = { publicKey: loadOrCreateKey(keys, 'grid').publicKey, pem: await readFile(path.join(keys, 'grid.key'), 'utf8') };
+  tuneHeapForDump();
   const log = createLog('export', 'warn');
   const progress = createProgress();
   const ends: (() => Promise<void> | void)[] = [];
@@ -96,6 +97,7 @@ async function readGrid<Report>(dataFolder: string, use: (source: Omit<ExportOpt
 async function readObjects(dataFolder: string): Promise<{ objects: ObjectReader; close: () => void }> {
   const settings = s3SettingsOf(process.env);
   if (settings === null) return { objects: diskReader(path.join(dataFolder, 'objects')), close: () => {} };
+  const { openS3Objects } = await import('#runtime/objects/s3-objects.ts');
   const objects = await openS3Objects({ settings, clock: realHost().clock });
   return { objects, close: () => objects.close() };
 }

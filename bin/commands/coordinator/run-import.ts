@@ -17,7 +17,9 @@ import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { BACKUP_OBJECTS, listBackups } from '#store/dump/backup-folder.ts';
+import { bulkDiskTarget } from '#store/dump/bulk-disk-target.ts';
 import { checkDump } from '#store/dump/dump-file.ts';
+import { tuneHeapForDump } from '#store/dump/dump-heap.ts';
 import { importGrid, type ImportReport } from '#store/dump/import-grid.ts';
 import { type LastStart, readLastStart } from '#store/dump/last-start.ts';
 import { entities } from '#store/entities.ts';
@@ -49,6 +51,7 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
   if (existsSync(path.join(keys, 'grid.key'))) {
     throw new GridError('CONFLICT', `${dataFolder} already contains a grid`, { path: '--data', fix: 'import into a new folder' });
   }
+  tuneHeapForDump();
   const header = await checkDump(file, signal);
   const beside = path.join(path.dirname(file), BACKUP_OBJECTS);
   const copiesFolder = header.objects === 'listed' && existsSync(beside) ? beside : undefined;
@@ -114,7 +117,7 @@ async function load(
         const s3 = s3SettingsOf(process.env);
         const opened = await openObjects({ s3, dataFolder, store: createPostgresStore(orm), clock: realHost().clock, log });
         close = opened.close;
-        return opened.objects;
+        return s3 === null ? bulkDiskTarget(opened.objects, path.join(dataFolder, 'objects')) : opened.objects;
       },
       onTable(table, rows) {
         if (table === 'secrets') secrets = rows;
