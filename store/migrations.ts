@@ -75,6 +75,7 @@ import { UpOptions } from './migrations/2027-01-02-up-options.ts';
 import { Workspaces } from './migrations/2027-01-02-workspaces.ts';
 import { CopyUses } from './migrations/2027-01-03-copy-uses.ts';
 import { ModelServers } from './migrations/2027-01-03-model-servers.ts';
+import { UsageDays } from './migrations/2027-01-04-usage-days.ts';
 import { CountedStorage } from './migrations/2027-01-04-counted-storage.ts';
 import * as history from './migrations/2027-01-04-history-indexes.ts';
 
@@ -164,4 +165,6 @@ export const migrations = [
   { name: '2027-01-04-indexes-of-inputs', class: history.InputIndexes },
   { name: '2027-01-04-indexes-of-objects', class: history.ObjectIndexes },
   { name: '2027-01-04-indexes-of-records', class: history.RecordIndexes },
+  { name: '2027-01-04-indexes-of-searches', class: history.SearchIndexes },
+  { name: '2027-01-04-usage-days', class: UsageDays },
 ];

@@ -90,14 +90,15 @@ async function rowsRead(db: SqlClient): Promise<number> {
   return Number(read?.rows);
 }
 
-/** What one of `times` runs costs. It includes what the grid's timers do meanwhile. */
-export async function costOf(grid: Grid, db: SqlClient, work: () => Promise<unknown>, times = 1): Promise<Cost> {
+/** What one run costs, on average over the `most` that start within two seconds. It includes what the grid's timers do meanwhile. */
+export async function costOf(grid: Grid, db: SqlClient, work: () => Promise<unknown>, most = 1): Promise<Cost> {
   const { pid } = grid.coordinator;
   const rows = await rowsRead(db);
   // Resets the peak.
   writeFileSync(`/proc/${pid}/clear_refs`, '5');
   const cpuMs = treeCpuMs(pid);
-  for (let n = 0; n < times; n++) await work();
+  let times = 0;
+  for (const until = performance.now() + 2_000; times < most && performance.now() < until; times++) await work();
   const used = treeCpuMs(pid) - cpuMs;
   const peakMb = Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1e3;
   return { rows: ((await rowsRead(db)) - rows) / times, cpuMs: used / times, peakMb };

@@ -26,7 +26,8 @@ type Measured = Cost & { readonly bytes?: number };
 
 /** Requests for every GET route: as an admin and as a tenant, and with each query parameter that has a sample. */
 function probesOf(grid: Grid, { tenant, key, keyId, jobs }: Member, unusedDevice: string): Probe[] {
-  const [job = '', device = ''] = [jobs.at(-1), grid.agents[0]?.device];
+  const job = jobs.at(-1) ?? '';
+  const device = grid.agents[0]?.device ?? '';
   const ids: Record<string, string> = { jobs: job, archives: job, devices: device, keys: keyId };
   const required: Record<string, string> = {
     olderThanSeconds: String((2 * YEAR_MS) / 1000),
@@ -50,13 +51,14 @@ function probesOf(grid: Grid, { tenant, key, keyId, jobs }: Member, unusedDevice
     from: [1, Date.now() - YEAR_MS],
     ...Object.fromEntries(['mine', 'failed', 'open', 'steps'].map((name) => [name, [true]])),
   };
-  return [...ROUTES].flatMap(([name, route]) => {
+  return [...ROUTES].flatMap(([name, route]): Probe | Probe[] => {
     if (!name.startsWith('GET ')) return [];
     const at = name
       .slice(4)
       .replace(/(\w+)\/:id/, (_all, kind: string) => `${kind}/${ids[kind] ?? 'none'}`)
       .replace(':index', '0')
       .replaceAll(/:\w+|\*/g, 'none');
+    if (at.includes('/none')) return { name, url: grid.url + at, key: grid.adminKey };
     const fields = Object.entries(route.query?.shape ?? {});
     const needed = fields.flatMap(([field, schema]) => (schema.safeParse(undefined).success ? [] : [[field, required[field] ?? '1']]));
     const variants = fields.flatMap(([field, schema]) =>
@@ -99,6 +101,8 @@ async function measure(
       bytes = (await response.arrayBuffer()).byteLength;
       if (response.status === 500) throw new Error(`${name} has failed:\n${grid.coordinator.output()}`);
     }
+    // The first request reads what is new, such as the latest entries of the transparency log.
+    await request();
     costs.set(name, { ...(await costOf(grid, db, request, quick ? 1 : REQUESTS)), bytes });
   }
   costs.set('a job under a quota', await costOf(grid, db, () => runJob(member.client, 'new', 'true'), 3));
@@ -130,7 +134,7 @@ export const aged: Benchmark = {
   async run({ quick, note }) {
     const grid = await startGrid();
     try {
-      for (const name of ['desk-1', 'desk-2']) await grid.startAgent(name, { slots: 2 });
+      for (const name of ['desk-1', 'desk-2']) await grid.startAgent(name, { slots: 2, dedicated: true });
       const members = await addMembers(grid);
       const [member] = members as [Member];
       const probes = probesOf(grid, member, (await grid.startAgent('new-desk')).device);

@@ -130,7 +130,9 @@ export const AuditEvent = defineEntity({
   },
   indexes: [
     { name: 'audit_events_of_target', properties: ['target', 'id'] },
-
+    { name: 'audit_events_of_key', properties: ['keyId', 'id'] },
+    { name: 'audit_events_of_action', properties: ['action', 'id'] },
+    { name: 'audit_events_failed', properties: ['id'], where: 'status >= 400' },
     { name: 'audit_events_of_tenant', properties: ['tenant', 'id'] },
     { name: 'audit_events_at', properties: ['at'] },
   ],

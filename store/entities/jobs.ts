@@ -174,6 +174,7 @@ export const Job = defineEntity({
     counted: p.json().nullable(),
   },
   indexes: [
+    { name: 'jobs_of_person', properties: ['submittedBy', 'submittedAt'] },
     { name: 'jobs_uncounted', properties: ['tenant', 'finishedAt'], where: 'counted is null' },
     { name: 'jobs_finished', properties: ['tenant', 'finishedAt'], where: 'finished_at is not null' },
     {

@@ -79,6 +79,28 @@ export const Usage = defineEntity({
     { name: 'usage_of_tenant', properties: ['tenant', 'at'] },
     { name: 'usage_of_key', properties: ['apiKey', 'at'] },
   ],
+  triggers: (['insert', 'update', 'delete'] as const).map((event) => {
+    const rows = `${event === 'delete' ? '' : 'new table as added'} ${event === 'insert' ? '' : 'old table as removed'}`;
+    const expression = `create trigger usage_${event} after ${event} on usage referencing ${rows} execute function sum_usage_days()`;
+    return { name: `usage_${event}`, timing: 'after' as const, events: [event], expression };
+  }),
+});
+
+/** The sums of the rows of `usage` for one day (UTC). Triggers on that table maintain them. */
+export const UsageDay = defineEntity({
+  name: 'UsageDay',
+  tableName: 'usage_days',
+  properties: {
+    tenant: p.text().primary(),
+    apiKey: p.text().primary(),
+    day: p.bigint('number').primary(),
+    model: p.text().primary(),
+    records: p.bigint('number'),
+    requests: p.bigint('number'),
+    promptTokens: p.bigint('number'),
+    completionTokens: p.bigint('number'),
+  },
+  indexes: [{ name: 'usage_days_empty', properties: ['day'], where: 'records = 0' }],
 });
 
 /** Signed completions. `statement` and `finding` are JSON text, because they are only returned with a receipt and never searched. */

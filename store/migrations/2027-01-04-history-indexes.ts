@@ -73,3 +73,12 @@ export class RecordIndexes extends Indexes {
     this.addSql('create index answers_of_tenant on answers (tenant)');
   }
 }
+
+export class SearchIndexes extends Indexes {
+  readonly indexes = {
+    jobs_of_person: `jobs (submitted_by, submitted_at)`,
+    audit_events_of_key: `audit_events (key_id, id)`,
+    audit_events_of_action: `audit_events (action, id)`,
+    audit_events_failed: `audit_events (id) where status >= 400`,
+  };
+}

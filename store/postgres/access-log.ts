@@ -39,15 +39,24 @@ export function accessLogMethods(db: Database): AccessLogMethods {
         ...(tenant === undefined ? [] : [sql`tenant = ${storableText(tenant)}`]),
         ...(keyId === undefined ? [] : [sql`key_id = ${storableText(keyId)}`]),
         ...(target === undefined ? [] : [sql`target = ${storableText(target)}`]),
-        ...(action === undefined ? [] : [sql`strpos(lower(action), ${storableText(action).toLowerCase()}) > 0`]),
         ...(failed === true ? [sql`status >= 400`] : []),
         ...(from === undefined ? [] : [sql`at >= ${from}`]),
         ...(before === undefined ? [] : [sql`id < ${before}`]),
       ];
-      const { rows } = await sql<StoredEvent>`
+      const newest = (more = sql``) => sql<StoredEvent>`
         select id, at, tenant, key_id as "keyId", actor, role, action, target, status, address, request_id as "requestId", details
-        from audit_events where ${sql.join(conditions, sql` and `)} order by id desc limit ${limit}
-      `.execute(db);
+        from audit_events where ${sql.join(conditions, sql` and `)} ${more} order by id desc limit ${limit}
+      `;
+      // There are few different actions, and their index leads from each to the next.
+      const ofActions = (word: string) => sql<StoredEvent>`
+        with recursive actions (name) as (
+          select min(action) from audit_events
+          union all select (select min(action) from audit_events where action > name) from actions where name is not null
+        )
+        select e.* from actions, lateral (${newest(sql`and action = name`)}) e where strpos(lower(name), ${word}) > 0
+        order by id desc limit ${limit}
+      `;
+      const { rows } = await (action === undefined ? newest() : ofActions(storableText(action).toLowerCase())).execute(db);
       return rows.map((row) => ({
         ...row,
         details: JSON.parse(row.details) as AuditEvent['details'],

@@ -1,7 +1,10 @@
 import { sql } from 'kysely';
 
+import { DAY_MS } from '#contract/api/usage-totals.ts';
+
 import { storableText } from '../rules/storable-text.ts';
 import type { UsageMethods, UsageSum } from '../usage.ts';
+import { tenantsIn } from './storage/tenants-in.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
 export function usageMethods(db: Database): UsageMethods {
@@ -48,13 +51,21 @@ export function usageMethods(db: Database): UsageMethods {
       });
     },
     async usageSums({ tenant, apiKey, from, to }) {
-      const ofTenant = tenant === null ? sql`` : sql`and tenant = ${tenant}`;
+      const ofTenant = sql`tenant = any(${tenantsIn('usage_days', { tenant: tenant ?? undefined })})`;
+      const firstDay = Math.min(to, Math.ceil(from / DAY_MS) * DAY_MS);
+      const endOfDays = Math.max(firstDay, to - (to % DAY_MS));
       const ofKey = apiKey === null ? sql`` : sql`and api_key = ${apiKey}`;
+      const part = (table: string, time: string, start: number, end: number) => sql`
+        select tenant, api_key, model, requests, prompt_tokens, completion_tokens from ${sql.table(table)}
+        where ${ofTenant} ${ofKey} and ${sql.id(time)} >= ${start} and ${sql.id(time)} < ${end}
+      `;
       const { rows } = await sql<UsageSum>`
         select tenant, api_key as "apiKey", model, sum(requests)::float8 as requests,
           sum(prompt_tokens)::float8 as "promptTokens", sum(completion_tokens)::float8 as "completionTokens"
-        from usage
-        where at >= ${from} and at < ${to} ${ofTenant} ${ofKey}
+        from (
+          ${part('usage', 'at', from, firstDay)} union all ${part('usage_days', 'day', firstDay, endOfDays)}
+          union all ${part('usage', 'at', endOfDays, to)}
+        ) parts
         group by tenant, api_key, model
         order by tenant collate "C", api_key collate "C", model collate "C"
       `.execute(db);

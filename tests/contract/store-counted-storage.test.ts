@@ -11,7 +11,7 @@ import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 import { memoryStoreWithCluster } from '#tests/support/take-partitions.ts';
 
 import { type Databases, openDatabases, storesOf } from './store-databases.ts';
-import { jobId, object, Scene, spec } from './store-scene.ts';
+import { jobId, object, Scene, spec, USED } from './store-scene.ts';
 
 const NOW = 1e12;
 const TENANTS = ['acme', 'ajax'];
@@ -207,4 +207,31 @@ it('counts the input of a counted job that arrives later, and corrects a drift o
   await sql`update storage_totals set inputs = inputs + 7`.execute(db);
   await Promise.all([1, 2].map(() => fullCheck({ store, objects: { list: () => [] }, now: () => NOW })));
   expect(await store.measureStorage('acme', NOW)).toMatchObject({ kinds });
+});
+
+it('sums the usage of any period as the memory store does, after replacements and deletions', async () => {
+  const stores = [(await postgres()).scene.store, memoryStoreWithCluster().store];
+  const random = seededRandom(1);
+  const below = (count) => Math.floor(random() * count);
+  const time = () => below(9) * 43_200_000 + below(2);
+  for (let round = 0; round < 40; round++) {
+    const ids = new Set(Array.from({ length: 3 }, () => below(50)));
+    const rows = [...ids].map((n) => ({
+      ...USED,
+      id: `u${n}`,
+      tenant: TENANTS[n % 2],
+      apiKey: `k${n % 3}`,
+      promptTokens: below(99),
+      at: time(),
+    }));
+    const before = { answers: 0, usage: round % 10 === 9 ? time() : 0, batches: 0 };
+    const query = { tenant: [null, 'acme'][below(2)], apiKey: [null, null, 'k1'][below(3)], from: time(), to: time() + below(3) * 1e8 };
+    const sums = [];
+    for (const store of stores) {
+      await store.recordUsage(rows);
+      await store.pruneInferenceRecords(before, false);
+      sums.push(await store.usageSums(query));
+    }
+    expect(sums[0]).toEqual(sums[1]);
+  }
 });
