@@ -63,7 +63,8 @@ it.runIf(process.platform !== 'win32')(
     execFileSync('mkfifo', [object]);
     const exported = await interrupt(['export', file, '--data', data], 'SIGINT', (signal) =>
       feed(object, bytes, async () => {
-        expect((await readdir(desk)).length).toBe(1);
+        // The unfinished export and its object list.
+        expect((await readdir(desk)).length).toBe(2);
         await signal();
       }),
     );
