@@ -53,6 +53,8 @@ REPEATING = {
     "source": "draw = (lambda source: lambda _: source.random())(random.Random())",
     "given": "draw = functools.partial(lambda _, given: given.random(), given=random.Random(1))",
     "parent": "parent = np.random.default_rng(1); draw = lambda _: parent.spawn(1)[0].random()",
+    "bits": "bits = np.random.PCG64(1); draw = lambda _: np.random.Generator(bits).random()",
+    "seeds": "seeds = np.random.SeedSequence(1); draw = lambda _: seeds.spawn(1)[0].entropy",
     "own.seeded": "draw = own.draw",
 }
 OWN_GENERATOR = "import random\nseeded = random.Random(1)\ndef draw(_): return seeded.random()"
@@ -248,3 +250,88 @@ def test_max_tasks_per_child_starts_a_new_process_with_its_initializer(tmp_path:
             print(*sorted(pool.map(lambda n: seen.append(n) or len(seen), range(18))))
     """
     assert run(tmp_path, script) == [" ".join("111111222222333333")]
+
+
+def test_state_behind_helpers_follows_a_changed_global(tmp_path: Path) -> None:
+    script = """
+        import own
+        RATE, MEMO = 2, {}
+        def remember(key, compute):
+            return MEMO.setdefault(key, compute())
+        def once(key, compute, seen={}):
+            return seen.setdefault(key, compute())
+        def price(x):
+            return remember(x, lambda: x * RATE), once(x, lambda: x * RATE), getattr(price, "offset", 0)
+        def start():
+            price.offset = 100
+        with grid(initializer=start) as pool:
+            for RATE in (2, 3):
+                own.RATE = RATE
+                print(pool.submit(price, 10).result(), pool.submit(own.rates).result())
+    """
+    own = """
+        import functools
+        RATE = 2
+        def logged(function):
+            return lambda: function()
+        class Model:
+            def __init__(self): self.first = RATE
+            @staticmethod
+            @functools.cache
+            def second(): return RATE
+            @functools.cached_property
+            def third(self): return RATE
+        model, shared = functools.cache(lambda: Model()), Model()
+        fourth = logged(functools.cache(logged(lambda: RATE)))
+        def rates(): return model().first, Model.second(), shared.third, fourth()
+    """
+    assert run(tmp_path, script, own) == ["(20, 20, 100) (2, 2, 2, 2)", "(30, 30, 100) (3, 3, 3, 3)"]
+
+
+def test_the_initializer_has_the_globals_of_the_first_call_and_a_later_change_is_named(tmp_path: Path) -> None:
+    script = """
+        CONFIG = {"rate": 1}
+        def start():
+            CONFIG["first"] = CONFIG["rate"]
+        with grid(initializer=start) as pool:
+            for CONFIG["rate"] in (2, 3):
+                print(pool.submit(lambda: CONFIG["first"]).result())
+    """
+    first, warning, _ = run(tmp_path, script)
+    assert first == "2"
+    assert warning.startswith("warning: you have changed the global CONFIG")
+
+
+def test_globals_that_a_call_does_not_name_are_there(tmp_path: Path) -> None:
+    script = """
+        class Rule: pass
+        class Positive(Rule): pass
+        LIMIT, items = 7, []
+        holder = {"items": items}
+        @functools.singledispatch
+        def kind(value): return "other"
+        kind.register(int, lambda value: "int")
+        with grid() as pool:
+            pool.submit(lambda: holder["items"].append(1)).result()
+            print(pool.submit(lambda: (items, len(Rule.__subclasses__()), kind(1), kind(""))).result())
+            print(pool.submit(lambda name: globals().get(name), "LIMIT").result())
+    """
+    assert run(tmp_path, script) == ["([1], 1, 'int', 'other')", "7"]
+
+
+def test_each_call_gets_its_future_as_it_was_submitted(tmp_path: Path) -> None:
+    script = """
+        import concurrent.futures
+        with grid() as pool:
+            gate = concurrent.futures.Future()
+            futures = [pool.submit(lambda n, _: n, n, gate) for n in (1, 2)]
+            calls = [pool.submit(lambda f=f: f * 10) for f in futures]
+            early, late, last = pool.submit(list, [1]), pool.submit(lambda _: [1], gate), concurrent.futures.Future()
+            early.result()
+            calls.append(pool.submit(lambda *values: values, early, late, last))
+            gate.set_result(0)
+            early.result().append(2), late.result().append(2)
+            last.set_result(0)
+            print([each.result() for each in calls])
+    """
+    assert run(tmp_path, script) == ["[10, 20, ([1], [1], 0)]"]

@@ -530,9 +530,10 @@ class Dispatcher:
                 repeated.append(call)
             else:
                 error = self._session.outputs.deliver(record.files, result, error) if record.files else error
-                if call.control.keeps and record.outcome in (Outcome.VALUE, Outcome.PICKLE) and isinstance(call.receiver, Future):
+                future = call.receiver if isinstance(call.receiver, Future) and record.outcome in (Outcome.VALUE, Outcome.PICKLE) else None
+                if future is not None and (call.control.keeps or future.has_dependents):
                     data = bytes([record.outcome]) + record.payload
-                    call.receiver.copy_result = functools.partial(read_result, data, self._options.pickle_results)
+                    future.copy_result = functools.partial(read_result, data, self._options.pickle_results)
                 call.finish(value, self._session.remarks.deliver(record.remarks, error) if record.remarks else error)
         if kept is not None:
             kept.delivered()

@@ -109,6 +109,8 @@ class Executor(concurrent.futures.Executor):
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
+        what = "the initializer or its arguments"
+        pickle_initializer = None if initializer is None else functools.partial(pickle_whole, (initializer, tuple(initargs)), what)
         self._options = Options(
             max_workers=max_workers,
             pip=_reusable(pip),
@@ -123,7 +125,8 @@ class Executor(concurrent.futures.Executor):
             copies=copies,
             watch=watch,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
-            initializer=None if initializer is None else pickle_whole((initializer, tuple(initargs)), "the initializer or its arguments"),
+            initializer=None if pickle_initializer is None else pickle_initializer(),
+            pickle_initializer=pickle_initializer,
             pickle_results=pickle_results,
             result_mib=mebibytes(result_limit, "result_limit", MAX_RESULT_MIB),
             time_limit=time_limit,

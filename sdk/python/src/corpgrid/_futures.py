@@ -31,7 +31,8 @@ class Future(concurrent.futures.Future[T]):
         super().__init__()
         self._interrupt = interrupt
         self.copy_result: Callable[[], T] | None = None
-        """For a result that was too small to be kept. Like a kept one, it reaches later calls without the program's changes."""
+        """For a result that other calls await, or that was too small to be kept. It reaches them without the program's changes."""
+        self.has_dependents = False
 
     def is_of(self, dispatcher: object) -> bool:
         return getattr(self._interrupt, "__self__", None) is dispatcher
@@ -39,6 +40,11 @@ class Future(concurrent.futures.Future[T]):
     def kept(self) -> Kept | None:
         """Its result, if that has arrived as a reference."""
         return self._result if type(self._result) is Kept else None
+
+    def add_dependent(self) -> bool:
+        """Notes that a call takes its result. Returns whether it has a result that the program cannot change."""
+        self.has_dependents = True
+        return self.kept() is not None or self.copy_result is not None
 
     def add_done_callback(self, fn: Callable[[concurrent.futures.Future[T]], object]) -> None:
         def call(future: concurrent.futures.Future[T]) -> None:

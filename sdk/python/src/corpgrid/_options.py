@@ -6,7 +6,7 @@ import math
 import os
 import re
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -86,6 +86,8 @@ class Options:
     pools: tuple[str, ...] = ()
     initializer: bytes | None = None
     """The pickled function and its arguments."""
+    pickle_initializer: Callable[[], bytes] | None = field(default=None, compare=False)
+    """For the first call, at which a pool would fork."""
     pickle_results: bool = False
     result_mib: int = 256
     time_limit: float | None = None

@@ -7,12 +7,14 @@ import dis
 import functools
 import marshal
 import mmap
+import operator
 import pathlib
 import pickle
+import re
 import sys
 import types
 from collections.abc import Callable, Collection, Sequence
-from typing import Any
+from typing import Any, cast
 
 import cloudpickle
 
@@ -22,12 +24,11 @@ from ._worker.dask_tasks import store_chunk
 from ._worker.messages import IMPORTED, Key, Uses
 from ._worker.objects import is_own_module
 from ._worker.paths import local_path, to_worker, translated
-from ._worker.remarks import is_generator, watched
+from ._worker.remarks import SHARED_GENERATORS, is_generator, watched
 from ._worker.script_state import definition, make_class, make_function
-from ._worker.unpickling import CachedFunction, cached, imported, result_of_future
+from ._worker.unpickling import CachedFunction, cached, dispatching, imported, result_of_future
 
-_SHARED_GENERATORS = (("random", "_inst"), ("numpy.random.mtrand", "_rand"))
-"""The objects behind functions such as `random.gauss`."""
+_DISPATCHER = cast(Any, functools.singledispatch(abs)).__code__
 _NAMED_OBJECTS = 8
 """Of the generators and mapped arrays in one value. Finding a name takes as long as pickling the value."""
 _HOLD_PATHS = ("dask", "dask_expr", "fsspec", "xarray", "pyarrow", "zarr", "joblib")
@@ -82,6 +83,24 @@ def names_in(code: types.CodeType) -> tuple[frozenset[str], ...]:
     return tuple(frozenset(names).union(*(each[n] for each in inner)) for n, names in enumerate(own))
 
 
+def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> dict[str, object]:
+    """The globals that the function can reach without naming them in its code."""
+
+    def words_in(code: types.CodeType) -> set[str]:
+        words = {word for each in code.co_consts if type(each) is str for word in re.findall(r"\w+", each)}
+        return words.union(*(words_in(each) for each in code.co_consts if type(each) is types.CodeType))
+
+    found: dict[str, object] = {}
+    if not names.isdisjoint(("globals", "eval", "exec", "__subclasses__")):
+        words = words_in(function.__code__) - set(re.findall(r"\w+", function.__doc__ or "")) if names & {"globals", "eval", "exec"} else ()
+        for name, value in list(function.__globals__.items()):
+            is_constant = "globals" in names and is_atom(value) and type(value) is not types.ModuleType and not name.startswith("_")
+            is_subclass = "__subclasses__" in names and isinstance(value, type) and is_definition(value) and value.__bases__ != (object,)
+            if name in words or is_constant or is_subclass:
+                found[name] = value
+    return found
+
+
 def _can_hold_state(value: Any, names: Collection[str]) -> bool:
     """Whether code with these names can store something in the value. A definition counts through the attributes that it names."""
     if type(value) in (types.FunctionType, CachedFunction) or isinstance(value, type):
@@ -115,11 +134,19 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """`defined` are the globals that it pickles. `roots` are the client's folders that have other paths on a worker."""
 
     def __init__(
-        self, file: object, is_in_band: Callable[[pickle.PickleBuffer], bool] | None, defined: Sequence[Key], roots: tuple[str, ...]
+        self,
+        file: object,
+        is_in_band: Callable[[pickle.PickleBuffer], bool] | None,
+        defined: Sequence[Key],
+        roots: tuple[str, ...],
+        translates_texts: bool = True,
     ) -> None:
         super().__init__(file, 5, is_in_band)
         self._defined, self._roots = defined, roots
         self._names = 0
+        self._translates_texts = translates_texts
+        self._opened: set[str] = set()
+        self._texts: set[str] = set()
         self.references: dict[Key, None] = {}
         """The definitions that must exist before the pickle is loaded."""
         self._reads: dict[Key, bool] = {}
@@ -134,6 +161,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return None
         needs = (*{**self.references, **self._reads}, *([IMPORTED] if self._uses_imported else ()))
         return Uses(needs, tuple(key for key, holds in self._reads.items() if holds), tuple(sorted(self._assigns)))
+
+    def has_paths_as_data(self) -> bool:
+        """Whether a task has the name of a file beside the opened file, as for Dask's `include_path_column`. It must stay the client's."""
+        return not self._opened.isdisjoint(self._texts)
 
     def write(self, value: object, what: str) -> None:
         try:
@@ -163,15 +194,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         elif issubclass(kind, concurrent.futures.Future):
             return self._reduce_future(value)
         elif is_generator(value):
-            for module, name in _SHARED_GENERATORS:
+            for module, name in SHARED_GENERATORS:
                 if getattr(sys.modules.get(module), name, None) is value:
                     return imported, (module, name)
             return self._watched(value)
         elif kind.__module__ == "numpy" and kind.__name__ in ("ndarray", "memmap"):
             return self._watched(value) if value.base is not None and _is_mapped(value) else NotImplemented
         elif self._roots and str(kind.__module__).partition(".")[0] in _HOLD_PATHS and kind not in self.dispatch_table:
-            reduced = value.__reduce_ex__(5)
-            return reduced if type(reduced) is str else (reduced[0], *translated(reduced[1:3], self._as_path, 8), *reduced[3:])
+            return self._with_paths(value)
         return NotImplemented
 
     def _reduce_code(self, value: Any) -> Any:
@@ -181,6 +211,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value) is CachedFunction and (is_script(value.__module__) or "<locals>" in value.__qualname__):
             # It would be pickled by a name that the workers do not have.
             return cached, (value.__wrapped__, value.cache_parameters())
+        if getattr(value, "__code__", None) is _DISPATCHER and is_script(value.__module__):
+            return dispatching, (dict(value.registry),)
         if value.__module__ == "dask.array.core" and value.__qualname__ == "load_store_chunk":
             return imported, (store_chunk.__module__, store_chunk.__name__)
         reduced = super().reducer_override(value)
@@ -204,7 +236,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if getattr(sys.modules.get(module), "__dict__", None) is not function.__globals__:
             return reduced
         used, reduced[2][1]["__globals__"] = reduced[2][1]["__globals__"], {}
-        for name, value in used.items():
+        for name, value in {**used, **_found_at_run_time(function, names)}.items():
             self._reads[module, name] = self._reads.get((module, name), False) or _can_hold_state(value, names)
         self._assigns.update((module, name) for name in assigned)
         return make_function, *reduced[1:]
@@ -233,6 +265,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             raise UnpicklableError(
                 "UNPICKLABLE", f"{where} a future.", fix="Pass the future as an argument of the call, or use its result()."
             )
+        has_copy = hasattr(future, "add_dependent") and future.add_dependent()
+        if future.done() and not has_copy and not future.cancelled() and future.exception() is None:
+            # Like any other argument, the result is pickled before the program can change it.
+            return operator.getitem, ([future.result()], 0)
         self.futures.append(future)
         return result_of_future, (len(self.futures) - 1,)
 
@@ -251,8 +287,17 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                     return name
         return f"of type {type(value).__name__} in the arguments"
 
-    def _as_path(self, text: str) -> object:
-        return _Path(text) if text.startswith(self._roots) else text
+    def _with_paths(self, value: Any) -> Any:
+        is_file = type(value).__module__.startswith("fsspec")
+
+        def as_path(text: str) -> object:
+            if not text.startswith(self._roots) or not (is_file or self._translates_texts):
+                return text
+            (self._opened if is_file else self._texts).add(text)
+            return _Path(text)
+
+        reduced = value.__reduce_ex__(5)
+        return reduced if type(reduced) is str else (reduced[0], *translated(reduced[1:3], as_path, 8), *reduced[3:])
 
 
 def _parts_of(holder: Any) -> list[tuple[object, object]]:

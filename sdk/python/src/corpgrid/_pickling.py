@@ -68,7 +68,14 @@ class _Writes(list[Any]):
     write = list.append
 
 
-def _dump(values: list[Any], what: str, roots: tuple[str, ...], defined: Sequence[Key] = (), takes_futures: bool = False) -> Dump:
+def _dump(
+    values: list[Any],
+    what: str,
+    roots: tuple[str, ...],
+    defined: Sequence[Key] = (),
+    takes_futures: bool = False,
+    translates_texts: bool = True,
+) -> Dump:
     writes = _Writes()
     buffers: list[Piece] = []
 
@@ -78,13 +85,15 @@ def _dump(values: list[Any], what: str, roots: tuple[str, ...], defined: Sequenc
             buffers.append(view.obj if type(view.obj) is bytes and len(view.obj) == len(view) else view)
         return len(view) < _SHARED_BYTES
 
-    pickler = Pickler(writes, is_in_band, defined, roots)
+    pickler = Pickler(writes, is_in_band, defined, roots, translates_texts)
     pickler.futures = [] if takes_futures else None
     stream: list[Piece] = []
     for value in values:
         pickler.write(value, what)
         stream += _cut(writes)
         writes.clear()
+    if pickler.has_paths_as_data():
+        return _dump(values, what, roots, defined, takes_futures, False)
     return Dump(pickler, len(values), stream, buffers)
 
 

@@ -23,6 +23,10 @@ from ._worker.unpickling import CachedFunction
 
 Piece = bytes | memoryview
 
+_MAX_SEARCHED_BYTES = 2**20
+
+_first_sent: dict[Key, tuple[set[int], dict[Key, tuple[int | None, int | None]]]] = {}
+"""The ids of a global's objects, and its partners with the ids of both values. An id that was reused only adds a needless partner."""
 _last_pairs: tuple[object, list[tuple[Key, Key]]] = None, []
 
 
@@ -93,6 +97,23 @@ def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
     return last[1]
 
 
+def _partners_of(key: Key, dump: Dump) -> list[Key]:
+    """The globals that shared an object with this one when it was first sent. They travel with it, even if a call uses only one."""
+    if key not in _first_sent and _can_share(_value_of(key)):
+        memo = dump.pickler.memo.copy() if sum(map(len, dump.stream)) < _MAX_SEARCHED_BYTES else {}
+        objects = {each for each, (_, value) in memo.items() if type(value) is not str and _has_identity(value)}
+        partners = [(key[0], name) for name, value in list(vars(sys.modules[key[0]]).items()) if id(value) in objects and name[0] != "_"]
+        partners += [other for other, (others, _) in list(_first_sent.items()) if not objects.isdisjoint(others) and _id_of(other)]
+        _first_sent[key] = objects, {other: (_id_of(key), _id_of(other)) for other in partners if other != key}
+    known = _first_sent.get(key)
+    return [other for other, ids in known[1].items() if ids == (_id_of(key), _id_of(other))] if known else []
+
+
+def _id_of(key: Key) -> int | None:
+    namespace = getattr(sys.modules.get(key[0]), "__dict__", {})
+    return id(namespace[key[1]]) if key[1] in namespace else None
+
+
 class PlainFunction:
     """Tells whether the pickle of a function is still valid, if it uses nothing but such functions, modules and immutable values."""
 
@@ -129,7 +150,7 @@ def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -
             uses: Any = alone.pickler.uses()
             is_object = not is_atom(value) and not isinstance(value, type | types.FunctionType | CachedFunction)
             found[key] = Global(key, uses, origin_of(value) if is_object else None, alone)
-            waiting += uses.needs
+            waiting += (*uses.needs, *_partners_of(key, alone))
     groups: dict[Key, list[Key]] = {key: [key] for key in found}
 
     def merge(keys: Sequence[Key]) -> None:

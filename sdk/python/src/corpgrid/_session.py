@@ -35,6 +35,8 @@ _CHEAP_SECONDS = 0.005
 
 class Session:
     def __init__(self, connect: Callable[[], Connection], options: Options) -> None:
+        if options.pickle_initializer is not None:
+            options = dataclasses.replace(options, initializer=options.pickle_initializer())
         self.connection = connection = connect()
         self._options = options
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import os
 from pathlib import Path
 from typing import Any
@@ -73,6 +74,15 @@ def test_dask_computes_with_it_as_the_scheduler() -> None:
         np.testing.assert_allclose((array @ array.T).mean(axis=0).compute(scheduler=executor), (values @ values.T).mean(axis=0))
         frame = pd.DataFrame({"key": list("abab"), "value": range(4)})
         pd.testing.assert_frame_equal(executor.submit(lambda: frame.groupby("key").sum()).result(), frame.groupby("key").sum())
+
+
+def test_dask_names_the_clients_files_in_a_path_column(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for number in range(2):
+        Path(f"part{number}.csv").write_text(f"value\n{number}\n")
+    frame = importlib.import_module("dask.dataframe").read_csv("part*.csv", include_path_column=True)
+    with corpgrid.Executor(files=["part0.csv", "part1.csv"], **SMALL) as executor:
+        pd.testing.assert_frame_equal(frame.compute(scheduler=executor), frame.compute(scheduler="sync"))
 
 
 CELLS = [

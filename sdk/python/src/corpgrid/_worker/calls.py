@@ -180,7 +180,7 @@ class Runner:
         self._last = None
         function = load(pickled, files, results)
         # Only to save time: a second copy of such a function could not be told from the first.
-        if type(function) is types.FunctionType and "<" in function.__qualname__ and _has_no_state(function):
+        if not results and type(function) is types.FunctionType and "<" in function.__qualname__ and _has_no_state(function):
             self._last = pickled, function
         return function
 

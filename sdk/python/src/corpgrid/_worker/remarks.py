@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import pickle
 import random
@@ -13,7 +14,10 @@ from typing import Any, NamedTuple
 
 from .messages import Remark
 
-_MAX_WATCHED = 64
+_MAX_WATCHED = 4096
+
+SHARED_GENERATORS = (("random", "_inst"), ("numpy.random.mtrand", "_rand"))
+_RESTARTS = ("seed", "setstate")
 
 _remarks: list[Remark] = []
 
@@ -39,7 +43,13 @@ def is_generator(value: object) -> bool:
     kind, numpy = type(value), sys.modules.get("numpy.random")
     if issubclass(kind, random.Random):
         return not issubclass(kind, random.SystemRandom)
-    return kind is getattr(numpy, "Generator", None) or kind is getattr(numpy, "RandomState", None)
+    kinds = [getattr(numpy, name, None) for name in ("Generator", "RandomState", "SeedSequence", "BitGenerator")] if numpy else ()
+    return kind in kinds or (kind.__base__ in kinds and kind.__base__ is not None and kind.__module__.startswith("numpy."))
+
+
+def shared_generators() -> list[object]:
+    """The objects behind functions such as `random.gauss`."""
+    return [getattr(sys.modules.get(module), name, None) for module, name in SHARED_GENERATORS]
 
 
 def _state_of(value: Any) -> bytes:
@@ -49,27 +59,31 @@ def _state_of(value: Any) -> bytes:
         return pickle.dumps(value.getstate())
     if hasattr(value, "get_state"):
         return pickle.dumps(value.get_state(legacy=False))
-    return pickle.dumps((value.bit_generator.state, getattr(value.bit_generator._seed_seq, "n_children_spawned", 0)))
+    bits = getattr(value, "bit_generator", value)
+    return pickle.dumps((bits.state, getattr(getattr(bits, "_seed_seq", None), "n_children_spawned", 0)))
 
 
 def watch(value: Any, name: str) -> None:
     if id(value) in _watched or len(_watched) >= _MAX_WATCHED:
         return
+    # NumPy's generators contain each other, and the outermost is watched.
+    for part in ("_bit_generator", "_seed_seq"):
+        _forget(getattr(value, part, None))
     _watched[id(value)] = _Watched(value, name, _state_of(value), _owner)
     if isinstance(value, random.Random):
+        vars(value).update({method: functools.partial(_restart, value, method) for method in _RESTARTS})
 
-        def seed(*args: Any, **kwargs: Any) -> None:
-            """Its later numbers do not depend on the state with which it came."""
-            _forget(value)
-            value.seed(*args, **kwargs)
 
-        vars(value)["seed"] = seed
+def _restart(generator: random.Random, method: str, *args: Any, **kwargs: Any) -> None:
+    """Its later numbers do not depend on the state with which it came."""
+    _forget(generator)
+    getattr(generator, method)(*args, **kwargs)
 
 
 def _forget(value: Any) -> None:
     _watched.pop(id(value), None)
-    if isinstance(value, random.Random):
-        vars(value).pop("seed", None)
+    for method in _RESTARTS if isinstance(value, random.Random) else ():
+        vars(value).pop(method, None)
 
 
 def watched(name: str, create: Callable[..., Any], arguments: tuple[Any, ...], state: Any = None) -> Any:
@@ -116,7 +130,9 @@ def watch_generators_of(module: Any) -> None:
                 return [*(value.values() if type(value) is dict else value)][:_MAX_WATCHED]
             if getattr(type(value), "__module__", None) == module.__name__ or vars(value).get("__module__") == module.__name__:
                 return [*vars(value).values()]
-            return value.__defaults__ or ()
+            if hasattr(value, "__self__"):
+                return [] if any(value.__self__ is each for each in shared_generators()) else [value.__self__]
+            return [*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values()]
         return ()
 
     with owned_by(module):

@@ -3,9 +3,10 @@
 A variable is loaded when a call first needs it, and again when it is outdated:
 
 - The client has changed it, or a variable that it needs, directly or through others. A function then loses its cache and its defaults.
-- An outdated function can store something in it, which may depend on the old value.
+- An outdated function can store something in it, which may depend on the old value. So can a helper to which it passes several arguments,
+  as in `remember(key, compute)`.
 
-What the initializer has set stays. So does what a call has assigned, with a remark if it may be outdated.
+What the initializer or a call has set stays, with a remark if it may be outdated.
 """
 
 from __future__ import annotations
@@ -60,7 +61,8 @@ _bound: dict[Key, bytes] = {}
 """The origins in the user's modules that the script uses, with the digests that the client's objects had then."""
 _as_imported: dict[Key, bytes | None] = {}
 """The fingerprints of such modules' objects, before any call has changed them."""
-_initialized: set[Key] = set()
+_initialized: dict[Key, bool] = {}
+"""Whether the initializer has changed the client's object, instead of assigning another."""
 _initialized_attributes: dict[type, set[str]] = {}
 _current: list[Script] = []
 """Those that need no work."""
@@ -98,6 +100,22 @@ def definition(module: str, qualified: str) -> Any:
     return functools.reduce(getattr, path, _namespace(module)[name])
 
 
+def _is_cached(value: object) -> bool:
+    return type(value).__module__ == "functools" and hasattr(type(value), "cache_clear")
+
+
+def _takes_several(value: object) -> bool:
+    return type(value) is types.FunctionType and value.__code__.co_argcount - len(value.__defaults__ or ()) > 1
+
+
+def _state_of_function(value: Any) -> list[object]:
+    if type(value) is not types.FunctionType:
+        return []
+    cells = map(cloudpickle.cloudpickle._get_cell_contents, value.__closure__ or ())
+    parts = [*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values(), *vars(value).values(), *cells]
+    return [each for each in parts if not callable(each)]
+
+
 def outdate(changed: set[Key]) -> None:
     users: list[tuple[Key | Uses, Uses]] = [(key, held.variable.uses) for key, held in _held.items()]
     users += [(uses, uses) for uses in _callables]
@@ -105,10 +123,16 @@ def outdate(changed: set[Key]) -> None:
     while more := {user for user, uses in users if user not in found and not found.isdisjoint(uses.needs)}:
         found |= more
     _outdated.update(changed, (key for key in _held if key in found))
-    for uses in [uses for user, uses in users if user in found]:
+    callers = [uses for user, uses in users if user in found]
+    _outdated_assignments.update(key for uses in callers for key in uses.assigns if key not in changed and key[0] not in _imported)
+    for uses in callers:
         # A generator that started again would repeat its numbers.
         _outdated.update(key for key in uses.changes if not is_generator(_namespace(key[0]).get(key[1])))
-        _outdated_assignments.update(key for key in uses.assigns if key not in changed and key[0] not in _imported)
+        for key in [key for key in uses.needs if key in _held and key not in found and _takes_several(_held[key].value)]:
+            found.add(key)
+            callers.append(_held[key].variable.uses)
+            if any(not isinstance(each, _IMMUTABLE) and not is_generator(each) for each in _state_of_function(_held[key].value)):
+                _outdated.add(key)
     _current.clear()
 
 
@@ -127,7 +151,7 @@ def receive(script: Script, load: Callable[[Stream], Any]) -> None:
     if changed:
         outdate(changed)
     assigned = {key for uses in (script.uses, *(each.uses for each in variables)) for key in uses.assigns}
-    for key in (assigned & _outdated_assignments) - _initialized:
+    for key in (assigned & _outdated_assignments) - _initialized.keys():
         _outdated_assignments.remove(key)
         if _namespace(key[0]).get(key[1], _ABSENT) is not (_held[key].value if key in _held else _ABSENT):
             remark("kept", key[1])
@@ -164,7 +188,8 @@ def _assign(variable: Variable, value: Any, load: object, is_outdated: bool) -> 
     present = namespace.get(name, _ABSENT)
     is_assigned = present is not (held.value if held else _ABSENT) and not (held is None and name.startswith("__"))
     if key in _initialized:
-        pass
+        if _initialized[key] and held and held.variable.digest != variable.digest:
+            remark("initialized", name)
     elif not is_assigned:
         if held and not is_outdated and _fingerprint(present) != _fingerprint(value):
             remark("reloaded", name)
@@ -222,9 +247,9 @@ def _places() -> Iterator[tuple[tuple[Any, str], object, bytes | None]]:
             if (module, name) in _held and isinstance(value, type):
                 owners += [(value, attribute, each) for attribute, each in vars(value).items() if not attribute.startswith("__")]
             for owner, each_name, each in owners:
-                is_code = isinstance(each, (type, types.FunctionType, classmethod, staticmethod, property, *_IMMUTABLE))
-                is_code = is_code or hasattr(type(each), "cache_clear") or each_name == "__builtins__"
-                yield (owner, each_name), each, None if is_code else _fingerprint(each)
+                is_code = isinstance(each, (type, classmethod, staticmethod, property, *_IMMUTABLE))
+                state = _state_of_function(each) if type(each) is types.FunctionType else each
+                yield (owner, each_name), each, None if is_code or _is_cached(each) or each_name == "__builtins__" else _fingerprint(state)
 
 
 @contextlib.contextmanager
@@ -238,4 +263,4 @@ def initializing() -> Iterator[None]:
             if isinstance(owner, type):
                 _initialized_attributes.setdefault(owner, set()).add(name)
             else:
-                _initialized.add((owner, name))
+                _initialized[owner, name] = earlier is not None and earlier[0] is value

@@ -10,16 +10,16 @@ import functools
 import importlib
 import logging
 import sys
-import types
 import warnings
 from collections.abc import Iterator
 from typing import Any
 
 from . import script_state
+from .caches import clear_caches
 from .messages import IMPORTED, Change, LoggerSetting, OutputSetting, Settings, portable_filter
 from .objects import is_own_module
 from .remarks import watch_generators_of
-from .unpickling import CachedFunction, load_bytes
+from .unpickling import load_bytes
 
 _ABSENT = object()
 _IGNORE = ("ignore", None, Warning, None, 0)
@@ -73,7 +73,7 @@ class AppliedSettings:
                 self._change(change)
         if changed := {change.key[-1] for change in {*settings.changes} ^ {*before.changes}}:
             script_state.outdate({IMPORTED})
-            _clear_caches(changed)
+            clear_caches(changed)
         self._set_logging(before, settings)
         if settings.filters != before.filters:
             self._set_filters()
@@ -145,25 +145,6 @@ class AppliedSettings:
             logger.propagate, logger.disabled = each.propagates, each.is_disabled
             others = [handler for handler in logger.handlers if not isinstance(handler, _Output)]
             logger.handlers = [*others, *(_Output(logger, output) for output in each.outputs)]
-
-
-def _clear_caches(changed: set[str]) -> None:
-    """Of the cached functions in the user's modules that use one of these names, directly or through other functions."""
-
-    def names_in(code: types.CodeType) -> set[str]:
-        return set(code.co_names).union(*(names_in(each) for each in code.co_consts if type(each) is types.CodeType))
-
-    values = [each for name in filter(is_own_module, list(sys.modules)) for each in vars(sys.modules[name]).items()]
-    values += [each for _, kind in values if isinstance(kind, type) for each in vars(kind).items()]
-    cached = {id(value): value.__wrapped__ for _, value in values if type(value) is CachedFunction}
-    functions = [(name, value, cached.get(id(value), value)) for name, value in values]
-    users = [(name, value, names_in(inner.__code__)) for name, value, inner in functions if type(inner) is types.FunctionType]
-    while found := [user for user in users if not changed.isdisjoint(user[2])]:
-        users = [user for user in users if changed.isdisjoint(user[2])]
-        changed = {name for name, _, _ in found}
-        for _, value, _ in found:
-            if id(value) in cached:
-                value.cache_clear()
 
 
 def _category(module: str, name: str) -> Any:

@@ -24,6 +24,13 @@ def cached(function: Callable[..., object], parameters: dict[str, Any]) -> objec
     return functools.lru_cache(**parameters)(function)
 
 
+def dispatching(registry: dict[type, Callable[..., object]]) -> object:
+    function = functools.singledispatch(registry[object])
+    for kind, implementation in registry.items():
+        function.register(kind, implementation)
+    return function
+
+
 def imported(module: str, name: str) -> object:
     return getattr(importlib.import_module(module), name)
 
