@@ -13,9 +13,9 @@ import { GridError } from '#runtime/errors.ts';
 import { RECORD_BOUNDS } from '#store/attempt-reports.ts';
 import { DISPLACED } from '#store/history.ts';
 import { emptyTally } from '#store/job-tally.ts';
-import { JOBS_PER_TRANSACTION } from '#store/retention.ts';
 import type { JobRow } from '#store/rows.ts';
 
+import { createDeletionService } from './deletion-service.ts';
 import { checkTimeLimit, withChangedTimeLimit } from './time-limit.ts';
 import { describeJob } from './views/describe-job.ts';
 import { readJobFiles } from './views/job-files.ts';
@@ -39,7 +39,6 @@ import { ShardReports } from './views/shard-reports.ts';
 
 /** The timeout for a request to a job's actor. */
 const ASK = { timeoutMs: 10_000 };
-const DELETING_MS = 5_000;
 
 export interface JobServiceArgs {
   readonly services: Services;
@@ -98,6 +97,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     ...createOpenJobService(services, jobs, clock),
     ...createSubmissionService(services, jobs, placement, clock),
     ...createResultService(services, clock),
+    ...createDeletionService(store, feed, clock),
     files: async (id, tenant) => readJobFiles(objects, (await requireJob(store, id, tenant)).spec),
     async describe(id, tenant) {
       const job = await requireJob(store, id, tenant);
@@ -130,38 +130,6 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const { state } = await readShard(services, await requireJob(store, id, tenant), index);
       const fix = state === 'failed' ? `when the job has ended, \`corpgrid retry ${id} --failed\` runs it again` : 'choose a running shard';
       throw new GridError('CONFLICT', `shard ${index} is not running, so it cannot be restarted`, { fix });
-    },
-    async remove(id, tenant) {
-      const { state } = await requireJob(store, id, tenant);
-      if (!isFinal(state)) {
-        throw new GridError('CONFLICT', `job ${id} is ${state}: only finished jobs can be deleted`, { fix: 'cancel it first' });
-      }
-      const [gone] = await store.deleteJobs({ ids: [id] }, clock.wall());
-      if (gone !== undefined) return void feed.gone([id]);
-      const by = await store.neededBy(id);
-      if (by !== null && (await store.findJob(by))?.spec.retryOf === id) {
-        throw new GridError('CONFLICT', `job ${by} inherited results from job ${id}, and its receipts need them`, {
-          fix: `delete job ${by} first`,
-        });
-      }
-      if (by !== null) {
-        throw new GridError('CONFLICT', `job ${id} is needed by job ${by}, which has not finished`, {
-          fix: 'wait until that job has finished, or cancel it',
-        });
-      }
-      throw new GridError('CONFLICT', `another operation on job ${id} is in progress`, { fix: 'try again' });
-    },
-    async removeOld(which) {
-      let deleted = 0;
-      // The deletion of a retry frees the job before it, so a short batch is not the last.
-      for (const until = clock.now() + DELETING_MS; clock.now() < until;) {
-        const gone = await store.deleteJobs({ ...which, limit: JOBS_PER_TRANSACTION }, clock.wall());
-        // The deletion skips locked jobs, and the preview does not.
-        if (gone.length === 0 && (await store.previewDeletion(which)).jobs === 0) return { jobs: deleted, hasMore: false };
-        deleted += gone.length;
-        if (gone.length > 0) feed.gone(gone);
-      }
-      return { jobs: deleted, hasMore: true };
     },
     async summary(id, tenant) {
       await checkJobVisible(store, id, tenant);

@@ -19,8 +19,10 @@ export function coordinatorRoutes(app: FastifyInstance, serve: Serve, { cluster,
     if (isRemote(request.raw)) cluster?.contact.note();
     const reason = cluster?.standby ?? null;
     if (reason === null || !API.test(request.url) || routeOf(request)?.onStandby) return done();
-    // nginx avoids a server after a broken connection, but not after a 503, which a serving coordinator may send too.
-    if (isForwarded(request.ip, request.headers, trustedProxies)) return void reply.hijack().raw.destroy();
+    // nginx avoids a server after a broken connection, but not after a 503, which a serving coordinator may send too. It cannot repeat a
+    // request with a body, so that one gets the 503, on which a client tries its other addresses.
+    if (/^(GET|HEAD)$/.test(request.method) && isForwarded(request.ip, request.headers, trustedProxies))
+      return void reply.hijack().raw.destroy();
     // A load balancer chooses again for a new connection.
     void reply.headers({ [STANDBY_HEADER]: '1', connection: 'close' });
     done(new GridError('UNREACHABLE', reason, { fix: 'use another coordinator; `corpgrid doctor` says how to repair this one' }));

@@ -9,6 +9,7 @@ import { realHost } from '#runtime/host.ts';
 
 import { isRetryable, READ_ONLY } from './connection-errors.ts';
 import type { DatabaseLog } from './database-log.ts';
+import { liftTimeLimits } from './lift-time-limits.ts';
 import { checkDatabaseUrl, databaseName } from './database-url.ts';
 import { type ProgressOptions, logProgress } from './migration-progress.ts';
 import type { Database } from './open-database.ts';
@@ -248,6 +249,7 @@ function tryLocked<T>(orm: MikroORM, work: LockedWork<T>): Promise<T | null> {
       select pg_backend_pid() as pid where pg_try_advisory_xact_lock(${MIGRATION_LOCK.toString()}::bigint)
     `.execute(transaction);
     if (rows[0] === undefined) return null;
+    await liftTimeLimits(transaction);
     storageOf(orm).setMasterMigration(transaction);
     try {
       return await work(transaction, rows[0].pid);

@@ -50,7 +50,7 @@ export async function backUpGrid(options: BackupOptions): Promise<BackupReport |
     async function removeExpired(): Promise<void> {
       // This fails if the lock was lost with its connection.
       await connection.begin('read committed');
-      await expire(folder, signal);
+      await expire(folder, AbortSignal.any([connection.lost, ...(signal ? [signal] : [])]));
     }
     const report = await addBackup(connection, options, header, copies).catch(async (error: unknown) => {
       if (!isOutOfSpace(error) && !(error instanceof NoRoom)) throw error;

@@ -2,13 +2,16 @@ import { MikroORM } from '@mikro-orm/postgresql';
 import { Kysely, PostgresDialect, type PostgresPoolClient, type RawBuilder, sql } from 'kysely';
 import copyStreams, { type CopyToStreamQuery } from 'pg-copy-streams';
 
+import { liftTimeLimits } from '#runtime/database/lift-time-limits.ts';
 import { type ClientPool, requireScram } from '#runtime/database/require-scram.ts';
 
-import type { Database, Queryable } from '../postgres/transaction.ts';
+import type { Database } from '../postgres/transaction.ts';
 
 /** The only connection of an export or a backup, so that a small pool in front of PostgreSQL keeps one for the coordinator. */
 export interface DumpConnection {
   readonly db: Database;
+  /** Is aborted when the connection breaks, which releases its locks. */
+  readonly lost: AbortSignal;
   /**
    * Ends the present transaction and begins a read-only one. With `repeatable read` it has a snapshot.
    *
@@ -22,17 +25,9 @@ export interface DumpConnection {
 /** The part of `pg` that is used here. MikroORM exposes it without types. */
 interface PgClient {
   query(statement: string | CopyToStreamQuery, parameters?: readonly unknown[]): Promise<unknown>;
-  on(event: 'error', listener: () => void): void;
+  on(event: 'error', listener: (error: Error) => void): void;
   release(destroy: boolean): void;
   readonly connection: { readonly stream: { destroy(): void } };
-}
-
-/** Lifts the server's time limits for one transaction, which lasts as long as the grid is large. */
-export async function liftTimeLimits(tx: Queryable): Promise<void> {
-  await sql`
-    select set_config(name, '0', true) from pg_settings
-    where name in ('statement_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout')
-  `.execute(tx);
 }
 
 /** Connects to the database of `orm` outside its pool, whose pipelined connections cannot run COPY. `signal` ends the connection. */
@@ -56,12 +51,13 @@ export async function withDumpConnection<T>(
   const pool = (await driver.em.getConnection().getNativeClient()) as unknown as { connect(): Promise<PgClient> };
   const client = await pool.connect();
   // The running statement, or else the next one, reports a lost connection.
-  client.on('error', () => {});
+  const lost = new AbortController();
+  client.on('error', (error) => lost.abort(error));
   const disconnect = (): void => client.connection.stream.destroy();
   signal?.addEventListener('abort', disconnect);
   try {
     signal?.throwIfAborted();
-    return await use(connectionOf(client));
+    return await use(connectionOf(client, lost.signal));
   } catch (error) {
     signal?.throwIfAborted();
     throw error;
@@ -73,12 +69,13 @@ export async function withDumpConnection<T>(
   }
 }
 
-function connectionOf(client: PgClient): DumpConnection {
+function connectionOf(client: PgClient, lost: AbortSignal): DumpConnection {
   const held = { query: client.query.bind(client), release() {} } as unknown as PostgresPoolClient;
   const db = new Kysely<unknown>({ dialect: new PostgresDialect({ pool: { connect: async () => held, async end() {}, options: {} } }) });
   let isBegun = false;
   return {
     db,
+    lost,
     async begin(isolation, first = sql`select`) {
       // Compiling a query takes longer than it saves here, and parallel workers would take the cores of the grid's own queries.
       const results = (await client.query(`

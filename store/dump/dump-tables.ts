@@ -4,6 +4,7 @@ import { type RawBuilder, sql } from 'kysely';
 import { z } from 'zod';
 
 import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
+import { liftTimeLimits } from '#runtime/database/lift-time-limits.ts';
 import { parseInt8 } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -11,7 +12,7 @@ import { entities } from '../entities.ts';
 import { SINGLE_USER_TIME } from '../objects.ts';
 import { REFERENCED_OBJECTS } from '../postgres/objects.ts';
 import type { Database, Queryable } from '../postgres/transaction.ts';
-import { type DumpConnection, liftTimeLimits } from './dump-connection.ts';
+import type { DumpConnection } from './dump-connection.ts';
 import { parseLine, type DumpLine, type DumpWriter } from './dump-file.ts';
 
 /** Converts all tables and sequences to export lines and back. PostgreSQL itself formats and parses the rows, so no value is altered. */
@@ -100,20 +101,17 @@ export async function loadTables(db: Database, batches: AsyncIterable<readonly D
   // No retry on failure, because the lines can be read only once.
   return db.transaction().execute(async (tx) => {
     await liftTimeLimits(tx);
-    const suspended = await indexesAndTriggers(tx);
-    for (const { suspend } of suspended) await sql.raw(suspend).execute(tx);
-    const total = await loadRows(tx, batches, onTable);
-    for (const { resume } of suspended) await sql.raw(resume).execute(tx).catch(refuseDuplicates);
+    const resumptions: string[] = [];
+    const total = await loadRows(tx, batches, onTable, resumptions);
+    for (const resume of resumptions) await sql.raw(resume).execute(tx).catch(refuseDuplicates);
     return total;
   });
 }
 
 /** An index is built faster after its rows than with them. A trigger must not run, because the export has the rows that it writes. */
-async function indexesAndTriggers(tx: Queryable): Promise<{ suspend: string; resume: string }[]> {
+async function indexesAndTriggers(tx: Queryable, table: string): Promise<{ suspend: string; resume: string }[]> {
   const { rows } = await sql<{ suspend: string; resume: string }>`
-    with loaded as (
-      select oid from pg_class where relnamespace = 'public'::regnamespace and relkind = 'r' and relname not like 'mikro_orm_migrations%'
-    )
+    with loaded as (select quote_ident(${table})::regclass::oid)
     select format('drop index %s', indexrelid::regclass) as suspend, pg_get_indexdef(indexrelid) as resume
     from pg_index where indrelid in (table loaded) and indexrelid not in (select conindid from pg_constraint)
     union all select format('alter table %s drop constraint %I', conrelid::regclass, conname),
@@ -132,7 +130,13 @@ function refuseDuplicates(error: unknown): never {
   throw new GridError('BAD_EXPORT', `the export has a duplicate key: ${error.message}`, { fix: 'take another export', cause: error });
 }
 
-async function loadRows(tx: Database, batches: AsyncIterable<readonly DumpLine[]>, onTable: OnTable): Promise<number> {
+/** Adds the statements that restore indexes and triggers to `resumptions`. */
+async function loadRows(
+  tx: Database,
+  batches: AsyncIterable<readonly DumpLine[]>,
+  onTable: OnTable,
+  resumptions: string[],
+): Promise<number> {
   const known = new Set((await sequences(tx)).map(({ name }) => name));
   const tables = await tablesOf(tx);
   let table = '';
@@ -166,6 +170,10 @@ async function loadRows(tx: Database, batches: AsyncIterable<readonly DumpLine[]
         table = tableOf(json, tables);
         ofTable = 0;
         await sql`delete from ${sql.table(table)}`.execute(tx);
+        for (const { suspend, resume } of await indexesAndTriggers(tx, table)) {
+          await sql.raw(suspend).execute(tx);
+          resumptions.push(resume);
+        }
       } else if (kind === 'S') {
         await inserted;
         const { name, value } = parseLine(SequenceLine, json);

@@ -6,6 +6,7 @@ import path from 'node:path';
 import type { MikroORM } from '@mikro-orm/postgresql';
 
 import type { ObjectFault } from '#contract/api/upkeep/object-faults.ts';
+import { liftTimeLimits } from '#runtime/database/lift-time-limits.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isSha256 } from '#runtime/objects/objects.ts';
@@ -57,7 +58,10 @@ export async function importGrid(options: ImportOptions): Promise<ImportReport> 
     const last = header.schema.at(-1) ?? '';
     await orm.migrator.up({ to: last });
     const rows = await loadTables(orm.em.fork().getKysely<unknown>(), readBatches(file, signal, 'TRS'), onTable);
-    await orm.migrator.up();
+    await orm.em.getConnection().transactional(async (transaction) => {
+      await liftTimeLimits(transaction);
+      await orm.migrator.up({ transaction });
+    });
     // The coordinators of the exported grid may still run, and their leases may still be valid. They are no members of this grid.
     await orm.em.fork().nativeUpdate(ClusterNode, {}, { status: 'gone' });
     objects = await options.openObjects();

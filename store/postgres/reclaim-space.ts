@@ -60,13 +60,16 @@ export async function measureBloatedTables(db: Database, signal: AbortSignal): P
   return bloated;
 }
 
-/** Estimates the sizes of a table's copy. Rows and index entries have headers, and pages are not filled completely. */
+/** Estimates the sizes of a table's copy. Rows and index entries have headers, and pages are not filled completely. A GIN index has many entries for a row, and counts in full. */
 async function liveBytes(db: Database, table: string): Promise<{ heap: number; indexes: number }> {
   await sql`analyze ${sql.id(table)}`.execute(db);
   const { rows } = await sql<{ heap: number; indexes: number }>`
     select
       (select coalesce(1.1 * sum(pg_column_size(live.*) + 8), 0)::bigint from ${sql.id(table)} live) as heap,
-      coalesce(1.15 * sum(greatest(built.reltuples, 0) * (16 + key.width)), 0)::bigint as indexes
+      coalesce(sum(case
+        when relam = (select oid from pg_am where amname = 'btree') then 1.15 * greatest(built.reltuples, 0) * (16 + key.width)
+        else pg_relation_size(indexrelid)
+      end), 0)::bigint as indexes
     from pg_index join pg_class built on built.oid = indexrelid, lateral (
       select sum(coalesce(avg_width, 32)) as width
       from unnest(indkey::int2[]) number

@@ -77,6 +77,44 @@ describeRealGridUi('device pools', (ui) => {
     expect(await client.tenantStorage('default')).toMatchObject([{ quotaBytes: 2 ** 29, kinds: { uploads: 0 } }]);
   });
 
+  it('deletes old jobs after a preview, in the web UI and the CLI, and sets a retention period', { timeout: 120_000 }, async () => {
+    const { client, corpgrid } = ui.grid;
+    async function endedJob(): Promise<string> {
+      const id = crypto.randomUUID();
+      await client.post('/api/jobs', {
+        id,
+        spec: { version: 1, name: 'old', run: ['true'], shards: { count: 1 }, constraints: { os: ['win32'] } },
+      });
+      await client.control(id, 'cancel');
+      await expect.poll(async () => (await client.previewOldJobs({ olderThanSeconds: 2 })).jobs, { timeout: 30_000 }).toBe(1);
+      return id;
+    }
+    await endedJob();
+    const page = await ui.open('/settings?tab=storage');
+    await click(page, 'Preview');
+    await page.getByText('No job that can be deleted is that old.').waitFor();
+    await page.getByLabel('Ended more than').fill('0.00002');
+    await page.getByLabel('Whose jobs').selectOption('All jobs of default');
+    await click(page, 'Preview');
+    await page.getByRole('dialog', { name: 'Delete 1 job?' }).waitFor();
+    await click(page, 'Delete');
+    await page.getByRole('status').getByText('Deleted 1 job.').waitFor();
+    expect(await accessibilityViolations(page)).toEqual([]);
+
+    const id = await endedJob();
+    const old = ['delete', '--older-than', '1s'];
+    expect(await corpgrid(...old)).toMatchObject({ code: 2, stderr: expect.stringContaining('add --yes') });
+    expect((await corpgrid(...old, '--dry-run')).stdout).toContain('would delete 1 job of yours');
+    expect(JSON.parse((await corpgrid(...old, '--yes', '--json')).stdout)).toMatchObject({ dryRun: false, jobs: 1 });
+    await expect(client.get(`/api/jobs/${id}`)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+
+    await page.getByRole('tab', { name: 'Tenants' }).click();
+    await click(page, 'Edit default');
+    await page.getByLabel('Retention in days').fill('90');
+    await click(page, 'Save');
+    await page.getByRole('row', { name: /default.*90 d/ }).waitFor();
+  });
+
   it('sets and removes the limits of a pool, and refuses bad hours with an example', { timeout: 120_000 }, async () => {
     const { client } = ui.grid;
     await client.createPool({ name: 'office', tenants: ['*'] });

@@ -152,8 +152,6 @@ export function createSandboxPool({
     const overlay =
       !prefersCopies(shared, request.process) && (await hasOverlays()) ? await prepareOverlay(layers, sandbox.overlays?.owner) : undefined;
     const entries = overlay === undefined ? [...shared.entries.values()] : [];
-    const { network, sharedFolders } = request.process ?? {};
-    const access = { hasNetwork: network !== undefined, hosts: network?.hosts, sharedFolders };
     // Only builds have binds. What they make must also work on other machines.
     const seesMachine = request.process?.binds === undefined && root === undefined;
     const outer = request.process && outerTreesOf(request.process);
@@ -162,26 +160,18 @@ export function createSandboxPool({
       scheduler,
       parentFolder: trialFolder,
       ...boundsOf(request, limits),
-      ...access,
+      ...optionsOf(request),
       ...(seesMachine && { software: await listSoftware?.(), settings: await settings?.current() }),
       entries,
       overlay,
       outer,
       program,
-      hasChannel: request.process?.worker !== undefined,
-      binds: request.process?.binds,
-      isWatched: request.process?.record !== undefined,
-      exactCores: request.process?.exactCores,
-      randomIds: request.process?.randomIds,
-      homeFolder: (request.process?.session?.workspace ?? request.process?.server)?.home,
       checkpointFolder,
       gpus,
-      environment: request.process?.environment,
       root,
     });
-    const copied = overlay
-      ? undefined
-      : await room.reserve(shared).catch((error: unknown) => tree.close().then(() => Promise.reject(error)));
+    const closeAndThrow = (error: unknown): Promise<never> => tree.close().then(() => Promise.reject(error));
+    const copied = overlay ? undefined : await room.reserve(shared).catch(closeAndThrow);
     return { tree, shared, key, copied, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
 
@@ -233,6 +223,22 @@ export function createSandboxPool({
       await linkLayers.removeUnused();
     },
   };
+}
+
+/** The options that an attempt states itself. */
+function optionsOf({ process }: PreparedAttempt) {
+  return {
+    hasNetwork: process?.network !== undefined,
+    hosts: process?.network?.hosts,
+    sharedFolders: process?.sharedFolders,
+    hasChannel: process?.worker !== undefined,
+    binds: process?.binds,
+    isWatched: process?.record !== undefined,
+    exactCores: process?.exactCores,
+    randomIds: process?.randomIds,
+    homeFolder: (process?.session?.workspace ?? process?.server)?.home,
+    environment: process?.environment,
+  } satisfies Partial<TreeOptions>;
 }
 
 function boundsOf(

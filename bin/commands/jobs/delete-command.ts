@@ -48,7 +48,7 @@ async function deleteOld(olderThan: string, options: DeleteOptions): Promise<voi
   const found = `${words(preview.jobs)}, with about ${sizeText(preview.bytes)}`;
   if (dryRun || preview.jobs === 0) {
     if (options.json) return printJson({ dryRun, ...preview });
-    return print(preview.jobs === 0 ? `there are ${words(0)} and can be deleted` : `would delete ${found}`);
+    return print(preview.jobs === 0 ? `found ${words(0)} and can be deleted` : `would delete ${found}`);
   }
   if (!options.yes && !canAsk())
     throw new GridError('BAD_CONFIGURATION', `this would delete ${found}`, { fix: 'add --yes to delete them for good' });
@@ -57,5 +57,5 @@ async function deleteOld(olderThan: string, options: DeleteOptions): Promise<voi
   const jobs = await client.deleteOldJobs(order, (deleted) => note(`deleted ${deleted} of ${preview.jobs} jobs`));
   if (options.json) return printJson({ dryRun, ...preview, jobs });
   print(`deleted ${words(jobs)}`);
-  note(`their data leaves the disk with the next sweep; an admin can start one with \`${CLI} objects sweep\``);
+  note(`the data leaves the disk with the next sweep; an admin can start one with \`${CLI} objects sweep\``);
 }

@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process';
 
 import type { Capture } from '#contract/environments/capture.ts';
+import { groupBy } from '#contract/group-by.ts';
 
 import { listed } from '../pack/amounts.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
@@ -24,7 +25,7 @@ function withExtendedAttributes(locations: readonly string[]): string[] | undefi
 /** One note for each kind. `times` has the modification times of the files and folders, by their absolute paths. */
 export function lostAttributes(files: readonly FoundFile[], times: ReadonlyMap<string, number>, capture: Capture): string[] {
   const distinct = new Map(files.flatMap((file) => (file.inode === undefined ? [] : [[file.location, file]])));
-  const groups = Map.groupBy(distinct.values(), ({ inode, changedMs, size }) => `${inode} ${changedMs} ${size}`);
+  const groups = groupBy(distinct.values(), ({ inode, changedMs, size }) => `${inode} ${changedMs} ${size}`);
   const hardLinks = [...groups.values()].filter(({ length }) => length > 1).flatMap((group) => group.map(({ location }) => location));
   const attributed = withExtendedAttributes([...times.keys()]);
   const old = Array.from(times).flatMap(([location, ms]) => (ms < 0 ? location : []));

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +36,7 @@ class LocalGrid:
     def __init__(self, workers: int = 1, own_files: dict[str, Path] | None = None) -> None:
         self.own_files = own_files or {}
         self.downloaded = self.uploaded = 0
-        self.forge = lambda output: output
+        self.forge: Callable[[bytes], bytes] = lambda output: output
         self._folder = tempfile.TemporaryDirectory()
         self._count = workers
         self._objects: dict[str, bytes] = {}

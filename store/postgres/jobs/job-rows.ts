@@ -23,11 +23,13 @@ export function jobRowMethods(db: Database): Methods {
   return {
     findJob: (id) => findJob(db, id),
     async jobNames(ids, tenant) {
-      const { rows } = await sql<{ id: string; name: string }>`
-        select id, coalesce(outline ->> 'name', spec ->> 'name') as name from jobs
-        where id = any(${strings(ids.filter(isJobId))}::uuid[]) ${tenant === null ? sql`` : sql`and tenant = ${tenant}`}
+      // With a condition on the tenant, the planner may read all its jobs.
+      const { rows } = await sql<{ id: string; name: string; tenant: string }>`
+        select id, tenant, coalesce(outline ->> 'name', spec ->> 'name') as name from jobs
+        where id = any(${strings(ids.filter(isJobId))}::uuid[])
       `.execute(db);
-      return new Map(rows.filter(({ id }) => tenant === null || !isServerJob(id)).map(({ id, name }) => [id, name]));
+      const visible = rows.filter((job) => tenant === null || (job.tenant === tenant && !isServerJob(job.id)));
+      return new Map(visible.map(({ id, name }) => [id, name]));
     },
     async unfinishedJobs(partitions) {
       const { rows } = await sql<UnfinishedJob>`

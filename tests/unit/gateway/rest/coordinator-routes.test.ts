@@ -20,6 +20,7 @@ async function standbyTrusting(proxies: string): Promise<string> {
 it('a standby breaks the connection of an API request from a trusted proxy, so that nginx avoids it', async () => {
   const url = await standbyTrusting('127.0.0.1');
   await expect(fetch(`${url}/api/jobs`, FORWARDED)).rejects.toThrow('fetch failed');
+  expect((await fetch(`${url}/api/jobs`, { ...FORWARDED, method: 'POST' })).headers.has(STANDBY_HEADER)).toBe(true);
   expect(await (await fetch(`${url}/readyz`, FORWARDED)).text()).toBe('answered');
   expect((await fetch(`${url}/api/jobs`)).headers.has(STANDBY_HEADER), 'a client on the proxy’s machine').toBe(true);
 });

@@ -18,6 +18,7 @@
   let days = $state<number | null>(90);
   let whose = $state('');
   let freed = $state(0);
+  let deleted = $state(0);
   let status = $state('');
   let confirm: Confirm;
 
@@ -29,9 +30,10 @@
     const found = await http.previewOldJobs({ ...owners, olderThanSeconds: Math.ceil((days ?? 0) * 86_400) });
     if (found.jobs === 0) return void (status = 'No job that can be deleted is that old.');
     freed = found.bytes;
+    deleted = 0;
     confirm.ask(`Delete ${jobsText(found.jobs)}?`, async () => {
-      const jobs = await http.deleteOldJobs({ ...owners, finishedBefore: found.finishedBefore }, (some) => (status = `Deleted ${count(some)} of ${jobsText(found.jobs)}.`));
-      status = `Deleted ${jobsText(jobs)}. Their data leaves the disk with the next sweep.`;
+      const jobs = await http.deleteOldJobs({ ...owners, finishedBefore: found.finishedBefore }, (some) => (deleted = some));
+      status = `Deleted ${jobsText(jobs)}. The data leaves the disk with the next sweep.`;
       await ondeleted();
     });
   }
@@ -49,11 +51,12 @@
 
 <Confirm bind:this={confirm} confirm="Delete">
   <p>That frees about {bytes(freed)}. Their outputs, logs and receipts are deleted for good, also from devices.</p>
-  {#if status}<p>{status}</p>{/if}
+  {#if deleted > 0}<p>{count(deleted)} are deleted so far.</p>{/if}
 </Confirm>
 
 <style>
   .narrow {
     max-width: 360px;
+    margin-bottom: 12px;
   }
 </style>
