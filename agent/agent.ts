@@ -265,7 +265,7 @@ async function openCaches(
     now,
     admit: (bytes): Promise<void> => layers.makeRoom(bytes).then(() => cacheOptions.admit(bytes)),
   }).open();
-  const leftByEnvironments = async (): Promise<number> => environmentsDiskBytes - (await environments.bytes());
+  const leftByEnvironments = async (): Promise<number> => environments.maxBytes - (await environments.bytes());
   const layers = await new LayerCache({ folder: at(CACHE_FOLDERS.builds), maxBytes: leftByEnvironments, ...cacheOptions }).open();
   const bundles = new BundleCache({ folder: at(CACHE_FOLDERS.bundles), maxBytes: bundlesDiskBytes, ...cacheOptions });
   const jobData = await JobData.open({

@@ -54,7 +54,13 @@ export interface RunOptions {
 }
 
 /** The job of one replica, the port on which its command serves OpenAI's API, and how long it may start (900) and be idle (1,800). */
-export type ServerDefinition = JobDefinition & { readonly port: number; readonly startSeconds?: number; readonly idleSeconds?: number };
+export type ServerDefinition = JobDefinition & {
+  readonly port: number;
+  readonly startSeconds?: number;
+  readonly idleSeconds?: number;
+  /** Which model answers, if the server lists several. */
+  readonly serverModel?: string;
+};
 
 /** A client of one grid. It holds no connection open, so it needs no closing. Expected failures are `GridError`s. */
 export interface Client extends Fleet, Deployments {
@@ -341,12 +347,20 @@ function namingOption(error: unknown): unknown {
 async function serveModel(
   client: GridClient,
   name: string,
-  { port, startSeconds, idleSeconds, ...job }: ServerDefinition,
+  { port, startSeconds, idleSeconds, serverModel, ...job }: ServerDefinition,
   cwd: string,
 ): ReturnType<Client['models']['serve']> {
   const [{ packDefinition }, { uploadJobs }] = await Promise.all([import('./client/pack-job.ts'), import('./client/submit-job.ts')]);
   const packed = await packDefinition(job, cwd, randomUUID(), { variables: process.env });
   const [{ spec } = packed] = (await uploadJobs(client, [packed]).finally(() => packed.close())).jobs;
-  const model = await client.serveModel(name, { spec, port, startSeconds, idleSeconds, timeoutSeconds: job.limits?.timeoutSeconds });
-  return { ...model, warnings: warningsOf(packed) };
+  const model = await client.serveModel(name, {
+    spec,
+    port,
+    startSeconds,
+    idleSeconds,
+    serverModel,
+    timeoutSeconds: job.limits?.timeoutSeconds,
+  });
+  const { diskWarnings } = await import('./client/server-room.ts');
+  return { ...model, warnings: [...warningsOf(packed), ...diskWarnings(spec, await client.devices())] };
 }

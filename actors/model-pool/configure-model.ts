@@ -38,12 +38,18 @@ export async function configureModel(
   if (name === undefined)
     throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
   const stored = storedModels.find((row) => row.name === name);
-  const isServer = known.some((found) => found.model.name === name && found.isServer);
-  const ofCommand = (['contextSize', 'kvCache'] as const).find((key) => isServer && change[key] !== undefined);
+  const found = known.find(({ model }) => model.name === name);
+  const isServer = found?.isServer === true;
+  const takesContext = isServer && (found.isContextAssumed === true || found.settings?.serverContext !== undefined);
+  const ofCommand = (takesContext ? (['kvCache'] as const) : (['contextSize', 'kvCache'] as const)).find(
+    (key) => isServer && change[key] !== undefined,
+  );
   if (ofCommand !== undefined)
     throw new GridError('BAD_REQUEST', `the command of ${name} sets this`, { path: ofCommand, fix: 'run `corpgrid models serve` again' });
-  checkLoadSettings(name, stored, isServer ? { ...change, sequences: undefined } : change);
-  if (change.template != null && known.some(({ model }) => model.name === name && model.size === UPSTREAM_SIZE))
+  checkLoadSettings(name, stored, isServer ? { ...change, sequences: undefined, contextSize: undefined } : change);
+  if (change.kind != null && found !== undefined && found.model.size !== UPSTREAM_SIZE)
+    throw new GridError('BAD_REQUEST', `the file of ${name} determines its kind`, { path: 'kind', fix: 'leave out the kind' });
+  if (change.template != null && found?.model.size === UPSTREAM_SIZE)
     throw new GridError('BAD_REQUEST', `an upstream applies the chat template of ${name}`, {
       path: 'template',
       fix: 'set it on that server',
@@ -54,7 +60,7 @@ export async function configureModel(
   const settings = await refuseWhileUnavailable(() =>
     store.changeModelSettings(name, (all) => {
       checkAliases(name, change.aliases ?? [], served, all);
-      return changed(all.find((row) => row.name === name)?.settings ?? DEFAULT_SETTINGS, change);
+      return changed(all.find((row) => row.name === name)?.settings ?? DEFAULT_SETTINGS, change, isServer);
     }),
   );
   models.configured({ name, settings });
@@ -67,12 +73,12 @@ export async function configureModel(
   return { name, settings };
 }
 
-function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
+function changed(before: ModelSettings, change: SettingsChange, isServer: boolean): ModelSettings {
   const { sequences = before.sequences, kvCache = before.kvCache, aliases = before.aliases, keepLoaded = before.keepLoaded } = change;
   const minReplicas = change.minReplicas ?? minReplicasOf({ ...before, keepLoaded });
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
   const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], pools = before.pools ?? [], split = before.split } = change;
-  const { fallback = before.fallback, effort = before.effort } = change;
+  const { fallback = before.fallback, effort = before.effort, kind = before.kind, contextSize = before.serverContext } = change;
   const { template = before.template, templateVariables = before.templateVariables } = change;
   return {
     sequences,
@@ -82,6 +88,8 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
     ...(effort != null && { effort }),
     ...(templateVariables != null && { templateVariables }),
     ...(template != null && { template }),
+    ...(kind != null && { kind }),
+    ...(isServer && typeof contextSize === 'number' && { serverContext: contextSize }),
     aliases: [...new Set(aliases)],
     keepLoaded: minReplicas > 0,
     ...(minReplicas > 1 && { minReplicas }),

@@ -24,3 +24,8 @@ export class FoundModels {
     else this.#lately.set(name, { at, found });
   }
 }
+
+/** The model's context in tokens. Undefined if its server has not reported one, and nobody has set one. */
+export function knownContext({ model, isContextAssumed }: Pick<FoundModel, 'model' | 'isContextAssumed'>): number | undefined {
+  return isContextAssumed === true ? undefined : model.contextSize;
+}

@@ -4,6 +4,7 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
+import type { ServerTraits } from '#contract/inference/model-server.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
@@ -60,6 +61,8 @@ interface Entry {
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
   isOfferedWithSpaces?: boolean | undefined;
+  /** The model's server has reported no context. */
+  isContextAssumed?: true | undefined;
   /** The devices that offered the model with images, including those that have disconnected since. */
   readonly offering: Set<string>;
   /** The results of the last trial: the test requests that the pool runs after a load. */
@@ -155,9 +158,10 @@ export class ModelCatalog {
   served(server: ModelServerRow): void {
     const { model: name, sha256 } = server.order;
     const former = this.#pools.get(name);
-    if (former?.model.sha256 === sha256) return;
-    const entry = this.#open({ name, sha256, size: UPSTREAM_SIZE, contextSize: server.traits?.contextSize ?? UPSTREAM_CONTEXT }, null);
+    if (former?.model.sha256 === sha256) return former.server?.traits === undefined ? this.#setTraits(former, server.traits) : undefined;
+    const entry = this.#open({ name, sha256, size: UPSTREAM_SIZE, contextSize: UPSTREAM_CONTEXT }, null);
     Object.assign(entry, { server, createdAt: server.createdAt });
+    this.#setTraits(entry, server.traits);
     former?.ref.close({ successor: entry.ref });
     this.#offerAgain(name);
   }
@@ -168,6 +172,7 @@ export class ModelCatalog {
     else this.#settings.set(name, next);
     const entry = this.#pools.get(name);
     if (entry === undefined) return;
+    this.#setTraits(entry, entry.server?.traits);
     const isSameLoad = before.sequences === next.sequences && before.kvCache === next.kvCache && before.split === next.split;
     if (entry.stored !== null && !isSameLoad) this.#entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
     // New limits also apply to the completions that a replaced pool is finishing.
@@ -301,10 +306,12 @@ export class ModelCatalog {
         images,
         kind,
         keepsSpaces: withSpaces,
+        isContextAssumed,
         ...model
       } = offered;
       const entry = this.#entryOf(model);
       entry.kind ??= kind;
+      if (entry.model.contextSize === model.contextSize) entry.isContextAssumed = isContextAssumed;
       entry.isOfferedWithSpaces ??= withSpaces;
       if (images === true) entry.offering.add(offer.device);
       else entry.offering.delete(offer.device);
@@ -314,15 +321,26 @@ export class ModelCatalog {
 
   /** The replica of a removed or replaced server is no model. */
   #forwardReplica(offer: Offer, offered: OfferedModel): void {
-    const { name, sha256, contextSize, images = false } = offered;
+    const { name, sha256, contextSize, isContextAssumed, kind, images = false, replica } = offered;
     const entry = this.#pools.get(name);
     if (entry?.server?.order.sha256 !== sha256) return;
     entry.ref.offered(offerOf(offer, offered));
-    entry.server = { ...entry.server, traits: { contextSize, images } };
-    // The pool shares this object.
-    Object.assign(entry.model, { contextSize });
+    const traits = { contextSize, images, isContextAssumed, kind, choices: replica?.choices };
+    this.#setTraits(entry, traits);
     // After a failure, the next start stores them.
-    this.#context.pipe(this.#args.services.store.saveServerTraits(sha256, entry.server.traits), () => {});
+    this.#context.pipe(this.#args.services.store.saveServerTraits(sha256, traits), () => {});
+  }
+
+  /** The context that a server reports takes precedence over the one that an admin has set. */
+  #setTraits(entry: Entry, traits: ServerTraits | undefined): void {
+    if (entry.server === undefined) return;
+    const reported = traits?.isContextAssumed === true ? undefined : traits?.contextSize;
+    const contextSize = reported ?? this.settingsOf(entry.model.name).serverContext;
+    entry.server = { ...entry.server, ...(traits && { traits }) };
+    entry.kind = traits?.kind;
+    entry.isContextAssumed = contextSize === undefined || undefined;
+    // The pool shares this object.
+    Object.assign(entry.model, { contextSize: contextSize ?? UPSTREAM_CONTEXT });
   }
 
   /** The offers of all devices that have the model's file. */
@@ -349,12 +367,13 @@ export class ModelCatalog {
     const { ref, model, createdAt, stored: row, kind, offering, trial, server } = entry;
     const hosts = this.#hostsOf(entry);
     const settings = this.settingsOf(model.name);
-    const own = row === null ? kind : kindOf(row.header);
+    const own = row === null ? ((model.size === UPSTREAM_SIZE ? settings.kind : undefined) ?? kind) : kindOf(row.header);
     const traits = {
       agents: versionsOf(hosts, 'lacksChatRevision'),
       replyAgents: versionsOf(hosts, 'lacksReplyRevision'),
       keepsSpaces: keepsSpaces(entry),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
+      isContextAssumed: entry.isContextAssumed,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),

@@ -325,6 +325,7 @@ export interface OfferedModel extends ModelRow {
   readonly images?: boolean | undefined;
   readonly kind?: ModelKind | undefined;
   readonly keepsSpaces?: boolean | undefined;
+  readonly isContextAssumed?: true | undefined;
 }
 
 /** The devices that lack a feature, and the number of those that have it and may hold a model. */
@@ -348,6 +349,8 @@ export interface FoundModel {
   readonly replyAgents?: AgentVersions | undefined;
   /** Agents without `replyRevision` are known to keep the spaces of its text. */
   readonly keepsSpaces?: boolean | undefined;
+  /** The context in `model` is only a default; see `knownContext`. */
+  readonly isContextAssumed?: true | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;
   /** The architecture of a stored file. */

@@ -72,7 +72,10 @@ export const modelsRouterActor = defineActor({
         : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));
       const hasReadImages = [true, false].find((value) => same.some((one) => one.hasReadImages === value));
       const createdAt = Math.min(...same.map((one) => one.createdAt));
-      return { ...first, ...agentsOfAll(same), pool: entry.router, images, hasReadImages, createdAt };
+      // Only the coordinator of a server's device learns its context and kind at once.
+      const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
+      const traits = { model, isContextAssumed, kind: same.find((one) => one.kind)?.kind };
+      return { ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt };
     }
 
     function open(found: FoundModel): RouterEntry {

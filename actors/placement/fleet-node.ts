@@ -42,6 +42,7 @@ import {
   SHARED_MEMORY_LIMIT,
   WORKSPACES,
   MODEL_SERVERS,
+  SERVER_MODELS,
 } from '#contract/agent/protocol-level.ts';
 
 import { rankOf, type Demand, claimantOf } from './demand.ts';
@@ -94,6 +95,7 @@ export interface FleetNode {
   readonly runsCaptures?: boolean;
   readonly collectsOuterOutputs?: boolean;
   readonly runsServers?: boolean;
+  readonly choosesServerModels?: boolean;
   readonly runsSessions?: boolean;
   readonly savesWorkspaces?: boolean;
   readonly hasQueues: boolean;
@@ -180,6 +182,7 @@ export function fleetNode({
     sharesMemory: featuresOfLevel(c.level).includes(SHARED_MEMORY_LIMIT),
     displaces: featuresOfLevel(c.level).includes(DISPLACEMENTS),
     runsServers: featuresOfLevel(c.level).includes(MODEL_SERVERS),
+    choosesServerModels: featuresOfLevel(c.level).includes(SERVER_MODELS),
     runsSessions: featuresOfLevel(c.level).includes(SESSIONS),
     savesWorkspaces: featuresOfLevel(c.level).includes(WORKSPACES),
     runsCaptures: featuresOfLevel(c.level).includes(CAPTURES),

@@ -109,8 +109,10 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
 }
 
 /** A model server must also be where its model and its requests may be. */
-function serverBlock(node: FleetNode, { order, purpose: { scope, limits, device } }: NonNullable<Demand['server']>): DeviceReason | null {
-  if (node.runsServers !== true) return 'agentVersion';
+function serverBlock(node: FleetNode, { order, purpose }: NonNullable<Demand['server']>): DeviceReason | null {
+  const { scope, limits, device, avoided = [] } = purpose;
+  if (node.runsServers !== true || (order.serverModel !== undefined && node.choosesServerModels !== true)) return 'agentVersion';
+  if (avoided.includes(node.device)) return 'excluded';
   if (!node.kinds.includes('inference')) return 'kind';
   if (scope !== undefined && !mayHave(node.membership, scope)) return 'pool';
   const traits = { trusted: node.trusted, site: node.site, pools: node.membership.pools };

@@ -59,7 +59,10 @@ export async function withPreparedProcess<T>(
         layers,
         place.restoreSession ? { ...place, session: await place.restoreSession(layers) } : place,
       );
-      return wanted === undefined ? run(request) : withEnvironment(wanted, place, (environment) => run({ ...request, environment }));
+      const isOfServer = order.server !== undefined;
+      return wanted === undefined
+        ? run(request)
+        : withEnvironment({ ...wanted, isOfServer }, place, (environment) => run({ ...request, environment }));
     }
     // In the cache, the chunks of a large file set outlive the attempt.
     if (fileSet !== undefined && isListed(fileSet, place.transfer))
@@ -69,7 +72,7 @@ export async function withPreparedProcess<T>(
 }
 
 function withBundles<T>(
-  { bundles, fileTimes, worker }: ProcessSpec,
+  { bundles, fileTimes, worker, server }: ProcessSpec,
   { bundles: cache, transfer }: ProcessContext,
   use: (layers: readonly Layer[], times: JobTimes | undefined) => Promise<T>,
 ): Promise<T> {
@@ -81,7 +84,7 @@ function withBundles<T>(
       isOwn: n >= (worker?.sharedBundles ?? Infinity),
       timeOf: n < (fileTimes?.bundles ?? 0) ? times?.submitted : times?.received,
     });
-    const bodies = bundles.map(({ body, partList }) => ({ ...body, partList }));
+    const bodies = bundles.map(({ body, partList }) => ({ ...body, partList, isOfServer: server !== undefined }));
     // Only Linux has overlays.
     const stamp = (tree: Tree, n: number): string | undefined => (process.platform === 'linux' ? stampOf(layerOf(tree, n)) : undefined);
     return cache.with(bodies, transfer, (trees) => use(trees.map(layerOf), times), stamp);
@@ -89,7 +92,7 @@ function withBundles<T>(
 }
 
 function withEnvironment<T>(
-  order: EnvironmentOrder,
+  order: EnvironmentOrder & { readonly isOfServer?: boolean },
   { environments, bundles, buildCache, transfer }: ProcessContext,
   use: (environment: Environment) => Promise<T>,
 ): Promise<T> {

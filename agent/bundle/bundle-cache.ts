@@ -21,11 +21,12 @@ import { appendObject, downloadTo } from './fetch-object.ts';
 import { FileSnapshot } from './file-snapshot.ts';
 import { FolderWatch } from './folder-watch.ts';
 import { moveIntoEntry, KEPT, keptFile, readKeptObjects, writeChunkList } from './kept-object.ts';
+import { markForServer, serverBytesOf } from './server-mark.ts';
 import type { Transfer } from './transfer.ts';
 import { fetchPartList, offerParts, type PartBody, TreeAssembly } from './tree-assembly.ts';
 
 /** A file set, or the name of a tree whose parts `partList` lists. */
-export type BundleBody = Body & { readonly partList?: Body | undefined };
+export type BundleBody = Body & { readonly partList?: Body | undefined; readonly isOfServer?: boolean };
 
 export interface BundleCacheOptions {
   readonly folder: string;
@@ -72,9 +73,10 @@ export class BundleCache implements SharedCache {
     await this.#openOnce();
     const pins: Disposable[] = [];
     const stamped: BundleEntry[] = [];
-    const pinCopy = (body: Body, copy: number): BundleEntry => {
+    const pinCopy = (body: BundleBody, copy: number): BundleEntry => {
       const cached = this.#entryOf(`${body.sha256}-${body.size}${copy === 0 ? '' : `.${copy}`}`, body.size, 'tree');
       pins.push(this.#index.pin(cached.name));
+      cached.isOfServer ||= body.isOfServer === true;
       return cached;
     };
     const wanted = bodies.map((body) => ({ body, first: pinCopy(body, 0) }));
@@ -199,7 +201,8 @@ export class BundleCache implements SharedCache {
       if (size === undefined) await rm(path.join(folder, name), { recursive: true, force: true });
       else {
         const { mtimeMs } = await stat(path.join(folder, name));
-        this.#entryOf(name, Number(size), kept === undefined ? 'tree' : 'source', 'unchecked').usedAt = mtimeMs;
+        const cached = this.#entryOf(name, Number(size), kept === undefined ? 'tree' : 'source', 'unchecked');
+        Object.assign(cached, { usedAt: mtimeMs, isOfServer: (await serverBytesOf(path.join(folder, name))) !== undefined });
       }
     }
   }
@@ -242,6 +245,7 @@ export class BundleCache implements SharedCache {
       partList === undefined ? this.#fetch(cached, body, transfer) : this.#assemble(cached, { ...body, partList }, transfer, mayReplace),
     );
     if (partList !== undefined) evictOldest(this.#uses.add(use), MAX_REMEMBERED_USES);
+    if (body.isOfServer === true) await markForServer(this.#folderOf(cached), cached.size);
     const now = this.#options.now();
     if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
     cached.usedAt = now;
@@ -273,7 +277,7 @@ export class BundleCache implements SharedCache {
     const parts = await fetchPartList(body, body.partList, transfer);
     const hashes = new Set(parts.bodies.map(({ sha256 }) => sha256));
     const shared = (await this.#sourcesOf(scopeOf(transfer))).filter(({ part }) => part !== undefined && hashes.has(part.sha256));
-    const earlier = earlierVersionOf(shared.filter(({ cached }) => mayReplace && !this.#index.isPinned(cached.name)));
+    const earlier = earlierVersionOf(shared.filter(({ cached }) => mayReplace && !cached.isOfServer && !this.#index.isPinned(cached.name)));
     using assembly = new TreeAssembly(this.#folderOf(wanted), parts);
     const extract = async (missing: readonly PartBody[]): Promise<void> => {
       const sources = await this.#sourcesOf(scopeOf(transfer));
@@ -400,14 +404,15 @@ export class BundleCache implements SharedCache {
     await this.#trim([]);
   }
 
-  /** Evicts until the entries other than `exempt` fit the size of the cache. Absent ones need no room yet, unless `wanted`. */
+  /** Evicts until the entries other than `exempt` and those of servers fit the size of the cache. Absent ones need no room yet, unless `wanted`. */
   #trim(exempt: readonly BundleEntry[], wanted?: BundleEntry): Promise<boolean> {
-    const counts = (cached: BundleEntry): boolean => cached === wanted || (cached.state !== 'absent' && !exempt.includes(cached));
-    return this.#evictUntil(() => sizeOf([...this.#cached.values()].filter(counts)) <= this.#options.maxBytes, exempt);
+    const mayEvict = (cached: BundleEntry): boolean => !cached.isOfServer && !exempt.includes(cached);
+    const counts = (cached: BundleEntry): boolean => (cached === wanted || cached.state !== 'absent') && mayEvict(cached);
+    return this.#evictUntil(() => sizeOf([...this.#cached.values()].filter(counts)) <= this.#options.maxBytes, mayEvict);
   }
 
-  #evictUntil(fits: () => boolean | Promise<boolean>, exempt: readonly BundleEntry[] = []): Promise<boolean> {
-    const idle = (): BundleEntry[] => [...this.#cached.values()].filter((cached) => !exempt.includes(cached));
+  #evictUntil(fits: () => boolean | Promise<boolean>, mayEvict: (cached: BundleEntry) => boolean = () => true): Promise<boolean> {
+    const idle = (): BundleEntry[] => [...this.#cached.values()].filter(mayEvict);
     return evictUntilFits({ idle, fits, evict: (cached) => this.#evict(cached) });
   }
 

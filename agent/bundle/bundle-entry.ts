@@ -28,6 +28,8 @@ export interface BundleEntry {
   /** While the entry is `downloading`: the size of the files that it expects to take over from an earlier version. */
   unwrittenBytes?: number;
   usedAt: number;
+  /** See server-mark.ts. */
+  isOfServer?: boolean;
   /** One stamp for each current use that mounts the entry's files. A stamp identifies their modification times, and all are equal. */
   readonly mtimeStamps: string[];
   readonly watch: FolderWatch;

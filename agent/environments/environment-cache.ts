@@ -10,6 +10,7 @@ import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { FolderWatch } from '#agent/bundle/folder-watch.ts';
+import { markForServer, serverBytesOf } from '#agent/bundle/server-mark.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
@@ -55,6 +56,8 @@ export interface WantedEnvironment {
   /** Ends the wait for other installations. The archive's own reads end a download. */
   readonly signal?: AbortSignal | undefined;
   readonly pace?: Pace | undefined;
+  /** See server-mark.ts. */
+  readonly isOfServer?: boolean;
 }
 
 /** Runs tasks one at a time, in the order of their arrival. */
@@ -100,6 +103,8 @@ interface Tree {
   readonly folder: string;
   /** The disk space that the tree takes besides its files. */
   ownBytes: number;
+  /** Its size with its files, if a model server uses it. */
+  serverBytes?: number | undefined;
   standIn?: StandIn;
   /** Set if the installing attempt was stopped, so that the next one continues. A slow machine might otherwise never finish a tree. */
   progress?: TreeProgress | null;
@@ -109,6 +114,7 @@ interface Tree {
 
 interface Installed {
   readonly tree: Tree;
+  readonly bytes: number;
   readonly environment: Environment & { readonly snapshot: FileSnapshot };
 }
 
@@ -144,7 +150,7 @@ export class EnvironmentCache implements SharedCache {
         const folder = path.join(treesOf(store), name);
         const tree = { key, store, folder, ownBytes: Number(ownBytes), usedAt: (await stat(folder)).mtimeMs, watch: watchIn(folder) };
         await rm(partialOf(tree), { recursive: true, force: true });
-        this.#trees.add(tree);
+        this.#trees.add({ ...tree, serverBytes: await serverBytesOf(folder) });
       }
     }
     return this;
@@ -168,7 +174,16 @@ export class EnvironmentCache implements SharedCache {
     const key = cacheKeyOf(wanted.tenant, wanted.id);
     const store = this.#storeAt(cacheKeyOf(wanted.tenant, ''));
     using _pin = this.#index.pin(key);
-    return await use((await this.#load(wanted, key, store)).environment);
+    const { tree, bytes, environment } = await this.#load(wanted, key, store);
+    if (wanted.isOfServer === true) tree.serverBytes = bytes;
+    if (tree.serverBytes !== undefined) await markForServer(tree.folder, bytes).catch(() => undefined);
+    return await use(environment);
+  }
+
+  /** The size of the cache, plus that of the environments of model servers. */
+  get maxBytes(): number {
+    const ofServers = new Map(Array.from(this.#trees, ({ key, serverBytes = 0 }) => [key, serverBytes]));
+    return [...ofServers.values()].reduce((sum, bytes) => sum + bytes, this.#options.maxBytes);
   }
 
   async bytes(): Promise<number> {
@@ -265,7 +280,7 @@ export class EnvironmentCache implements SharedCache {
     return await this.#index.load(key, { signal }, () => store.installing.run(() => this.#install(wanted, key, store), signal));
   }
 
-  async #install({ id, archive, pace, signal }: WantedEnvironment, key: string, store: Store): Promise<Installed> {
+  async #install({ id, archive, pace, signal, isOfServer }: WantedEnvironment, key: string, store: Store): Promise<Installed> {
     const touched: string[] = [];
     using _operation = pace?.bulk.begin(pace, 'disk');
     await using eviction = evictionOf(pace, touched);
@@ -280,13 +295,14 @@ export class EnvironmentCache implements SharedCache {
       const [plan, intactRoot] = await Promise.all([thread.call('plan', head, id), this.#takeIntactRoot(store)]);
       const { description, ownBytes, fileBytes, packStarts } = plan;
       const { maxBytes } = this.#options;
-      if (ownBytes + fileBytes > maxBytes) {
-        throw new NoRoomError(
-          `the environment needs ${mib(ownBytes + fileBytes)}, and this machine's cache has ${mib(maxBytes)}: ${CACHE_SIZE_FIX}`,
-        );
+      const bytes = ownBytes + fileBytes;
+      const isExempt = isOfServer === true || [...this.#trees].some((each) => each.key === key && each.serverBytes !== undefined);
+      if (bytes > maxBytes && !isExempt) {
+        throw new NoRoomError(`the environment needs ${mib(bytes)}, and this machine's cache has ${mib(maxBytes)}: ${CACHE_SIZE_FIX}`);
       }
       const created = (await this.#findResumableTree(key)) ?? (await this.#newTree(key, store, ownBytes));
       const { folder, progress } = created;
+      if (isExempt) created.serverBytes = bytes;
       // This installation may store files that other stopped trees count as missing.
       for (const each of this.#trees) if (each.store === store) each.progress = null;
       const place = { store: filesOf(store), root: path.join(folder, 'root'), partial: partialOf(created) };
@@ -308,7 +324,7 @@ export class EnvironmentCache implements SharedCache {
         await pace?.bulk.untilAllowed(pace, signal);
       const packs = await thread.call('neededPacks');
       try {
-        await fetchPacks(archive, head, { packs, packStarts }, (pack, bytes) => thread.call('unpack', pack, bytes).then(evictPages));
+        await fetchPacks(archive, head, { packs, packStarts }, (pack, data) => thread.call('unpack', pack, data).then(evictPages));
       } catch (error) {
         if (signal?.aborted === true) tree.progress = await thread.call('progress');
         throw error;
@@ -322,7 +338,7 @@ export class EnvironmentCache implements SharedCache {
       const snapshot = await FileSnapshot.take(place.root, entries, { watches, onlyContents: true, verifiedMtimeMs: FILE_TIME * 1_000 });
       // On Windows a snapshot ignores change times.
       if (process.platform !== 'win32') store.latest = { root: place.root, snapshot };
-      return { tree, environment: { ...description, folder: root, store: store.folder, snapshot } };
+      return { tree, bytes, environment: { ...description, folder: root, store: store.folder, snapshot } };
     } catch (error) {
       if (tree?.progress) store.reservedBytes -= tree.progress.missingBytes;
       else if (tree !== undefined) store.isExact = false;
@@ -375,23 +391,36 @@ export class EnvironmentCache implements SharedCache {
 
   async #makeRoom(bytes: number, thread: DiskThread): Promise<void> {
     await this.#measure(thread);
-    let problem = '';
-    const fits = await evictUntilFits({
-      idle: () => this.#unusedTrees(),
-      fits: async () => (problem = await this.#shortage(bytes)) === '',
-      evict: (tree) => this.#evictUnused(tree, thread),
-    });
-    if (!fits) throw new NoRoomError(problem);
+    const free = async (shortage: () => string | Promise<string>, mayEvict: (tree: Tree) => boolean): Promise<void> => {
+      let problem = '';
+      const fits = await evictUntilFits({
+        idle: () => this.#unusedTrees().filter(mayEvict),
+        fits: async () => (problem = await shortage()) === '',
+        evict: (tree) => this.#evictUnused(tree, thread),
+      });
+      if (!fits) throw new NoRoomError(problem);
+    };
+    await free(
+      () => this.#cacheShortage(bytes),
+      ({ serverBytes }) => serverBytes === undefined,
+    );
+    await free(
+      () => this.#diskShortage(bytes),
+      () => true,
+    );
   }
 
-  /** Why `bytes` more do not fit; empty if they do. */
-  async #shortage(bytes: number): Promise<string> {
-    const { folder, maxBytes } = this.#options;
+  /** Why `bytes` more do not fit the cache; empty if they do. */
+  #cacheShortage(bytes: number): string {
     const { used, reserved } = this.#usage();
-    if (used + reserved + bytes > maxBytes) {
-      const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(maxBytes)}`;
-      return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${CACHE_SIZE_FIX}`;
-    }
+    if (used + reserved + bytes <= this.maxBytes) return '';
+    const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(this.#options.maxBytes)}`;
+    return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${CACHE_SIZE_FIX}`;
+  }
+
+  async #diskShortage(bytes: number): Promise<string> {
+    const { folder } = this.#options;
+    const { reserved } = this.#usage();
     const disk = await diskOf(folder);
     const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;
     return hasRoom(reserved + bytes, disk)

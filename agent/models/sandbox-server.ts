@@ -4,26 +4,31 @@ import type { RunningProcess } from '#agent/drivers/driver.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
 import { serveEngine } from '#agent/inference/http-engine/served-engine.ts';
+import { sharesContext } from '#agent/inference/upstream/shared-context.ts';
+import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
-import { UNKNOWN_TRAITS } from '#agent/inference/upstream/upstream-traits.ts';
-import { upstreamRequests } from '#agent/inference/upstream/upstream.ts';
+import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
+import { MAX_NAMED_MODELS } from '#contract/agent/upstream-report.ts';
 import type { ServerOrder } from '#contract/inference/model-server.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { messageOf } from '#runtime/errors.ts';
 
+import { CrashGuard } from './crash-guard.ts';
 import { termsOf, type UpstreamOffers } from './upstream-offers.ts';
 
 const POLL_MS = 200;
 /** The time in which a crashed server reports its own exit. The coordinator cancels the job of a withdrawn one after twice that. */
 const EXIT_MS = 1_500;
 const PROBE_TIMEOUT_MS = 30_000;
+const CHECK_TIMEOUT_MS = 5_000;
 /** Only the Host header comes from this URL. Every connection is made inside the sandbox. */
 const ORIGIN = 'http://localhost';
 
 export interface SandboxServerArgs {
   readonly job: string;
   readonly order: ServerOrder;
+  readonly command: readonly string[];
   readonly host: Host;
   readonly offers: UpstreamOffers | undefined;
   /** These end the attempt, with and without a failure. */
@@ -39,6 +44,8 @@ export interface SandboxServerArgs {
  */
 export class SandboxServer {
   readonly #args: SandboxServerArgs;
+  readonly #crashGuard: CrashGuard;
+  #root: HttpClient | undefined;
   #state: 'starting' | 'offered' | 'unloading' | 'withdrawn' = 'starting';
   #failing: Cancellable | undefined;
   #dispatcher: Dispatcher | undefined;
@@ -46,6 +53,9 @@ export class SandboxServer {
 
   constructor(args: SandboxServerArgs) {
     this.#args = args;
+    const { order, host, offers } = args;
+    const records = offers?.crashes ?? new Map();
+    this.#crashGuard = new CrashGuard({ server: order.sha256, clock: host.clock, records, checkServer: () => this.#check() });
   }
 
   started(process: RunningProcess): void {
@@ -56,36 +66,53 @@ export class SandboxServer {
   withdraw(haveProcessesEnded = false): void {
     this.#failing?.cancel();
     if (this.#state === 'withdrawn') return;
+    if (this.#state === 'offered' && haveProcessesEnded) this.#crashGuard.serverFailed('its server has stopped');
     if (this.#state !== 'starting') this.#args.offers?.set(this, []);
     if (this.#state === 'unloading' && !haveProcessesEnded) return;
     this.#state = 'withdrawn';
-    this.#onExit?.('its server has stopped');
-    void this.#dispatcher?.destroy();
+    // The crash guard first ends its requests, each with its own reason.
+    this.#args.host.scheduler.after(0, () => {
+      this.#onExit?.('its server has stopped');
+      void this.#dispatcher?.destroy();
+    });
   }
 
   #lose(reason: string): void {
     if (this.#state !== 'offered') return;
+    this.#crashGuard.serverFailed(reason);
     this.withdraw();
     this.#failing = this.#args.host.scheduler.after(EXIT_MS, () => this.#args.fail(reason));
   }
 
+  /** A server that takes long to answer may only be busy. */
+  async #check(): Promise<void> {
+    const signal = AbortSignal.timeout(CHECK_TIMEOUT_MS);
+    await (this.#root && checkHealth(this.#root, signal))?.catch((error: unknown) => {
+      if (!signal.aborted) this.#lose(`the server has failed (${messageOf(error).slice(0, 500)})`);
+    });
+  }
+
   async #offerWhenReady(process: RunningProcess): Promise<void> {
-    const { job, order, host, offers } = this.#args;
+    const { job, order, command, host, offers } = this.#args;
     const startedAt = host.clock.now();
     if (process.sandbox?.()?.isProxyPort?.(order.port) === true)
       throw new Error(`the sandbox uses port ${order.port} for its network access: let the server listen on another`);
     this.#dispatcher = await this.#connectTo(process);
     const root = createHttpClient(ORIGIN, undefined, this.#dispatcher);
+    this.#root = root;
     const http = createHttpClient(`${ORIGIN}/v1`, undefined, this.#dispatcher);
     for (;;) {
       const listed = await readModels(root, http).catch((error: unknown) => (error instanceof ServedError ? error : Promise.reject(error)));
       const startMs = host.clock.now() - startedAt;
       if (this.#state !== 'starting') return;
       if (Array.isArray(listed)) {
-        const model = listed.find(({ id }) => id === order.model) ?? listed[0];
-        const terms = termsOf(order.sha256, model ?? UNKNOWN_TRAITS);
+        const { model, choices } = chooseModel(listed, order);
+        const traits = model === undefined ? UNKNOWN_TRAITS : { ...model, sharesContext: sharesContext(model, command) };
+        const engine = this.#engineOf(root, http, model?.id ?? order.serverModel, traits);
         this.#state = 'offered';
-        return offers?.set(this, [{ name: order.model, ...terms, replica: { job, startMs }, engine: this.#engineOf(root, http, model) }]);
+        return offers?.set(this, [
+          { name: order.model, ...termsOf(order.sha256, traits), replica: { job, startMs, ...(choices && { choices }) }, engine },
+        ]);
       }
       if (listed.status === 401)
         throw new Error('the server asks for an API key: start it without one, because only the grid can reach it');
@@ -112,14 +139,16 @@ export class SandboxServer {
     });
   }
 
-  #engineOf(root: HttpClient, http: HttpClient, model: ListedModel | undefined): StartEngine {
+  #engineOf(root: HttpClient, http: HttpClient, model: string | undefined, traits: UpstreamTraits): StartEngine {
     const { host, release } = this.#args;
     const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
     const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {
         this.#onExit = onExit;
+        const requests = upstreamRequests({ host, ping, http, root, model, onStall: (reason) => this.#lose(reason) }, traits);
         return {
-          ...upstreamRequests({ host, ping, http, root, model: model?.id }, model ?? UNKNOWN_TRAITS),
+          ...requests,
+          ...this.#crashGuard.guard(requests),
           open: ({ contextSize }) => Promise.resolve({ memoryBytes: 0, contextSize }),
           close: (how) => {
             if (how === 'at once') this.#lose('the server has stopped answering');
@@ -131,6 +160,16 @@ export class SandboxServer {
       });
     return (events) => ({ ...start(events), isJob: true });
   }
+}
+
+/** `choices` are the ids of a server whose first model answers only because nobody has chosen. @throws Error if it lacks the chosen one */
+function chooseModel(listed: readonly ListedModel[], order: ServerOrder): { model: ListedModel | undefined; choices?: string[] } {
+  const named = listed.find(({ id }) => id === (order.serverModel ?? order.model));
+  if (named !== undefined || listed.length === 0) return { model: named };
+  const ids = listed.slice(0, MAX_NAMED_MODELS).map(({ id }) => id);
+  if (order.serverModel !== undefined)
+    throw new Error(`the server does not list the model ${order.serverModel}: give --model one of ${ids.join(', ').slice(0, 1_000)}`);
+  return { model: listed[0], ...(ids.length > 1 && { choices: ids }) };
 }
 
 /** Returns whether the server has a health route. @throws ServedError if it does not answer, or is unhealthy */

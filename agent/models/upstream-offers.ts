@@ -3,12 +3,14 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { MAX_OFFERED_MODELS, type UpstreamReport } from '#contract/agent/upstream-report.ts';
 import { UPSTREAM_CONTEXT, UPSTREAM_SEQUENCES, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
+import type { CrashRecords } from './crash-guard.ts';
 import type { OfferedUpstream } from './offered-model.ts';
 
 /** What an offer says about the model, with defaults for what its server does not report. */
 export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUpstream, 'name' | 'engine'> {
-  const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages } = traits;
-  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages };
+  const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages, modelKind: kind } = traits;
+  const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
+  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages, ...observed };
 }
 
 /** The models that this machine reaches over HTTP now. */
@@ -16,6 +18,8 @@ export class UpstreamOffers {
   /** Undefined until a server has been asked. */
   reports: UpstreamReport[] | undefined;
   onChange = (): void => {};
+  /** Outlives the replicas of the servers that the grid starts. */
+  readonly crashes: CrashRecords = new Map();
   readonly #byServer = new Map<string | object, readonly OfferedUpstream[]>();
 
   get all(): OfferedUpstream[] {

@@ -357,7 +357,8 @@ export class SessionAttempts {
       this.stop(fence);
     };
     const release = (): void => this.release(command, SERVER_UNLOADED);
-    return process?.server && new SandboxServer({ job, order: process.server, host: modelArgs.host, offers, fail, release });
+    const args = { job, command: process?.argv ?? [], host: modelArgs.host, offers, fail, release };
+    return process?.server && new SandboxServer({ ...args, order: process.server });
   }
 
   /** False if the agent is being stopped, in which case the same signal may have ended a program early (host-signal.ts). */

@@ -97,6 +97,9 @@ export const PROMPT_POOLS = 'prompt-pools';
 /** The agent understands a `CaptureIndex`, and `hasOuterOutputs` and `variables` of a `Capture`. */
 export const CHECKED_CAPTURES = 'checked-captures';
 
+/** The agent understands `serverModel` of a model server. */
+export const SERVER_MODELS = 'server-models';
+
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, 0.3.0 has 2, and 0.4.0 has 3. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -126,7 +129,7 @@ const LEVELS: readonly (readonly string[])[] = [
     MODEL_SERVERS,
     PROMPT_POOLS,
   ],
-  [CHECKED_CAPTURES],
+  [CHECKED_CAPTURES, SERVER_MODELS],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

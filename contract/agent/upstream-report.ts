@@ -1,17 +1,29 @@
 import { z } from 'zod';
 
+import { SERVER_KINDS } from '../inference/model-kind.ts';
 import { JobId, Label, Sha256 } from '../primitives.ts';
 
 export const MAX_OFFERED_MODELS = 256;
+export const MAX_NAMED_MODELS = 20;
 
 /** A model that an agent reaches over HTTP. Such models come and go while the agent runs, so its vitals list them. */
 export const UpstreamReport = z.object({
   name: Label,
   sha256: Sha256,
   contextSize: z.int().positive(),
+  /** The server reports no context, so `contextSize` is a default. Agents up to version 0.4.0 omit this field and the next. */
+  isContextAssumed: z.literal(true).optional(),
+  kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   sequences: z.int().min(1).max(4096),
   images: z.boolean(),
   /** For a server that the grid has started: its job, and how long its command took until it answered. */
-  replica: z.object({ job: JobId, startMs: z.number().nonnegative() }).optional(),
+  replica: z
+    .object({
+      job: JobId,
+      startMs: z.number().nonnegative(),
+      /** The server lists these models, and nobody has chosen one. The first answers. */
+      choices: z.array(z.string().max(200)).max(MAX_NAMED_MODELS).optional(),
+    })
+    .optional(),
 });
 export type UpstreamReport = z.infer<typeof UpstreamReport>;

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { Label, Sha256 } from '../primitives.ts';
+import type { ModelKind } from './model-kind.ts';
 import type { DeviceLimits } from './model-settings.ts';
 
 /** A model server is a command that the grid starts on demand. Each of its replicas is a job (docs/models/servers.md). */
@@ -25,6 +26,8 @@ export const ServerOrder = z.strictObject({
   port: z.int().min(1).max(65_535),
   /** How long the command may take until it answers. */
   startSeconds: z.int().min(1).max(86_400).default(900),
+  /** The id of the server's model that answers. Only for agents with the feature `server-models`. */
+  serverModel: z.string().min(1).max(200).optional(),
 });
 export type ServerOrder = z.infer<typeof ServerOrder>;
 
@@ -37,6 +40,17 @@ export interface ReplicaPurpose {
   /** The limits of the model. */
   readonly limits: DeviceLimits;
   readonly device?: string;
+  /** The machines on which the server has failed to start. */
+  readonly avoided?: readonly string[] | undefined;
+}
+
+/** What a server has last reported about its model. Version 0.4.0 stored only the first two fields. */
+export interface ServerTraits {
+  readonly contextSize: number;
+  readonly images: boolean;
+  readonly isContextAssumed?: true | undefined;
+  readonly kind?: ModelKind | undefined;
+  readonly choices?: readonly string[] | undefined;
 }
 
 export interface ServerJob {
@@ -50,7 +64,9 @@ export interface ServerFailure {
   /** Null if the job could not be submitted. */
   readonly job: string | null;
   readonly reason: string;
-  /** The last lines of the server's output. */
+  /** The machine, if the job has had one. */
+  readonly device?: string | undefined;
+  /** The last lines of the server's output, after the earlier ones that name an error. */
   readonly log: string;
   /** No request starts the server before this time, in ms since 1970. */
   readonly retryAt: number;
@@ -64,6 +80,8 @@ export interface ServerReport {
   readonly command?: string;
   readonly port?: number;
   readonly jobs?: readonly ServerJob[];
+  /** The server lists these models, and nobody has chosen one. The first answers. */
+  readonly choices?: readonly string[] | undefined;
   /** The last failure, until a replica becomes ready. */
   readonly failure?: ServerFailure | undefined;
 }
@@ -74,7 +92,8 @@ export function mergeServerReports(reports: readonly ServerReport[]): ServerRepo
   const jobs = [...new Map(all.map((job) => [job.id, job])).values()];
   const failure = reports.find((report) => report.failure)?.failure;
   const isNew = reports.every((report) => report.isNew) || undefined;
-  return reports[0] && { ...reports[0], state: serverStateOf(reports, failure), isNew, jobs, failure };
+  const choices = reports.find((report) => report.choices)?.choices;
+  return reports[0] && { ...reports[0], state: serverStateOf(reports, failure), isNew, jobs, choices, failure };
 }
 
 export function serverStateOf(jobs: readonly Pick<ServerReport, 'state'>[], failure: ServerFailure | undefined): ServerReport['state'] {

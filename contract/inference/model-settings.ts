@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { KV_CACHE_TYPES, type KvCacheType } from '../gguf/memory-estimate.ts';
+import type { ServerModelKind } from './model-kind.ts';
 import type { EffortLevel } from './reasoning-effort.ts';
 import { SamplingDefaults } from './sampling-defaults.ts';
 
@@ -55,6 +56,10 @@ export interface ModelSettings extends DeviceLimits {
   readonly templateVariables?: string | undefined;
   /** Replaces the chat template in the model's file. */
   readonly template?: string | undefined;
+  /** For the model of a server or an upstream. It replaces the kind that the agent has observed. */
+  readonly kind?: ServerModelKind | undefined;
+  /** For a model server that reports no context. */
+  readonly serverContext?: number | undefined;
   /** Further names of the model in requests. */
   readonly aliases: readonly string[];
   /** Whether one replica stays loaded while the model is idle. */

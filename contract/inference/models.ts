@@ -7,6 +7,7 @@ import { isRecord, parseJson } from '../json-value.ts';
 import { PoolNames } from '../pools/pool-names.ts';
 import { DeviceId, Label, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
+import { type ModelKind, SERVER_KINDS } from './model-kind.ts';
 import type { ServerReport } from './model-server.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
 import { EFFORT_LEVELS, EFFORT_VARIABLES } from './reasoning-effort.ts';
@@ -19,7 +20,7 @@ import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts
 
 /** The size that an agent reports for the model of an upstream, which has no file. */
 export const UPSTREAM_SIZE = 1;
-/** Listed for an upstream that has not reported its context. The upstream enforces its own limit. */
+/** Stands in for the context of an upstream that has not reported one. The upstream enforces its own limit. */
 export const UPSTREAM_CONTEXT = 32_768;
 /** The requests that a server gets at once unless it states a number. It queues those that it cannot run yet. */
 export const UPSTREAM_SEQUENCES = 256;
@@ -101,6 +102,8 @@ function areVariables(text: string): boolean {
 export const ConfigureModel = z.strictObject({
   /** `auto`: chosen again for the devices that are connected now. */
   contextSize: z.union([ContextSize, z.literal('auto')]).optional(),
+  /** Only for the model of a server or an upstream. */
+  kind: z.enum(SERVER_KINDS).nullish(),
   sequences: Sequences.nullish(),
   kvCache: KvCache.optional(),
   sampling: z
@@ -212,6 +215,10 @@ export interface ModelReport {
   readonly trial?: ModelTrial | null | undefined;
   /** The context of each completion, in tokens. `facts` has the length that the model was trained for. */
   readonly contextSize: number;
+  /** The model's server has reported no context, so `contextSize` is only a default. */
+  readonly isContextAssumed?: true | undefined;
+  /** For the model of a server or an upstream, if the agent has observed it or an admin has set it. */
+  readonly kind?: ModelKind | undefined;
   /** The estimated memory with this context and the usual number of sequences; null without facts. */
   readonly needsBytes: number | null;
   /** The estimated memory with one sequence, unless the settings fix their number. */

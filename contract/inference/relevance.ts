@@ -15,3 +15,9 @@ export function logitOf(relevance: number): number {
   const within = Math.min(Math.max(relevance, Number.MIN_VALUE), 1 - Number.EPSILON);
   return Math.log(within) - Math.log1p(-within);
 }
+
+/** The scores of one request, from 0 to 1. Some servers return logits, which shows as soon as one lies outside that range. */
+export function asRelevances(scores: readonly number[]): number[] {
+  const areLogits = scores.some((score) => score < 0 || score > 1);
+  return scores.map((score) => (areLogits ? relevanceOf(score, '') : score));
+}

@@ -11,7 +11,7 @@ const REFUSED = ['worker', 'open', 'publish', 'outputs', 'merge', 'checkpoint', 
 /** The body of `PUT /api/models/:name/server`. */
 export const ServeModel = z
   .strictObject({
-    ...ServerOrder.pick({ port: true, startSeconds: true }).shape,
+    ...ServerOrder.pick({ port: true, startSeconds: true, serverModel: true }).shape,
     /** The job of one replica. Its default time limit does not apply. */
     spec: JobSpec,
     /** How long a replica stays without requests. Default: 1,800. */

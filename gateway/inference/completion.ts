@@ -11,13 +11,14 @@ import { withChatSettings } from './chat-settings.ts';
 import type { Completion, Dialect, WholeCompletion } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
 import { fallbackFor } from './fallback.ts';
-import { fitConversation } from './fit-conversation.ts';
+import { fitConversation, startShortenedReply } from './fit-conversation.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
 import { ignoredHeader, SCHEMA_HEADER } from './ignored-header.ts';
 import { withPlainImages } from './image-conversion/plain-images.ts';
 import {
   admitAndParse,
   admitToModel,
+  checkServerKind,
   type EndpointCall,
   findModel,
   type InferenceContext,
@@ -112,6 +113,7 @@ async function accept<Parsed extends WholeCompletion>(
   const { completion, known, defaults, givenFields, call, isFallback } = await admitAndParse(context, asked, () =>
     parseForModel(context, dialect, asked),
   );
+  if (known !== null) checkServerKind(known, 'text');
   const withSettings = completion.requests.map((request) => withChatSettings(request, known));
   const fitting =
     completion.dropsOldMessages === true && known !== null
@@ -163,7 +165,8 @@ async function accept<Parsed extends WholeCompletion>(
     formatError: (error) => dialect.formatError(error, call.requestId),
     start(sink, resumeState) {
       const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState, downgraded };
-      const started = scoring === undefined ? startReply(args, options) : startScoredReply(args, options, scoring);
+      const startPlain = completion.dropsOldMessages === true && givenFields ? startShortenedReply : startReply;
+      const started = scoring === undefined ? startPlain(args, options) : startScoredReply(args, options, scoring);
       void started.over.then(({ usage }) => admitted.settle(usage.promptTokens + usage.completionTokens));
       return started;
     },

@@ -8,12 +8,12 @@ import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 /** No replica of the model can serve the request; the client has to change it. */
 export class ModelRefused extends GridError {
   readonly failure: WorkFailure;
-  /** The model's context, in tokens. */
-  readonly contextSize: number;
+  /** The model's context in tokens, if it is known. */
+  readonly contextSize: number | undefined;
   /** The request has a list of inputs that are read one by one, and `failure.reason` names the one at fault. */
   readonly isList: boolean;
 
-  constructor(failure: WorkFailure, contextSize: number, isList = false) {
+  constructor(failure: WorkFailure, contextSize: number | undefined, isList = false) {
     super('BAD_REQUEST', failure.reason);
     this.failure = failure;
     this.contextSize = contextSize;

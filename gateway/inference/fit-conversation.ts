@@ -1,9 +1,12 @@
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { imagesOf, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
+import type { GatewayArgs } from '../context.ts';
+import { ModelRefused } from './errors.ts';
 import type { EndpointCall, InferenceContext } from './intake.ts';
+import { type Reply, type ReplyOptions, startReply } from './reply.ts';
 import { promptTask, startTask } from './task.ts';
 
 /** The largest share of the context that is kept free for the reply. */
@@ -14,18 +17,19 @@ const USUAL_TOKEN_BYTES = 4;
 
 /**
  * Drops the oldest messages of a conversation until it leaves room for a reply. System messages and the last message of the user always stay. A
- * conversation whose tokens cannot be counted is returned as it is. So is one for an upstream, whose listed context may be a guess.
+ * conversation whose tokens cannot be counted is returned as it is, and so is one for a model whose context is unknown.
  *
  * @throws RateLimited
  */
 export async function fitConversation(
   context: InferenceContext,
   call: EndpointCall,
-  { model }: FoundModel,
+  found: FoundModel,
   request: GenerationRequest,
 ): Promise<GenerationRequest> {
-  if (model.size === UPSTREAM_SIZE) return request;
-  const limit = model.contextSize - Math.min(request.sampling.maxTokens, Math.floor(model.contextSize * REPLY_SHARE));
+  const contextSize = knownContext(found);
+  if (contextSize === undefined) return request;
+  const limit = contextSize - Math.min(request.sampling.maxTokens, Math.floor(contextSize * REPLY_SHARE));
   const all = request.messages ?? [];
   let fitted = request;
   let start = 0;
@@ -36,7 +40,7 @@ export async function fitConversation(
     const imageTokens = imagesOf(fitted).length * USUAL_IMAGE_TOKENS;
     // A token has at least one byte, so a short conversation needs no count.
     if (bytes + imageTokens <= limit || exchangeStarts(messages).length === 0) break;
-    const tokens = await countTokens(context, call, model.name, fitted);
+    const tokens = await countTokens(context, call, found.model.name, fitted);
     if (tokens === undefined || tokens + imageTokens <= limit) break;
     const tokensOf = (message: ChatMessage): number =>
       (bytesOf(message) * tokens) / bytes + (message.images?.length ?? 0) * USUAL_IMAGE_TOKENS;
@@ -45,9 +49,36 @@ export async function fitConversation(
     stable ??= stableStarts(all, 1 - excess / exchangeTokens);
     const first = firstFitting(all, start, excess, tokensOf);
     start = stable.find((at) => at >= first) ?? first;
-    fitted = { ...request, messages: all.filter(({ role }, at) => role === 'system' || at >= start) };
+    fitted = startingAt(request, start);
   }
   return fitted;
+}
+
+/** For a server that cannot count tokens: each time that it refuses the conversation as too long, the oldest quarter is dropped. */
+export function startShortenedReply(args: Pick<GatewayArgs, 'generate' | 'randomId'>, options: ReplyOptions): Reply {
+  let running = startReply(args, options);
+  let isCancelled = false;
+  const over = running.over.then((end) => {
+    const isTooLong = !end.ok && end.error instanceof ModelRefused && end.error.failure.code === 'CONTEXT_LENGTH';
+    const [request] = options.requests;
+    const messages = request?.messages ?? [];
+    if (!isTooLong || isCancelled || request === undefined || exchangeStarts(messages).length === 0) return end;
+    const bytes = messages.reduce((sum, message) => sum + (message.role === 'system' ? 0 : bytesOf(message)), 0);
+    const shorter = startingAt(request, firstFitting(messages, 0, bytes * REPLY_SHARE, bytesOf));
+    running = startShortenedReply(args, { ...options, requests: [shorter], answers: options.answers.map(() => args.randomId()) });
+    return running.over;
+  });
+  return {
+    over,
+    cancel() {
+      isCancelled = true;
+      running.cancel();
+    },
+  };
+}
+
+function startingAt(request: GenerationRequest, start: number): GenerationRequest {
+  return { ...request, messages: request.messages?.filter(({ role }, at) => role === 'system' || at >= start) };
 }
 
 function bytesOf({ images: _images, ...message }: ChatMessage): number {

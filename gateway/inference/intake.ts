@@ -4,11 +4,13 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
+import { generatesText } from '#contract/inference/model-kind.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { AdmissionControl, Admitted } from './admission.ts';
-import { modelNotFound } from './errors.ts';
+import { ModelRefused, modelNotFound } from './errors.ts';
 import { isSameName, mayCall, otherSpelling, withAliases } from './model-names.ts';
 
 /** Rate limits assume at most this many output tokens until the real count is known. */
@@ -88,6 +90,17 @@ export async function admitToModel(
   }
   const admitted = await context.admission.admit(by, () => estimateTokens(body, images, outputTokens), 0);
   return { found, admitted };
+}
+
+/**
+ * Refuses what a server of another kind would answer with nonsense. Whether a chat model embeds is left to its server.
+ *
+ * @throws ModelRefused
+ */
+export function checkServerKind({ model, kind }: FoundModel, wanted: 'text' | 'embeddings'): void {
+  if (model.size !== UPSTREAM_SIZE || (wanted === 'text' ? generatesText(kind) : kind !== 'rerank')) return;
+  const reason = `its kind is ${kind}, so it gives no ${wanted}; send the request to /v1/${kind}, or choose another model`;
+  throw new ModelRefused({ code: 'PROMPT', reason, promptTokens: 0 }, undefined);
 }
 
 /** @throws GridError NOT_FOUND, also for a model outside the key's scopes */

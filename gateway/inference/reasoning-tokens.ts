@@ -11,6 +11,11 @@ export class ReasoningTokens {
   #characters = 0;
   #reasoning = 0;
 
+  /** Whether the text so far ends inside the reasoning. */
+  get isOpen(): boolean {
+    return this.#splitter.thinking;
+  }
+
   add(text: string, tokens: number): void {
     this.#reported ||= tokens > 0;
     this.#characters += text.length;

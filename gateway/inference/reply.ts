@@ -1,6 +1,7 @@
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
 import type { WorkFailure } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
@@ -57,6 +58,8 @@ export interface OpenReplyOptions {
   /** The number of choices per prompt. Their prompt tokens count once. */
   readonly n: number;
   readonly sink: ReplySink;
+  /** The texts mark their reasoning. A choice that ends inside it has no answer, and is reported as incomplete. */
+  readonly marksReasoning?: boolean;
   /** Creates the error for a request that the model refuses. */
   readonly refused: (why: WorkFailure) => Error;
 }
@@ -79,7 +82,7 @@ export interface ReplyOptions extends Pick<GenerationSink, 'downgraded'> {
   readonly resumeState?: ((index: number) => string) | undefined;
 }
 
-export function openReply({ choices, n, sink, refused }: OpenReplyOptions): OpenReply {
+export function openReply({ choices, n, sink, marksReasoning = false, refused }: OpenReplyOptions): OpenReply {
   const { promise, resolve } = Promise.withResolvers<ReplyEnd>();
   const refs: GenerationRef[] = [];
   const prompts: ReplyUsage[] = [];
@@ -127,7 +130,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
     // A choice that was cancelled in the queue has no prompt tokens, so a later choice may set them.
     if ((prompts[prompt]?.promptTokens ?? 0) === 0) prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
     if (result.finish === 'cancelled') return fail(requestCancelled());
-    if (failure === null) sink.finished(index, result.finish);
+    if (failure === null) sink.finished(index, marksReasoning && reasoning.isOpen ? 'length' : result.finish);
     onChoiceEnded();
   }
 
@@ -160,8 +163,9 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
 /** Starts every choice of a reply as a generation of its own. */
 export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options: ReplyOptions): Reply {
   const { by, found, requests, n, sink, answers, resumeState } = options;
-  const refused = (why: WorkFailure): Error => new ModelRefused(why, found.model.contextSize);
-  const reply = openReply({ choices: requests.length * n, n, sink, refused });
+  const refused = (why: WorkFailure): Error => new ModelRefused(why, knownContext(found));
+  const marksReasoning = requests.some(({ thinking }) => thinking !== undefined);
+  const reply = openReply({ choices: requests.length * n, n, sink, marksReasoning, refused });
   requests.forEach((asked, prompt) => {
     const { request: adapted, lastResorts, isDowngraded } = forAgents(asked, found, options.quorum);
     if (isDowngraded) options.downgraded?.({ request: adapted });

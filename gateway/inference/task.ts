@@ -1,4 +1,5 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import { type GenerationRequest, promptForm } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
@@ -6,7 +7,7 @@ import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
 import type { Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
-import { admitToModel, type EndpointCall, type InferenceContext } from './intake.ts';
+import { admitToModel, checkServerKind, type EndpointCall, type InferenceContext, requireModel } from './intake.ts';
 import { EXACT_TEXT, losingSpaces } from './older-agents.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
 
@@ -34,7 +35,9 @@ export function promptTask(request: GenerationRequest): ModelTask {
 
 /** @throws as `admitToModel` */
 export async function startTask(context: InferenceContext, call: EndpointCall, task: Task): Promise<Whole> {
-  const { found, admitted } = await admitToModel(context, call, task.model, 0);
+  const named = await requireModel(context, call.by, task.model);
+  if (task.task.kind === 'embedding') checkServerKind(named, 'embeddings');
+  const { found, admitted } = await admitToModel(context, call, named, 0);
   const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
   const headers = { ...admitted.headers, ...ignoredHeader(task.ignored) };
   const lastResorts = task.task.kind === 'detokenize' ? losingSpaces(found) : [];
@@ -72,7 +75,7 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
         resolve(finish === 'cancelled' ? { error: requestCancelled() } : { promptTokens });
       },
       failed: fail,
-      refused: (why) => fail(new ModelRefused(why, found.model.contextSize, true)),
+      refused: (why) => fail(new ModelRefused(why, knownContext(found), true)),
     },
   });
   return {

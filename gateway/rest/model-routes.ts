@@ -7,7 +7,7 @@ import { previewSplit } from '#actors/model-pool/split/preview-split.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
-import type { ModelReport } from '#contract/inference/models.ts';
+import { type ModelReport, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -107,10 +107,14 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
     const isSplit = ({ stored, fitsOn, settings }: PoolReport): boolean =>
       stored !== null && (fitsOn.length === 0 || settings?.split !== undefined);
     const machines = reports.some(isSplit) ? await models.machines(undefined, SLOW_ASK) : [];
+    const found = reports.some(({ model }) => model.size === UPSTREAM_SIZE) ? await models.names(undefined, SLOW_ASK) : [];
+    const relayed = new Map(found.flatMap((one) => (one.model.size === UPSTREAM_SIZE ? [[one.model.name, one]] : [])));
     return reports.map((report) => {
       const { model, stored, settings = DEFAULT_SETTINGS } = report;
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
-      return { ...modelReport(report), ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };
+      const known = relayed.get(model.name);
+      const traits = known && { kind: known.kind, contextSize: known.model.contextSize, isContextAssumed: known.isContextAssumed };
+      return { ...modelReport(report), ...traits, ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };
     });
   }
 

@@ -20,11 +20,17 @@ export async function saveServer(
   by: Principal,
 ): Promise<void> {
   const { store } = services;
-  const { port, startSeconds, idleSeconds, spec: given } = wanted;
+  const { port, startSeconds, idleSeconds, serverModel, spec: given } = wanted;
   const { tenant = by.tenant, limits } = given;
   const { timeoutSeconds = limits.timeoutSeconds === RUN_LIMITS.timeoutSeconds ? NO_TIME_LIMIT : limits.timeoutSeconds } = wanted;
   const spec = { ...given, name, maxFailures: 1, limits: { ...limits, timeoutSeconds } };
-  const order = { model: name, port, startSeconds, sha256: sha256Hex(Buffer.from(randomId())) };
+  const order = {
+    model: name,
+    port,
+    startSeconds,
+    ...(serverModel !== undefined && { serverModel }),
+    sha256: sha256Hex(Buffer.from(randomId())),
+  };
   const createdAt = host.clock.wall();
   await checkPools(store, tenant, spec.constraints?.pools);
   await checkLocalSandbox(services, { ...spec, server: { order, purpose: { claimant: 'job', limits: {} } } });
@@ -34,8 +40,10 @@ export async function saveServer(
   if (aliased !== undefined)
     throw new GridError('CONFLICT', `${name} is an alias of ${aliased.name}`, { path: 'name', fix: 'choose another name' });
   const definition: unknown = JSON.parse(JSON.stringify([spec, tenant, by.keyId, port, startSeconds, idleSeconds]));
-  const same = (await store.listModelServers()).find((row) =>
-    isDeepStrictEqual([row.spec, row.tenant, row.keyId, row.order.port, row.order.startSeconds, row.idleSeconds ?? null], definition),
+  const same = (await store.listModelServers()).find(
+    (row) =>
+      row.order.serverModel === serverModel &&
+      isDeepStrictEqual([row.spec, row.tenant, row.keyId, row.order.port, row.order.startSeconds, row.idleSeconds ?? null], definition),
   );
   const server = same ?? { order, idleSeconds, spec, tenant, keyId: by.keyId, createdAt };
   if (!(await store.saveModelServer(server))) {

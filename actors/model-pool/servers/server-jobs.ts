@@ -8,10 +8,11 @@ import { BUSY_REASONS } from '#contract/jobs/why-pending.ts';
 import { isListed } from '#runtime/errors.ts';
 import type { ModelServerRow } from '#store/stored-models.ts';
 
+import { LogExcerpt } from './log-excerpt.ts';
+
 const MAX_JOBS = 10_000;
 /** The pause has reached its maximum after this many failures in a row, so older jobs are not read. */
 const MAX_FAILURES = 8;
-const LOG_END = { bytes: 4_000, lines: 20 };
 
 /** The unfinished job of a replica. */
 export interface OpenJob {
@@ -65,7 +66,7 @@ export class ServerJobs {
     const jobs = listed.map(async ({ id, state, counts, submittedAt }): Promise<OpenJob | []> => {
       const server = (await this.#store.findJob(id))?.spec.server;
       const phase = state === 'queued' ? 'queued' : counts.pending > 0 ? 'waiting' : 'running';
-      const device = phase === 'running' ? (await this.#store.attemptsOf(id, { from: 0, to: 1 })).at(-1)?.device : undefined;
+      const device = phase === 'running' ? await this.#deviceOf(id) : undefined;
       return server === undefined ? [] : { id, sha256: server.order.sha256, purpose: server.purpose, submittedAt, phase, device };
     });
     return (await Promise.all(jobs)).flat();
@@ -86,7 +87,8 @@ export class ServerJobs {
     const job = await this.#store.findJob(id);
     if (job?.state !== 'failed') return undefined;
     const [shard] = await this.#jobs.shardReports(id, { from: 0, to: 1 }, null);
-    return { job: id, reason: shard?.failure?.message ?? job.reason ?? 'its job failed', log: await this.#logEnd(id) };
+    const reason = shard?.failure?.message ?? job.reason ?? 'its job failed';
+    return { job: id, reason, device: await this.#deviceOf(id), log: await this.#logExcerpt(id) };
   }
 
   /** The newest finished jobs of this server, as far back as all have failed. */
@@ -97,13 +99,18 @@ export class ServerJobs {
     return finished.slice(0, end < 0 ? undefined : end);
   }
 
-  async #logEnd(id: string): Promise<string> {
-    let end = Buffer.of();
+  async #logExcerpt(id: string): Promise<string> {
+    const excerpt = new LogExcerpt();
+    const decoder = new TextDecoder();
     for (let after = ''; ;) {
       const { entries, next } = await this.#jobs.logs(id, { index: 0, streams: ['stdout', 'stderr'], order: 'arrival', after }, null);
-      if (entries.length === 0) return end.toString().trimEnd().split('\n').slice(-LOG_END.lines).join('\n');
-      end = Buffer.concat([end, ...entries.map(({ base64 }) => Buffer.from(base64, 'base64'))]).subarray(-LOG_END.bytes);
+      if (entries.length === 0) return excerpt.end();
+      for (const { base64 } of entries) excerpt.add(decoder.decode(Buffer.from(base64, 'base64'), { stream: true }));
       after = next;
     }
+  }
+
+  async #deviceOf(id: string): Promise<string | undefined> {
+    return (await this.#store.attemptsOf(id, { from: 0, to: 1 })).at(-1)?.device;
   }
 }

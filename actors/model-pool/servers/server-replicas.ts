@@ -8,6 +8,7 @@ import {
   type ServerFailure,
   type ServerJob,
   type ServerReport,
+  type ServerTraits,
   serverStateOf,
 } from '#contract/inference/model-server.ts';
 import { minReplicasOf } from '#contract/inference/model-settings.ts';
@@ -25,7 +26,7 @@ import type { ReplicaEntry } from '../replica-entry.ts';
 import { claimantOf, type QueuedRequest, type RequestQueues } from '../request-queues.ts';
 import type { JobWait, OpenJob, ServerJobs } from './server-jobs.ts';
 
-/** The pause after a failure doubles each time. A server that had been ready is restarted once without a pause. */
+/** The pause after a failed start doubles each time. So does that after a crash, but it holds back no request. */
 const RETRY = { minMs: 60_000, maxMs: 3_600_000 };
 /** A server that has been ready for this long has its earlier failures forgotten. */
 const STABLE_MS = 600_000;
@@ -40,7 +41,7 @@ const CALLER_WAIT_MS = 30_000;
 /** Coordinators that start a replica within one such period choose the same job id. */
 const ID_PERIOD_MS = 10_000;
 
-type Wish = Omit<ReplicaPurpose, 'limits'>;
+type Wish = Omit<ReplicaPurpose, 'limits' | 'avoided'>;
 
 interface ServerReplicasArgs extends Omit<ReplicasArgs, 'services'> {
   readonly server: ModelServerRow;
@@ -61,7 +62,7 @@ const asStored = <T extends object>(value: T): T => JSON.parse(JSON.stringify(va
  *
  *   waiting ──a machine takes the job──▶ starting ──its agent offers the model──▶ ready ──unloaded or withdrawn──▶ ending
  *   waiting ──no request is left──▶ ending ──cancelled──▶ (gone)
- *   any state ──the job fails──▶ (gone), and no start until `retryAt`
+ *   any state ──the job fails──▶ (gone). After a failed start, the other machines are tried, and then none until `retryAt`
  *
  * A ready job is a replica like any other, in the pool of its device's coordinator.
  */
@@ -77,6 +78,12 @@ export class ServerReplicas {
   #lastEnded = '';
   #failure: ServerFailure | undefined;
   #failures = 0;
+  /** The machines on which a start has failed. It is emptied when no other one can run the server. */
+  readonly #avoided = new Set<string>();
+  /** After crashes, no replica starts before this time unless a request or an admin wants it. */
+  #keepsLoadedAt = 0;
+  #crashes = 0;
+  #choices: ServerTraits['choices'];
   /** False until the failures from before the pool's start have been read, or no longer count. */
   #knowsFailures = false;
   #wasReady: boolean;
@@ -87,7 +94,9 @@ export class ServerReplicas {
 
   constructor(args: ServerReplicasArgs) {
     this.#args = args;
-    this.#wasReady = args.server.traits !== undefined;
+    const traits: ServerTraits | undefined = args.server.traits;
+    this.#wasReady = traits !== undefined;
+    this.#choices = traits?.choices;
   }
 
   /** Whether the pool may stop without leaving a job behind. */
@@ -106,10 +115,14 @@ export class ServerReplicas {
       ),
     ];
     const state = jobs.length === 0 && this.#wish !== undefined ? 'waiting' : serverStateOf(jobs, this.#failure);
-    return { state, isNew: !this.#wasReady || undefined, command: commandLineOf(spec), port: order.port, jobs, failure: this.#failure };
+    const details = { command: commandLineOf(spec), port: order.port, jobs, choices: this.#choices, failure: this.#failure };
+    return { state, isNew: !this.#wasReady || undefined, ...details };
   }
 
-  offered(session: Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>, { job, startMs }: NonNullable<UpstreamReport['replica']>): void {
+  offered(
+    session: Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>,
+    { job, startMs, choices }: NonNullable<UpstreamReport['replica']>,
+  ): void {
     const { replicas } = this.#args;
     const known = replicas.wholeAt(session.device);
     if (this.#endsAt.has(job)) return;
@@ -117,6 +130,7 @@ export class ServerReplicas {
     const entry = known?.ref === session.ref ? known : replicas.enter(session);
     const { idleSeconds = IDLE_MS / 1_000 } = this.#args.server;
     entry.server = { job, sequences: session.capacity, idleMs: idleSeconds * 1_000, stop: () => this.withdrawn(entry.device, 0) };
+    this.#choices = choices;
     this.#becameReady(job);
     this.#isStale = true;
     replicas.load(entry);
@@ -167,6 +181,8 @@ export class ServerReplicas {
   forgetFailures(): void {
     this.#failure = undefined;
     this.#failures = 0;
+    this.#keepsLoadedAt = 0;
+    this.#avoided.clear();
     this.#knowsFailures = true;
   }
 
@@ -188,7 +204,7 @@ export class ServerReplicas {
     const ready = this.#readyHere;
     // Another coordinator may start a failed server successfully.
     this.#isStale ||= this.#failure !== undefined && ++this.#ticks % 10 === 0;
-    if (this.#isBelowMinimum) this.start({ claimant: 'batch' });
+    if (this.#isBelowMinimum && this.#now >= this.#keepsLoadedAt) this.start({ claimant: 'batch' });
     if (this.#isStale || this.#wish !== undefined || this.#endsAt.size > 0 || this.#open.some(({ id }) => !ready.includes(id)))
       this.#review();
   }
@@ -222,7 +238,7 @@ export class ServerReplicas {
   }
 
   get #isPaused(): boolean {
-    return this.#now < (this.#failure?.retryAt ?? 0);
+    return this.#avoided.size === 0 && this.#now < (this.#failure?.retryAt ?? 0);
   }
 
   get #readyHere(): string[] {
@@ -323,14 +339,31 @@ export class ServerReplicas {
     const open = (await jobs.open(server.order.model)).filter(({ sha256 }) => sha256 === server.order.sha256);
     const everywhere = this.#isClosed ? undefined : await (await allModels().find(server.order.model, ASK))?.pool.report(undefined, ASK);
     const waits = await Promise.all(open.map(async (job) => (job.phase === 'running' ? {} : jobs.waitOf(job))));
-    for (const id of known) if (!open.some((job) => job.id === id)) this.#ended(id, await jobs.failureOf(id));
+    for (const id of known) if (!open.some((job) => job.id === id)) await this.#readEnd(jobs, id);
     this.#open = open.map((job, at) => ({ ...job, ...waits[at] }));
     this.#isStale = this.#readyHere.some((id) => !open.some((job) => job.id === id));
     const ready = (everywhere?.server?.jobs ?? []).flatMap(({ id, state }) => (state === 'ready' ? id : []));
     this.#readyElsewhere = ready.filter((id) => !this.#readyHere.includes(id) && !this.#endsAt.has(id));
     for (const id of this.#readyElsewhere) this.#becameReady(id);
     const isNeeded = queues.size + (everywhere?.queued ?? 0) > 0 || this.#isBelowMinimum;
-    for (const job of this.#coming) if (this.#isObsolete(job, isNeeded)) this.#endsAt.set(job.id, 0);
+    for (const job of this.#coming) {
+      const hasNoOther = job.hasNoMachine === true && job.phase === 'waiting' && job.purpose.avoided !== undefined;
+      if (hasNoOther) this.#avoided.clear();
+      if (hasNoOther || this.#isObsolete(job, isNeeded)) this.#endsAt.set(job.id, 0);
+    }
+  }
+
+  /** A start that has failed on one machine is repeated on another. */
+  async #readEnd(jobs: ServerJobs, id: string): Promise<void> {
+    const failure = await jobs.failureOf(id);
+    const { purpose } = this.#open.find((job) => job.id === id) ?? {};
+    const failedOn = this.#readyAt.has(id) ? undefined : failure?.device;
+    const machines = failedOn === undefined ? [] : await this.#args.allModels().machines(undefined, ASK);
+    this.#ended(id, failure);
+    if (failedOn === undefined) return;
+    this.#avoided.add(failedOn);
+    if (machines.every(({ device = '' }) => this.#avoided.has(device))) this.#avoided.clear();
+    else if (purpose?.claimant === 'job' && purpose.device === undefined) this.#wish ??= { claimant: 'job' };
   }
 
   /** A start continues without its requests, because a client may give up sooner than a server starts. */
@@ -352,7 +385,7 @@ export class ServerReplicas {
     const { sha256 } = server.order;
     const history = [sha256, this.#lastEnded, this.#open.map((job) => job.id), Math.floor(this.#now / ID_PERIOD_MS)];
     const id = serverJobId(sha256Hex(Buffer.from(history.join())));
-    const purpose = asStored({ ...wish, limits: this.#limits });
+    const purpose = asStored({ ...wish, limits: this.#limits, ...(this.#avoided.size > 0 && { avoided: [...this.#avoided] }) });
     try {
       await jobs.submit(id, server, purpose);
       this.#open.push({ id, sha256, purpose, submittedAt: this.#now, phase: 'queued' });
@@ -368,11 +401,15 @@ export class ServerReplicas {
     this.#readyAt.delete(job);
     this.#endsAt.delete(job);
     this.#lastEnded = job;
-    if (readyAt !== undefined && (failure === undefined || this.#now - readyAt >= STABLE_MS)) this.#failures = 0;
+    if (readyAt !== undefined) this.#failures = 0;
+    if (readyAt !== undefined && (failure === undefined || this.#now - readyAt >= STABLE_MS)) this.#crashes = 0;
     // The failures of further replicas must not keep this one from starting again.
     if (readyAt !== undefined) this.#failure = undefined;
     if (failure === undefined) return;
-    const pauses = ++this.#failures - Number(readyAt !== undefined);
-    this.#failure = { ...failure, retryAt: this.#now + pauseMs(pauses) };
+    if (readyAt !== undefined) this.#keepsLoadedAt = this.#now + pauseMs(this.#crashes++);
+    // The failures of one round over the machines count once.
+    else if (this.#avoided.size === 0 || this.#failures === 0) this.#failures += 1;
+    if (failure.device === undefined) this.#avoided.clear();
+    this.#failure = { ...failure, retryAt: this.#now + (readyAt === undefined ? pauseMs(this.#failures) : 0) };
   }
 }

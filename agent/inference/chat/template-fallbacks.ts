@@ -29,6 +29,28 @@ function mainType(schema: unknown): string {
   return typeof type === 'string' ? type : '$ref' in schema ? 'object' : 'string';
 }
 
+type Content = Pick<ChatMessage, 'content' | 'images'>;
+
+/** Concatenates texts. Each image keeps its place in its text. */
+export function joinedContent(...parts: readonly Content[]): Content {
+  let content = '';
+  const images = parts.flatMap((part) => {
+    const start = content.length;
+    content += part.content;
+    return (part.images ?? []).map((image) => ({ ...image, at: start + image.at }));
+  });
+  return images.length === 0 ? { content } : { content, images };
+}
+
+const [RESULT_OPEN, RESULT_CLOSE] = ['<tool_response>\n', '\n</tool_response>'];
+
+export const resultText = (content: string): string => RESULT_OPEN + content + RESULT_CLOSE;
+
+/** A tool's result as a message of the user. */
+export function resultMessage(result: Content): ChatMessage {
+  return { role: 'user', ...joinedContent({ content: RESULT_OPEN }, result, { content: RESULT_CLOSE }) };
+}
+
 /**
  * Makes the roles alternate, as the templates of Mistral and Gemma require: the user begins, every result follows its call, and only the
  * assistant follows a result. A user's text after a result, which coding agents send all the time, is appended to that result.
@@ -38,13 +60,13 @@ export function withAlternatingRoles(messages: readonly ChatMessage[]): ChatMess
   let callIds = new Set<string | undefined>();
   for (const given of messages) {
     const isOrphan = given.role === 'tool' && !callIds.has(given.toolCallId);
-    const message: ChatMessage = isOrphan ? { role: 'user', content: `<tool_response>\n${given.content}\n</tool_response>` } : given;
+    const message = isOrphan ? resultMessage(given) : given;
     const { role, content, toolCalls = [] } = message;
     if (role === 'assistant') callIds = new Set(toolCalls.map(({ id }) => id));
     const last = merged.at(-1);
     if (last !== undefined && canMerge(last, message)) {
       const gap = last.content === '' || content === '' ? '' : role === 'user' && content.startsWith('<tool_response>') ? '\n' : '\n\n';
-      merged[merged.length - 1] = { ...last, ...(role === 'assistant' && message), content: last.content + gap + content };
+      merged[merged.length - 1] = { ...last, ...(role === 'assistant' && message), ...joinedContent(last, { content: gap }, message) };
     } else merged.push(message);
   }
   const first = merged[0]?.role === 'system' ? 1 : 0;

@@ -5,8 +5,8 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { HERMES } from './call-formats.ts';
 import { argumentsOf, writeCalls } from './call-patterns.ts';
 import type { Shield } from './control-names.ts';
-import { withAlternatingRoles, withSystemText } from './template-fallbacks.ts';
-import { assistantMessage, contentOf, type TemplateTraits } from './template-traits.ts';
+import { joinedContent, resultMessage, resultText, withAlternatingRoles, withSystemText } from './template-fallbacks.ts';
+import { assistantMessage, contentOf, type ServerTemplate, type TemplateTraits } from './template-traits.ts';
 
 /** Converts a conversation to the variables of a chat template. What the template cannot render is written into the messages' text. */
 
@@ -41,6 +41,22 @@ export function templateVariables(conversation: Conversation, traits: TemplateTr
   };
 }
 
+/** The same repairs for a server, which applies the template itself and knows the syntax of its calls. */
+export function serverMessages(conversation: Omit<Conversation, 'parse'>, traits: ServerTemplate, alternates: boolean): ChatMessage[] {
+  const { tools, plainResults = false } = conversation;
+  const messages = plainResults && !traits.showsResults ? withPlainResults(conversation.messages) : conversation.messages;
+  const instructed = tools.length === 0 || traits.showsTools ? messages : withInstructions(messages, tools, traits);
+  const given = withSystemRole(withOneCallPerMessage(instructed, traits), traits).map(({ toolCalls, ...message }): ChatMessage => {
+    const { role, content } = message;
+    if (role === 'tool' && !traits.showsResults) return resultMessage(message);
+    if (toolCalls === undefined || traits.showsCalls) return { ...message, ...(toolCalls && { toolCalls }) };
+    return { ...message, content: withCalls(content, writeCalls(traits.calls ?? HERMES, toolCalls)) };
+  });
+  return alternates ? withAlternatingRoles(given) : given;
+}
+
+const withCalls = (content: string, calls: string): string => (content === '' ? calls : `${content}\n${calls}`);
+
 function templateMessage(
   message: ChatMessage,
   names: ReadonlyMap<string, string>,
@@ -54,8 +70,7 @@ function templateMessage(
   const idOf = (id: string): string =>
     shape.shortIds && !/^[A-Za-z0-9]{9}$/.test(id) ? sha256Hex(new TextEncoder().encode(id)).slice(0, 9) : shield.protect(id);
   if (role === 'tool') {
-    if (format === undefined || !traits.showsResults)
-      return { role: 'user', content: contentOf(`<tool_response>\n${content}\n</tool_response>`, shape) };
+    if (format === undefined || !traits.showsResults) return { role: 'user', content: contentOf(resultText(content), shape) };
     const name = names.get(toolCallId);
     return { role, content: contentOf(content, shape), ...(name === undefined ? {} : { name }), tool_call_id: idOf(toolCallId) };
   }
@@ -63,7 +78,7 @@ function templateMessage(
   const reasoning = shield.protect(message.thoughts);
   if (toolCalls.length > 0 && (format === undefined || !traits.showsCalls)) {
     const written = writeCalls(format ?? HERMES, shield.protect(toolCalls), parse);
-    return { ...assistantMessage({ content: content === '' ? written : `${content}\n${written}`, reasoning }, shape) };
+    return { ...assistantMessage({ content: withCalls(content, written), reasoning }, shape) };
   }
   const calls = toolCalls.map(({ id, name, arguments: json }) => ({
     id: idOf(id),
@@ -82,17 +97,17 @@ function withPlainResults(messages: readonly ChatMessage[]): ChatMessage[] {
     if (message.role !== 'tool') return message;
     const precedesReply = (messages[index + 1]?.role ?? 'assistant') === 'assistant';
     const request = precedesReply ? '\n\nIf this is enough, tell me the answer in your own words.' : '';
-    return { role: 'user', content: `The result is:\n${message.content}${request}` };
+    return { role: 'user', ...joinedContent({ content: 'The result is:\n' }, message, { content: request }) };
   });
 }
 
-function withInstructions(messages: readonly ChatMessage[], tools: readonly ToolSpec[], { calls }: TemplateTraits): ChatMessage[] {
+function withInstructions(messages: readonly ChatMessage[], tools: readonly ToolSpec[], { calls }: ServerTemplate): ChatMessage[] {
   const instructions = toolInstructions(tools, calls && writeCalls(calls, [{ name: 'name', arguments: '{}' }]));
   return withSystemText(messages, instructions);
 }
 
 /** The templates of families without parallel calls drop or refuse a message's other calls, so each call is followed by its result. */
-function withOneCallPerMessage(messages: readonly ChatMessage[], { calls: format }: TemplateTraits): readonly ChatMessage[] {
+function withOneCallPerMessage(messages: readonly ChatMessage[], { calls: format }: ServerTemplate): readonly ChatMessage[] {
   if (format === undefined || format.separator !== undefined) return messages;
   const moved = new Set<ChatMessage>();
   return messages.flatMap((message, index) => {
@@ -112,14 +127,14 @@ function withOneCallPerMessage(messages: readonly ChatMessage[], { calls: format
 }
 
 /** A system message that the template would drop or refuse becomes the user's. */
-function withSystemRole(messages: readonly ChatMessage[], { showsSystem, showsLaterSystem }: TemplateTraits): ChatMessage[] {
+function withSystemRole(messages: readonly ChatMessage[], { showsSystem, showsLaterSystem }: ServerTemplate): ChatMessage[] {
   const instructed = messages.map((message, index): ChatMessage =>
     message.role === 'system' && index > 0 && !showsLaterSystem ? { ...message, role: 'user' } : message,
   );
   const [first, second, ...rest] = instructed;
   if (showsSystem || first?.role !== 'system') return instructed;
   if (second?.role !== 'user') return [{ ...first, role: 'user' }, ...instructed.slice(1)];
-  return [{ ...second, content: `${first.content}\n${second.content}` }, ...rest];
+  return [{ ...second, ...joinedContent({ content: `${first.content}\n` }, second) }, ...rest];
 }
 
 /** Moves tool results into the assistant's message that made the calls, together with the answer that follows them. */

@@ -31,6 +31,12 @@ export interface TemplateTraits {
   readonly replyStart: string;
 }
 
+/** The traits by which the messages for a server are repaired. */
+export type ServerTemplate = Pick<
+  TemplateTraits,
+  'calls' | 'showsTools' | 'showsCalls' | 'showsResults' | 'showsSystem' | 'showsLaterSystem'
+>;
+
 export interface MessageShape {
   /** Content is a list of typed blocks. */
   readonly blocks: boolean;

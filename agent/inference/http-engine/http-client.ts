@@ -146,10 +146,17 @@ function errorOf(response: Response, text: string): ServedError {
   return new ServedError(codeOf(response.status, reason), `${response.status}: ${reason}`, { ...wait, status: response.status });
 }
 
-function codeOf(status: number, reason: string): GenerationFailure {
+/** The statuses with which a server reports that it lacks the route, or that its model does not support the request. */
+const UNSUPPORTED_STATUSES: ReadonlySet<number> = new Set([404, 405, 501]);
+
+/** Classifies a server's error, of which only the status and the words are known. */
+export function codeOf(status: number, reason: string): GenerationFailure {
   if (status === 429) return 'BUSY';
   // llama-server reports an input that exceeds an encoder's context as its own error.
   if (status === 500 && reason.includes('is too large to process')) return 'CONTEXT_LENGTH';
+  // That is also how it reports a chat with an embedding model, and how servers report the refusal of a template.
+  if (UNSUPPORTED_STATUSES.has(status) || (status === 500 && reason.includes('logits computation'))) return 'UNSUPPORTED';
+  if (status === 500 && /jinja|TemplateError|roles must alternate/i.test(reason)) return 'PROMPT';
   if (status !== 400 && status !== 413 && status !== 422) return 'UPSTREAM';
   if (/context|too (long|many tokens)|maximum.*tokens/i.test(reason)) return 'CONTEXT_LENGTH';
   if (/grammar|schema/i.test(reason)) return 'GRAMMAR';

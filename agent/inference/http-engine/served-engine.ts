@@ -20,6 +20,8 @@ export interface Completion {
   readonly take: () => Promise<void>;
   /** Call this on any activity of the server, to reset the watchdog. */
   readonly onProgress: () => void;
+  /** The server has read a part of the prompt. */
+  readonly onPromptProgress?: () => void;
   /** Call this before the first token, if the length of the prompt is known by then. */
   readonly onPrompt: (tokens: number) => void;
   readonly signal: AbortSignal;

@@ -9,9 +9,6 @@ import { type HttpClient, ServedError } from './http-client.ts';
 /** The number of inputs per request. Long lists are split, because a server that is silent for a minute is considered dead. */
 const INPUTS_PER_REQUEST = 16;
 
-/** The statuses with which a server reports that it lacks the route, or that its model does not support the task. */
-const UNSUPPORTED_STATUSES: ReadonlySet<number | undefined> = new Set([404, 405, 501]);
-
 const Index = z.number().int().nonnegative();
 /** For reranking, many servers report only `total_tokens`. That equals the prompt tokens, since nothing is generated. */
 const Usage = z.object({ prompt_tokens: Index.nullish(), total_tokens: Index.nullish() }).nullish();
@@ -106,8 +103,8 @@ function inOrder<T extends { readonly index: number }>(answers: readonly T[], co
   throw new ServedError('UPSTREAM', `the server answered ${answers.length} of ${count} inputs`);
 }
 
-/** Rethrows the error of a request, as UNSUPPORTED if the server lacks its route. */
+/** Rethrows the error of a request, with an explanation if the server lacks its route. */
 export function unsupported(error: unknown): never {
-  if (!(error instanceof ServedError) || !UNSUPPORTED_STATUSES.has(error.status)) throw error;
+  if (!(error instanceof ServedError) || error.code !== 'UNSUPPORTED') throw error;
   throw new ServedError('UNSUPPORTED', `the server does not support this task for the model: ${error.message}`, { cause: error });
 }

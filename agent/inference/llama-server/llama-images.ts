@@ -96,7 +96,7 @@ async function completeByChat({ host, http, slots, controlNames }: ImageServer, 
   const given = Object.fromEntries(Object.entries(body).filter(([, value]) => value !== undefined));
   for (const field of ['messages', 'tools', 'chat_template_kwargs']) given[field] = withBrokenNames(given[field], controlNames);
   const slot = await slots.take(fingerprintOf(request), tenant);
-  const own = { ...SAMPLER_DEFAULTS, ...given, id_slot: slot.id, cache_prompt: slot.isOwn, return_progress: true };
+  const own = { ...SAMPLER_DEFAULTS, ...given, id_slot: slot.id, cache_prompt: slot.isOwn };
   const chunks: ChunkStream = openAiChunks(http, { path: `/v1${path}`, body: own });
   try {
     const end = await relayCompletion(host, chunks, completion);

@@ -37,17 +37,34 @@ export async function detokenize(http: HttpClient, tokens: readonly number[], si
   return (await http.post('/detokenize', { tokens }, Detokenized, signal)).content;
 }
 
+/** A server's tokenizer. `special` parses the names of control tokens, and `begin` adds the model's begin token. */
+export type ReadTokens = (text: string, special: boolean, begin: boolean) => Promise<number[]>;
+
+/** Undefined if the vocabulary has none of the usual names. */
+export async function namedInfillMarks(read: ReadTokens): Promise<number[] | undefined> {
+  for (const names of INFILL_NAMES) {
+    const marks = await Promise.all(names.map((name) => read(name, true, false)));
+    if (marks.every((tokens) => tokens.length === 1)) return marks.flat();
+  }
+  return undefined;
+}
+
+/** @param marks the tokens for prefix, suffix and middle @throws ServedError UNSUPPORTED without them */
+export async function infillTokens(
+  read: ReadTokens,
+  marks: readonly number[] | undefined,
+  prefix: string,
+  suffix: string,
+): Promise<number[]> {
+  if (marks === undefined) throw new ServedError('UNSUPPORTED', "it has no fill-in-the-middle tokens, which 'suffix' needs");
+  const texts = await Promise.all([read('', true, true), read(prefix, false, false), read(suffix, false, false)]);
+  return texts.flatMap((tokens, at) => [...tokens, ...marks.slice(at, at + 1)]);
+}
+
 /** @throws ServedError UNSUPPORTED for a model without fill-in-the-middle tokens */
 export async function infillPrompt(http: HttpClient, prefix: string, suffix: string, signal: AbortSignal): Promise<number[]> {
-  const read = (text: string, special: boolean, begin = false): Promise<number[]> => tokenize(http, text, { special, begin }, signal);
-  for (const names of INFILL_NAMES) {
-    const marks = await Promise.all(names.map((name) => read(name, true)));
-    if (marks.some((tokens) => tokens.length !== 1)) continue;
-    const [, between = [], end = []] = marks;
-    const [begin, before, after] = await Promise.all([read(names[0], true, true), read(prefix, false), read(suffix, false)]);
-    return [...begin, ...before, ...between, ...after, ...end];
-  }
-  throw new ServedError('UNSUPPORTED', "it has no fill-in-the-middle tokens, which 'suffix' needs");
+  const read: ReadTokens = (text, special, begin) => tokenize(http, text, { special, begin }, signal);
+  return infillTokens(read, await namedInfillMarks(read), prefix, suffix);
 }
 
 interface Vocabulary {

@@ -68,6 +68,12 @@ async function defaultContext(http: HttpClient, models: readonly Model[]): Promi
   return Math.max(atLeast, SMALLEST_DEFAULT);
 }
 
+/** Older releases list no capabilities, so their models seem to have all. */
+function kindOf(can: Model['can']): UpstreamTraits['modelKind'] {
+  if (can('completion') === can('embedding')) return undefined;
+  return can('completion') ? 'chat' : 'embeddings';
+}
+
 /**
  * The traits of each model by name, or null if the server is not Ollama.
  *
@@ -89,7 +95,13 @@ export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string
   return new Map(
     models.map(({ name, trained, configured = fallback, can }) => [
       name,
-      { kind: 'ollama', contextSize: Math.min(configured, trained), takesImages: can('vision'), canReason: can('thinking') },
+      {
+        kind: 'ollama',
+        contextSize: Math.min(configured, trained),
+        takesImages: can('vision'),
+        canReason: can('thinking'),
+        modelKind: kindOf(can),
+      },
     ]),
   );
 }

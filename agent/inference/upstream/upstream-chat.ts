@@ -76,6 +76,7 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
   try {
     for await (const chunk of chunks(AbortSignal.any([signal, enough.signal]), onProgress)) {
       usage = chunk.usage ?? usage;
+      if (chunk.prompt_progress != null) completion.onPromptProgress?.();
       for (const choice of chunk.choices) {
         const text = calls.add(written(choice), choice.delta?.tool_calls ?? []);
         const logprobs = choice.logprobs && alternatives !== undefined ? logprobsOf(choice.logprobs, alternatives) : [];

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
+import { codeOf, type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import { Logprobs } from './upstream-logprobs.ts';
 import type { UpstreamCall } from './upstream-request.ts';
 
@@ -42,6 +42,8 @@ const Chunk = z.object({
       prompt_tokens_details: z.object({ cached_tokens: Count.nullish() }).nullish(),
     })
     .nullish(),
+  /** llama-server has read another batch of the prompt. */
+  prompt_progress: z.unknown().optional(),
   error: z.unknown().optional(),
 });
 export type Chunk = z.infer<typeof Chunk>;
@@ -49,13 +51,19 @@ export type Chunk = z.infer<typeof Chunk>;
 /** Starts a completion and yields its events. `onProgress` is called whenever the server sends anything. */
 export type ChunkStream = (signal: AbortSignal, onProgress: () => void) => AsyncIterable<Chunk>;
 
+/** Some servers begin the stream before they check the request. They put the status into `code`. */
+function streamError(error: unknown): ServedError {
+  const reason = JSON.stringify(error).slice(0, 500);
+  return new ServedError(codeOf(z.object({ code: z.number() }).safeParse(error).data?.code ?? 500, reason), reason);
+}
+
 export function openAiChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStream {
   return async function* chunks(signal, onProgress) {
     for await (const data of http.events(path, body, signal, onProgress)) {
       onProgress();
       if (data === '[DONE]') return;
       const chunk = parse(Chunk, data);
-      if (chunk.error != null) throw new ServedError('UPSTREAM', JSON.stringify(chunk.error).slice(0, 500));
+      if (chunk.error != null) throw streamError(chunk.error);
       yield chunk;
     }
   };

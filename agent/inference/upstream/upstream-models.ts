@@ -1,8 +1,11 @@
 import { z } from 'zod';
 
+import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
+
 import { ModelChat } from '../chat/model-chat.ts';
 import type { HttpClient } from '../http-engine/http-client.ts';
 import { ollamaModels } from './ollama-models.ts';
+import { llamaServerKind, vllmKind } from './upstream-kind.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
 /** Lists the models of an upstream, and finds out what kind of server it is. */
@@ -19,6 +22,8 @@ const Card = z.object({
   /** The context size in OpenRouter and in Groq. */
   context_length: Tokens,
   context_window: Tokens,
+  /** Another grid lists it. */
+  kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   /** The context size of each slot in llama-server. */
   meta: z.object({ n_ctx: Tokens }).optional().catch(undefined),
 });
@@ -39,11 +44,16 @@ export interface ListedModel extends UpstreamTraits {
 async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {
   // Older releases of llama-server report the context only here. A proxy may not pass this path on.
   const props = await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
-  const { efforts = [] } = ModelChat.of(props?.chat_template ?? '', { controlNames: [], bos: '', eos: '', isSpaced: false })?.traits ?? {};
+  const template = ModelChat.of(props?.chat_template ?? '', { controlNames: [], bos: '', eos: '', isSpaced: false })?.traits;
+  const { efforts = [] } = template ?? {};
+  // A server with several models would load each one that is asked.
+  const observed = cards.length === 1 && (await llamaServerKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
   return cards.map(({ id, meta }) => ({
     ...UNKNOWN_TRAITS,
     id,
     kind: 'llama-server',
+    template,
+    ...observed,
     ...(efforts.length > 0 && { efforts }),
     contextSize: meta?.n_ctx ?? props?.default_generation_settings?.n_ctx,
     sequences: props?.total_slots,
@@ -63,9 +73,12 @@ export async function describeCards(root: HttpClient, cards: readonly Card[]): P
   const contexts = new Map(cards.map((card) => [card.id, card.max_model_len ?? card.context_length ?? card.context_window]));
   // Ollama's list reports no context.
   const ollama = [...contexts.values()].every((context) => context === undefined) ? await ollamaModels(root) : null;
-  return cards.map(({ id, parent = id }) => ({
+  const observed = owner === 'vllm' && (await vllmKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
+  return cards.map(({ id, parent = id, kind }) => ({
     ...UNKNOWN_TRAITS,
     id,
+    ...(kind && { modelKind: kind }),
+    ...observed,
     kind: owner === 'vllm' || owner === 'sglang' ? owner : 'other',
     contextSize: contexts.get(id) ?? contexts.get(parent),
     ...ollama?.get(id),

@@ -1,3 +1,4 @@
+import { continuesText } from '#agent/inference/chat/model-chat.ts';
 import { withDocuments } from '#agent/inference/chat/template-fallbacks.ts';
 import { thinkingParameters } from '#agent/inference/reasoning.ts';
 import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
@@ -169,7 +170,10 @@ function templateFieldsOf(request: GenerationRequest, kind: ServerKind): object 
 
 /** The fields from which the server makes the prompt of a chat. */
 export function conversationOf(request: GenerationRequest, kind: ServerKind): object {
-  return { messages: messagesOf(request.messages ?? [], kind), ...templateFieldsOf(request, kind), ...toolsOf(request, kind) };
+  const { messages = [] } = request;
+  // llama-server and Ollama continue a last message of the assistant without being asked.
+  const prefill = isLikeVllm(kind) && continuesText(request) && { continue_final_message: true, add_generation_prompt: false };
+  return { messages: messagesOf(messages, kind), ...prefill, ...templateFieldsOf(request, kind), ...toolsOf(request, kind) };
 }
 
 export interface UpstreamCall {
@@ -182,7 +186,8 @@ export function upstreamCall(model: string | undefined, request: GenerationReque
   const { prompt, suffix, sampling, jsonSchema } = request;
   // llama-server reports no log-probabilities without an alternative.
   const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
-  const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(request, kind) };
+  const progress = kind === 'llama-server' && { return_progress: true };
+  const common = { model, stream: true, stream_options: { include_usage: true }, ...progress, ...samplingOf(request, kind) };
   const limit = request.hasServerLimit === true ? undefined : sampling.maxTokens;
   if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: limit, prompt, suffix, logprobs } };
   const schema = jsonSchema === undefined ? undefined : parseExactJson(jsonSchema);

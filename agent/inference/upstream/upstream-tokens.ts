@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { MAX_TOKENIZED } from '#contract/inference/model-task.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { Text, Token } from '#contract/inference/token-fields.ts';
@@ -7,6 +8,7 @@ import { Text, Token } from '#contract/inference/token-fields.ts';
 import { ServedError } from '../http-engine/http-client.ts';
 import type { Completion } from '../http-engine/served-engine.ts';
 import { type ServedTask, unsupported } from '../http-engine/served-tasks.ts';
+import type { ReadTokens } from '../llama-server/llama-tokens.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
 import { conversationOf, isLikeVllm, withDocumentsAsText } from './upstream-request.ts';
 
@@ -43,21 +45,35 @@ export async function tokenizeByUpstream(
   return 0;
 }
 
+/** For vLLM, SGLang or llama-server. The first two always parse the names of control tokens. `http` is for the server's root. */
+export function tokenReader({ http, model, kind }: UpstreamModel, signal: AbortSignal): ReadTokens {
+  return async (text, special, begin) => {
+    const fields =
+      kind === 'llama-server' ? { content: text, parse_special: special, add_special: begin } : { prompt: text, add_special_tokens: begin };
+    return (await http.post('/tokenize', { model, ...fields }, Tokens, signal)).tokens;
+  };
+}
+
+/** The tokens of a request's prompt, without those of its images. `http` is for the server's root. @throws ServedError */
+export async function promptLength(server: UpstreamModel, request: GenerationRequest, signal: AbortSignal): Promise<number> {
+  const { prompt } = request;
+  if (prompt !== undefined) return (typeof prompt === 'string' ? await tokenReader(server, signal)(prompt, true, true) : prompt).length;
+  let length = 0;
+  const values: ServedTask['values'] = ({ tokens = [] }) => void (length = tokens.length);
+  await tokenizeByUpstream(server, { task: { kind: 'tokenize-prompt', request }, values, signal, onProgress() {} });
+  return length;
+}
+
 /**
  * Limits a text completion that asks for no limit to the rest of the context. vLLM and SGLang refuse a larger limit, and take a missing one
  * as 16 tokens. `http` is for the server's root. @throws ServedError
  */
-export async function withinContext(
-  { http, model, kind = 'other' }: UpstreamModel,
-  contextSize: number | undefined,
-  completion: Completion,
-): Promise<Completion> {
+export async function withinContext(server: UpstreamModel, contextSize: number | undefined, completion: Completion): Promise<Completion> {
   const { request, signal } = completion;
   const { prompt, sampling } = request;
   const isUnlimited = prompt !== undefined && sampling.maxTokens === NO_TOKEN_LIMIT && request.hasServerLimit !== true;
-  if (!isUnlimited || contextSize === undefined || !isLikeVllm(kind)) return completion;
-  const { tokens } = typeof prompt === 'string' ? await http.post('/tokenize', { model, prompt }, Tokens, signal) : { tokens: prompt };
+  if (!isUnlimited || contextSize === undefined || !isLikeVllm(server.kind ?? 'other')) return completion;
   // SGLang refuses a request that fills the context exactly.
-  const maxTokens = Math.max(1, contextSize - tokens.length - 1);
+  const maxTokens = Math.max(1, contextSize - (await promptLength(server, request, signal)) - 1);
   return { ...completion, request: { ...request, sampling: { ...sampling, maxTokens } } };
 }

@@ -1,5 +1,7 @@
+import type { ServerModelKind } from '#contract/inference/model-kind.ts';
 import type { EffortLevel } from '#contract/inference/reasoning-effort.ts';
 
+import type { ServerTemplate } from '../chat/template-traits.ts';
 import type { ServerKind } from './upstream-request.ts';
 
 /** What an upstream reveals about one of its models. */
@@ -14,6 +16,12 @@ export interface UpstreamTraits {
   readonly canReason: boolean;
   /** The reasoning efforts of the model's template, if the server reveals them. */
   readonly efforts?: readonly EffortLevel[] | undefined;
+  readonly template?: ServerTemplate | undefined;
+  readonly modelKind?: ServerModelKind | undefined;
+  /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
+  readonly isCausal?: boolean | undefined;
+  /** The server's slots are known to share one context. */
+  readonly sharesContext?: boolean | undefined;
 }
 
 export const UNKNOWN_TRAITS: UpstreamTraits = { kind: 'other', contextSize: undefined, takesImages: true, canReason: true };

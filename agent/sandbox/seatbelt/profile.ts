@@ -70,7 +70,9 @@ const HOMEBREW = ['/usr/local', '/opt/homebrew'].flatMap((prefix) =>
 const DEVELOPER_TOOLS = ['/Library/Developer/CommandLineTools', '/Applications/Xcode.app', '/Library/Frameworks', '/Library/Java'];
 const SOFTWARE = ['/bin', '/sbin', '/usr/bin', '/usr/sbin', '/usr/libexec', '/private/var/select', ...DEVELOPER_TOOLS, ...HOMEBREW];
 const OPENSSL = ['/private/etc/ssl', '/usr/local/etc/openssl@3', '/opt/homebrew/etc/openssl@3'].map((folder) => `${folder}/openssl.cnf`);
-const SETTINGS = ['/private/etc/protocols', '/private/etc/services', ...OPENSSL];
+/** With Xcode, Apple's launchers of python3, git, make and cc read here whether its licence was accepted. */
+const XCODE_LICENCE = '/Library/Preferences/com.apple.dt.Xcode.plist';
+const SETTINGS = ['/private/etc/protocols', '/private/etc/services', XCODE_LICENCE, ...OPENSSL];
 
 const COMMAND = `(allow process-fork process-exec)
 (allow file-read* file-map-executable${filters('subpath', SOFTWARE)})

@@ -14,6 +14,7 @@ import type { LibSystem } from './libsystem.ts';
 import { sandboxArguments } from './profile.ts';
 import { linkOrCopy } from '../provided-files.ts';
 import { programFolder, writePrograms } from './own-programs.ts';
+import { selectedXcode } from './selected-xcode.ts';
 
 export const SANDBOX_EXEC = '/usr/bin/sandbox-exec';
 const WATCH_MS = 100;
@@ -74,10 +75,11 @@ export function createSeatbelt({ sandboxExec, library, system }: SeatbeltTools):
     exceededMemory: (child) => outOfMemory.has(child),
     async openTree(options) {
       if (system === undefined) throw new Error('commands need koffi on macOS');
+      const xcode = await selectedXcode();
       const start: TreeSystem['start'] = async (folders, command, grants) =>
         startCommand({ sandboxExec, library, system }, options, folders, command, {
           ...grants,
-          reads: [...grants.reads, await writePrograms(folders.root)],
+          reads: [...grants.reads, ...xcode, await writePrograms(folders.root)],
         });
       const reads = [...(options.reads ?? []), ...(options.environment === undefined ? [] : [options.environment.folder])];
       return openSingleUseTree({ provideFile: linkOrCopy, environment: environmentOf, start }, { ...options, reads });

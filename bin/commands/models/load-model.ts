@@ -47,11 +47,14 @@ export async function untilLoaded(client: GridClient, name: string, device: stri
 export async function untilServing(client: GridClient, name: string, device: string | undefined): Promise<ModelReport> {
   const isReady = ({ replicas }: ModelReport): boolean =>
     replicas.some((one) => one.state === 'ready' && (device ?? one.device) === one.device);
+  // After a failure the grid may try another machine.
+  const hasFailed = ({ server }: ModelReport): boolean =>
+    server?.failure !== undefined && (device !== undefined || server.state === 'failed');
   const lineOf = ({ server }: ModelReport): string => `${name}: ${server?.jobs?.at(-1)?.reason ?? server?.state}`;
   const model = await withHeartbeat(`starting ${name}`, (progress) =>
     follow(
       () => listedModel(client, name),
-      (now) => isReady(now) || now.server?.failure !== undefined || now.server?.state === 'stopped',
+      (now) => isReady(now) || hasFailed(now) || now.server?.state === 'stopped',
       listenerOf(progress, lineOf),
     ),
   );

@@ -84,9 +84,12 @@ function printModels(models: readonly ModelReport[]): void {
     models.map((m) => [
       m.name,
       m.server
-        ? 'server'
-        : m.facts &&
-          `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
+        ? m.kind === undefined
+          ? 'server'
+          : `${m.kind} (server)`
+        : (m.kind ??
+          (m.facts &&
+            `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`)),
       // A model of an upstream has no file.
       m.size <= UPSTREAM_SIZE ? null : modelSize(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
       needsOf(m),
@@ -148,8 +151,9 @@ function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {
   return devices.map((name) => (fitsGpusOf.includes(name) ? `${name} (GPU)` : name)).join(', ');
 }
 
-function contextOf({ contextSize, facts, server }: ModelReport): string | null {
-  if (server?.isNew === true) return null;
+function contextOf({ contextSize, facts, server, settings, isContextAssumed }: ModelReport): string | null {
+  // A coordinator of version 0.4.0 sends only `isNew`.
+  if (isContextAssumed === true || (server?.isNew === true && settings.serverContext === undefined)) return null;
   const trained = facts?.contextLength ?? contextSize;
   return trained > contextSize ? `${contextSize} of ${trained}` : String(contextSize);
 }

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 
 import { note, printJson, printTable } from '#bin/terminal/print.ts';
+import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, type SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { ConfigureModel, type ModelReport } from '#contract/inference/models.ts';
 import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
@@ -16,6 +17,7 @@ type SamplingKey = keyof SamplingDefaults;
 
 type SettingKey =
   | 'context'
+  | 'kind'
   | 'sequences'
   | 'kvCache'
   | 'system'
@@ -43,11 +45,13 @@ const SAMPLING_FLAGS: Readonly<Record<SamplingKey, string>> = {
 };
 const SAMPLING_KEYS = Object.keys(SAMPLING_FLAGS) as SamplingKey[];
 
+const KINDS = `${SERVER_KINDS.join(', ')}, or auto for what the server reveals`;
 const EFFORTS = `none, on, ${EFFORT_LEVELS.join(', ')}, or auto for the template’s own`;
 
 /** The flag of each field of the request, and what it takes. */
 const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = {
   contextSize: ['--context', 'a number of tokens from 64 to 1048576, or auto'],
+  kind: ['--kind', KINDS],
   sequences: ['--sequences', 'a number from 1 to 64, or auto'],
   kvCache: ['--kv-cache', 'f16, q8_0 or q4_0'],
   system: ['--system', 'a text of at most 100,000 characters, or none'],
@@ -68,6 +72,7 @@ export function modelSettingsCommand(models: Command): void {
   const set = withGrid(models.command('set').argument('<name>'))
     .description('change the settings of a model; without options, show them')
     .option('--context <tokens>', 'context size for prompt and completion together, or auto to choose one that fits the connected devices')
+    .option('--kind <kind>', `for the model of a server or an upstream: ${KINDS}`)
     .option('--sequences <n>', 'parallel sequences per replica, or auto for the agent’s number or as many as fit')
     .option('--kv-cache <type>', 'KV cache type: f16, q8_0 or q4_0')
     .option('--system <text>', 'system prompt for conversations that do not begin with one, or none')
@@ -92,7 +97,7 @@ export function modelSettingsCommand(models: Command): void {
     else
       printTable(
         ['MODEL', 'CONTEXT', 'SETTINGS'],
-        [[model.name, model.contextSize?.toString() ?? null, settingsText(model) || 'defaults']],
+        [[model.name, model.isContextAssumed ? null : (model.contextSize?.toString() ?? null), settingsText(model) || 'defaults']],
       );
   });
 }
@@ -116,6 +121,8 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
   const { sequences, kvCache, sampling, aliases, keepLoaded, drafts, trustedOnly, sites, pools } = settings;
   const shortened = (text: string): string => text.replace(/(?<=^.{40}).+/su, '…');
   return [
+    ...(settings.kind === undefined ? [] : [`--kind ${settings.kind}`]),
+    ...(settings.serverContext === undefined ? [] : [`--context ${settings.serverContext}`]),
     ...(sequences === null ? [] : [`--sequences ${sequences}`]),
     ...(kvCache === DEFAULT_SETTINGS.kvCache ? [] : [`--kv-cache ${kvCache}`]),
     ...SAMPLING_KEYS.flatMap((key) => (sampling[key] === undefined ? [] : [`${SAMPLING_FLAGS[key]} ${sampling[key]}`])),
@@ -139,7 +146,7 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
 /** @throws GridError BAD_CONFIGURATION, naming the flag */
 export function changeOf(options: Omit<SetOptions, keyof GridOptions>): ConfigureModel {
   const { context, sequences, kvCache, alias, keepLoaded, drafts, trustedOnly, sites, pools } = options;
-  const { effort, template, templateVariables } = options;
+  const { kind, effort, template, templateVariables } = options;
   const switchOf = (text: string): boolean | string => text === 'on' || (text === 'off' ? false : text);
   const numberOr = <T>(text: string, word: string, meaning: T): number | T =>
     text === word ? meaning : text.trim() === '' ? Number.NaN : Number(text);
@@ -148,6 +155,7 @@ export function changeOf(options: Omit<SetOptions, keyof GridOptions>): Configur
   );
   const parsed = ConfigureModel.safeParse({
     ...(context !== undefined && { contextSize: numberOr(context, 'auto', 'auto') }),
+    ...(kind !== undefined && { kind: kind === 'auto' ? null : kind }),
     ...(sequences !== undefined && { sequences: numberOr(sequences, 'auto', null) }),
     ...(kvCache !== undefined && { kvCache }),
     ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),

@@ -1,7 +1,7 @@
 import { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { onOneLine, print, printResult } from '#bin/terminal/print.ts';
+import { note, onOneLine, print, printResult } from '#bin/terminal/print.ts';
 import type { ServerFailure } from '#contract/inference/model-server.ts';
 import { ModelName, type ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,7 +11,7 @@ import { runCommand } from '../jobs/run-command.ts';
 import type { RunOptions } from '../jobs/run/run-options.ts';
 import { clientOf, parseWhole } from '../settings.ts';
 
-const EXAMPLE = 'corpgrid models serve NAME --port 8000 --gpus 1 --pip vllm --input weights -- vllm serve weights';
+const EXAMPLE = 'corpgrid models serve NAME --port 8000 --conda llama.cpp --input m.gguf -- llama-server -m m.gguf --port 8000';
 
 /** The options of `run` that apply to a server, by their heading. */
 const RUN_OPTIONS = {
@@ -28,6 +28,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
 
 interface ServeOptions extends RunOptions {
   readonly port: string;
+  readonly model?: string;
   readonly startTimeout?: string;
   readonly idleTimeout?: string;
   readonly tenant?: string;
@@ -42,6 +43,7 @@ export function serveCommand(program: Command, models: Command): void {
     .description('register a model whose server, such as vLLM, the grid starts on demand')
     .addHelpText('before', `Example:\n  ${EXAMPLE}\n`)
     .requiredOption('--port <port>', 'the port on which the command serves OpenAI’s API')
+    .option('--model <id>', 'which model answers, if the server lists several (default: the one with this name, or else the first)')
     .option('--start-timeout <duration>', 'how long the command may take until it answers (default: 15m)')
     .option('--idle-timeout <duration>', 'stop a server after this time without requests (default: 30m)')
     .option('--tenant <name>', 'run replicas with the pools, secrets and quotas of this tenant (default: yours)');
@@ -57,11 +59,12 @@ export function serveCommand(program: Command, models: Command): void {
 }
 
 async function serve(name: string, operands: readonly string[], typed: readonly string[], options: ServeOptions): Promise<void> {
-  const [{ commandOf, packCommand }, { showUpload }, { jobOfFlags, namingFlags }, { parseSeconds }] = await Promise.all([
+  const [{ commandOf, packCommand }, { showUpload }, { jobOfFlags, namingFlags }, { parseSeconds }, { diskWarnings }] = await Promise.all([
     import('../jobs/run/run-job.ts'),
     import('../jobs/submit-packed.ts'),
     import('#sdk/client/run-flags/job-of-flags.ts'),
     import('#sdk/client/run-flags/units.ts'),
+    import('#sdk/client/server-room.ts'),
   ]);
   const usage = `give the name and the options, then --, then the command: ${EXAMPLE}`;
   const command = commandOf(operands, typed, options, usage);
@@ -80,7 +83,15 @@ async function serve(name: string, operands: readonly string[], typed: readonly 
     const [{ spec } = packed] = await showUpload(client, [packed]).finally(() => packed.close());
     const timeoutSeconds = options.time === undefined ? undefined : spec.limits.timeoutSeconds;
     const ofTenant = { ...spec, tenant: options.tenant };
-    const model = await client.serveModel(name, { spec: ofTenant, port, startSeconds, idleSeconds, timeoutSeconds });
+    const model = await client.serveModel(name, {
+      spec: ofTenant,
+      port,
+      startSeconds,
+      idleSeconds,
+      timeoutSeconds,
+      serverModel: options.model,
+    });
+    for (const warning of diskWarnings(spec, await client.devices())) note(`warning: ${warning}`);
     printResult(options, model, () =>
       print(`${name} is registered; a request starts its server, and so does \`${CLI} models load ${name}\``),
     );
@@ -106,8 +117,14 @@ export function failureFix(name: string, { job, retryAt }: ServerFailure): strin
 }
 
 export function printServer({ name, server }: ModelReport): void {
-  const { jobs = [], failure } = server ?? {};
+  const { jobs = [], choices, failure } = server ?? {};
   for (const { id, state, reason } of jobs)
     print(`${name} is ${state} as job ${id}${reason === undefined ? '' : `: ${onOneLine(reason)}`}`);
+  if (choices !== undefined) {
+    const listed = onOneLine(choices.join(', '));
+    print(
+      `warning: the server of ${name} lists several models (${listed}), and the first answers. Add --model ID to \`${CLI} models serve\``,
+    );
+  }
   if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
 }

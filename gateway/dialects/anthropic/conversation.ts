@@ -3,6 +3,7 @@ import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
+import { textsIn } from '#gateway/inference/request/unknown-text.ts';
 
 import type { AssistantBlock, ContentBlock, PromptBody, TextBlock, UserBlock } from './schema.ts';
 
@@ -103,14 +104,16 @@ function addUserBlock(group: Extract<MessageGroup, { role: 'user' }>, block: Use
 }
 
 function addAssistantBlock(group: Extract<MessageGroup, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
-  if ('ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
-  else if (block.type === 'text') group.texts.push(block.text);
+  if ('ignoredType' in block) {
+    ignored.push(`messages[].content[].type=${block.ignoredType}`);
+    group.texts.push(...textsIn(block.sent).map((text) => `\n${text}\n`));
+  } else if (block.type === 'text') group.texts.push(block.text);
   else if (block.type === 'thinking') group.thoughts.push(block.thinking || (decodeReasoning(block.signature ?? '') ?? ''));
   else group.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input ?? {}) });
 }
 
 function partsOf(block: ContentBlock, path: string): Part[] {
-  if ('ignoredType' in block) return [{ what: 'An attachment', field: `${BLOCK}.type=${block.ignoredType}` }];
+  if ('ignoredType' in block) return [...textsIn(block.sent), { what: 'An attachment', field: `${BLOCK}.type=${block.ignoredType}` }];
   switch (block.type) {
     case 'text':
       return [block.text];

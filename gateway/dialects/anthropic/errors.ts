@@ -42,7 +42,7 @@ function statusAndMessage(thrown: unknown, requestId: string): { status: number;
 function refusalOf({ failure: { code, reason, promptTokens }, contextSize }: ModelRefused): string {
   if (code !== 'CONTEXT_LENGTH') return `The model cannot take this request: ${reason}`;
   // Anthropic's own wording: coding agents match on it to compact the conversation. The context must also hold one token of the reply.
-  return promptTokens >= contextSize
+  return contextSize !== undefined && promptTokens >= contextSize
     ? `prompt is too long: ${promptTokens} tokens > ${contextSize - 1} maximum`
     : `prompt is too long: ${reason}`;
 }

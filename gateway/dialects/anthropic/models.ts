@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { parse } from '#gateway/http/requests.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -12,18 +13,16 @@ export const PageQuery = z.object({
   before_id: z.string().optional(),
 });
 
-type Model = Pick<FoundModel, 'model' | 'createdAt'>;
+type Model = Pick<FoundModel, 'model' | 'createdAt' | 'isContextAssumed'>;
 
 /** @param name the model's own, or an alias */
-export function modelInfo(
-  name: string,
-  { model: { contextSize }, createdAt }: Model,
-): { readonly id: string; readonly [field: string]: unknown } {
+export function modelInfo(name: string, found: Model): { readonly id: string; readonly [field: string]: unknown } {
+  const contextSize = knownContext(found) ?? null;
   return {
     type: 'model',
     id: name,
     display_name: name,
-    created_at: new Date(createdAt).toISOString(),
+    created_at: new Date(found.createdAt).toISOString(),
     // Prompt and reply share the context.
     max_input_tokens: contextSize,
     max_tokens: contextSize,

@@ -1,4 +1,5 @@
 import { ASK, SLOW_ASK } from '#actors/ask-deadlines.ts';
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import { listsImages } from '#actors/model-pool/image-support.ts';
 import type { FoundModel, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { IDLE_MS } from '#actors/model-pool/replicas.ts';
@@ -59,7 +60,7 @@ export async function tagList(context: InferenceContext, by: Principal): Promise
       modified_at: new Date(found.createdAt).toISOString(),
       size: found.model.size,
       digest: found.model.sha256,
-      details: { ...detailsOf(header), context_length: found.model.contextSize, embedding_length: header?.layout?.width },
+      details: { ...detailsOf(header), context_length: knownContext(found), embedding_length: header?.layout?.width },
       capabilities: capabilitiesOf(found, header),
     }));
   return { models };
@@ -80,7 +81,7 @@ export async function loadedList(context: InferenceContext, by: Principal): Prom
       // The latest time, if no further request comes.
       expires_at: new Date(now + (found.settings?.keepLoaded === true ? FOREVER_MS : IDLE_MS)).toISOString(),
       size_vram: ready.reduce((sum, { memoryBytes, engine }) => sum + (engine === null ? 0 : memoryBytes), 0),
-      context_length: found.model.contextSize,
+      context_length: knownContext(found),
     };
   });
   return { models };
@@ -90,7 +91,7 @@ export async function loadedList(context: InferenceContext, by: Principal): Prom
 export async function modelDescription(context: InferenceContext, by: Principal, body: unknown): Promise<object> {
   const { model, name } = parseShow(body).data;
   const found = await requireModel(context, by, model || name || refuse('model', 'expected the name of a model'));
-  const { contextSize } = found.model;
+  const contextSize = knownContext(found);
   const header = (await listed(context, by)).find((each) => each.found.model.name === found.model.name)?.header;
   const architecture = header?.architecture ?? 'unknown';
   const defaults = Object.entries(found.settings?.sampling ?? {}).map(([key, value]) => [
@@ -98,7 +99,7 @@ export async function modelDescription(context: InferenceContext, by: Principal,
     value,
   ]);
   return {
-    parameters: [['num_ctx', contextSize], ...defaults].map((pair) => pair.join(' ')).join('\n'),
+    parameters: [...(contextSize === undefined ? [] : [['num_ctx', contextSize]]), ...defaults].map((pair) => pair.join(' ')).join('\n'),
     system: found.settings?.system,
     // Clients such as LiteLLM search Ollama's Go template for its variables. The model's Jinja template may lack tools that work here.
     template: capabilitiesOf(found, header).includes('tools') ? '{{ .System }}{{ .Tools }}{{ .Messages }}' : '{{ .Prompt }}',

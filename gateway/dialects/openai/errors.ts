@@ -56,7 +56,7 @@ function refusalOf({ failure: { code, reason, promptTokens }, contextSize, isLis
   if (code === 'CONTEXT_LENGTH') {
     // An upstream's refusal has no token count.
     const found = isList || promptTokens === 0 ? reason : `However, your ${param} resulted in ${promptTokens} tokens.`;
-    const text = `This model's maximum context length is ${contextSize} tokens. ${found} Please reduce the length of the ${param}.`;
+    const text = `This model's maximum context length is ${contextSize === undefined ? 'exceeded' : `${contextSize} tokens`}. ${found} Please reduce the length of the ${param}.`;
     return reply(400, 'context_length_exceeded', text, param);
   }
   if (code === 'CONTENT_FILTER') return reply(400, 'content_filter', reason, param);

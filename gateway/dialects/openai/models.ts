@@ -1,3 +1,4 @@
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import { listsImages } from '#actors/model-pool/image-support.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
@@ -10,9 +11,9 @@ export interface ModelObject {
   /** Seconds since 1970 when the grid first saw the model. */
   readonly created: number;
   readonly owned_by: string;
-  /** The tokens of prompt and completion together. */
-  readonly context_length: number;
-  /** Null if no device has reported it, as for the model of an upstream. */
+  /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
+  readonly context_length: number | null;
+  /** Null if no device has reported it, and no admin has set it. */
   readonly kind: ModelKind | null;
   readonly input_modalities: readonly ('text' | 'image' | 'audio')[];
 }
@@ -24,7 +25,7 @@ export function modelObject(name: string, { model, createdAt, kind, ...found }: 
     object: 'model',
     created: Math.floor(createdAt / 1_000),
     owned_by: 'corpgrid',
-    context_length: model.contextSize,
+    context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],
   };

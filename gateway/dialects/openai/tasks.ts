@@ -1,6 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
-import { isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
+import { asRelevances, isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
 import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type EndpointCall, findModel, type InferenceContext, nowInSeconds } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
@@ -67,7 +67,7 @@ export async function rerankWhole(context: InferenceContext, call: EndpointCall)
     ignored,
     values: (values) => void scores.push(...(values.scores ?? [])),
     render(promptTokens) {
-      const ranked = scores
+      const ranked = asRelevances(scores)
         .map((score, index) => ({ index, score: rawScores ? logitOf(score) : score, ...(returnDocuments && { text: documents[index] }) }))
         .sort((a, b) => b.score - a.score || a.index - b.index)
         .slice(0, topN);
@@ -96,7 +96,7 @@ async function startRanking(context: InferenceContext, call: EndpointCall, work:
 export async function scoreWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { tasks, ...request } = await admitAndParse(context, call, parseScoreRequest);
   const model = request.model ?? (await onlyReranker(context, call));
-  const data: object[] = [];
+  const scores: number[] = [];
   let tokens = 0;
   async function startFrom(at: number): Promise<Whole> {
     const task = tasks[at] as ModelTask; // there is at least one
@@ -105,11 +105,10 @@ export async function scoreWhole(context: InferenceContext, call: EndpointCall):
       ...request,
       model,
       task,
-      values({ scores = [] }) {
-        for (const score of scores) data.push({ index: data.length, object: 'score', score });
-      },
+      values: (values) => void scores.push(...(values.scores ?? [])),
       render(promptTokens) {
         tokens += promptTokens;
+        const data = asRelevances(scores).map((score, index) => ({ index, object: 'score', score }));
         const usage = { prompt_tokens: tokens, completion_tokens: 0, total_tokens: tokens };
         return { status: 200, body: { id: `score-${call.requestId}`, object: 'list', created: nowInSeconds(context), model, data, usage } };
       },

@@ -13,13 +13,13 @@ import { refuse } from './bad-request.ts';
 export const optional = <T extends z.ZodType>(schema: T) => schema.nullish();
 
 /**
- * `known`, or an object of any other type, which becomes `{ ignoredType }`. Providers add types of tools, items and blocks all the time. For
+ * `known`, or an object of any other type, which becomes `{ ignoredType, sent }`. Providers add types of tools, items and blocks all the time. For
  * a known type the fallback fails as a whole, so that the error names the field at fault in `known`.
  */
 export function orIgnored<Known extends z.ZodType>(known: Known, types: readonly string[]) {
-  const other = z.looseObject({ type: z.string() }).transform(({ type }, { issues }) => {
-    if (types.includes(type)) issues.push({ code: 'invalid_type', expected: 'object', input: type });
-    return { ignoredType: type };
+  const other = z.looseObject({ type: z.string() }).transform((sent, { issues }) => {
+    if (types.includes(sent.type)) issues.push({ code: 'invalid_type', expected: 'object', input: sent.type });
+    return { ignoredType: sent.type, sent };
   });
   return z.union([known, other]);
 }

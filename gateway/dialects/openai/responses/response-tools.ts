@@ -57,6 +57,8 @@ export const Choice = z.union([
 export interface PlacedTool {
   /** The tool's place in the Responses request, for errors. */
   readonly place: string;
+  /** The name that the model knows. Absent for a built-in tool. */
+  readonly name?: string;
   /** The name that the model knows, and the namespace. */
   readonly inNamespace?: readonly [name: string, namespace: string];
   /** The tool in the form of a chat request. */
@@ -72,18 +74,26 @@ function chatToolOf(tool: z.infer<typeof Callable>): object {
   return { type: 'custom', custom: { name, description, format: { type, grammar } } };
 }
 
+/** @param added the tools of input items. Of several with one name, the request's own counts, and otherwise the last */
+export function chatToolsOf(tools: readonly z.infer<typeof Tool>[], added: readonly z.infer<typeof Tool>[]): PlacedTool[] {
+  const own = placed(tools, 'tools');
+  const others = new Map(placed(added, 'input[].tools').map((tool) => [tool.name, tool]));
+  for (const { name } of own) others.delete(name);
+  return [...own, ...others.values()];
+}
+
 /** The model sees the description of a namespace once, with its first tool. */
-export function chatToolsOf(tools: readonly z.infer<typeof Tool>[]): PlacedTool[] {
+function placed(tools: readonly z.infer<typeof Tool>[], field: string): PlacedTool[] {
   return tools.flatMap((tool, at): PlacedTool[] => {
-    const place = `tools[${at}]`;
-    if (tool.type === 'function' || tool.type === 'custom') return [{ place, tool: chatToolOf(tool) }];
+    const place = `${field}[${at}]`;
+    if (tool.type === 'function' || tool.type === 'custom') return [{ place, name: tool.name, tool: chatToolOf(tool) }];
     if (tool.type !== 'namespace') return [{ place, tool }];
     return tool.tools.map((each, index) => {
       const name = qualified(each.name, tool.name);
       const description = [index === 0 ? tool.description : null, each.description]
         .filter((text) => text != null && text !== '')
         .join('\n\n');
-      return { place: `${place}.tools[${index}]`, inNamespace: [name, tool.name], tool: chatToolOf({ ...each, name, description }) };
+      return { place: `${place}.tools[${index}]`, name, inNamespace: [name, tool.name], tool: chatToolOf({ ...each, name, description }) };
     });
   });
 }

@@ -22,6 +22,7 @@ import { BudgetFields, Effort } from '../schema-thinking.ts';
 import { CALL_FIELDS, type ChatRequest, parseChatRequest } from '../schema.ts';
 import { Content, type ConversationItem, Item } from './conversation-items.ts';
 import { type KeptExchange, NOTHING_KEPT, type Referable } from './kept-responses.ts';
+import { type OtherItem, readOtherItem } from './other-items.ts';
 import type { ResponseForm } from './response-objects.ts';
 import { Choice, chatChoiceOf, chatToolsOf, type PlacedTool, Tool } from './response-tools.ts';
 import { qualified } from './tool-namespaces.ts';
@@ -34,7 +35,7 @@ import { qualified } from './tool-namespaces.ts';
 const ItemReference = z.strictObject({ type: z.literal('item_reference'), id: textWithin(1, 200) });
 const KnownItem = z.discriminatedUnion('type', [...Item.options, ItemReference]);
 /**
- * Any other item was left by another provider, such as a call of a built-in tool. `compaction_trigger` is refused, because it asks for
+ * Any other item is Codex's own, or was left by another provider (other-items.ts). `compaction_trigger` is refused, because it asks for
  * another kind of response.
  */
 const InputItem = orIgnored(KnownItem, [
@@ -165,7 +166,7 @@ function messagesOf(items: readonly ConversationItem[], instructions: string | n
   return messages;
 }
 
-function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: readonly PlacedTool[]): object {
+function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: readonly PlacedTool[], others: readonly OtherItem[]): object {
   const { tool_choice: choice, text, max_output_tokens: limit } = body;
   const format = text?.format;
   const { type, ...schema } = format ?? { type: 'text' };
@@ -181,7 +182,7 @@ function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: reado
     tools: tools.map(({ tool }) => tool),
     tool_choice: chatChoiceOf(choice),
     parallel_tool_calls: body.parallel_tool_calls,
-    reasoning_effort: body.reasoning?.effort,
+    reasoning_effort: others.findLast(({ effort }) => effort !== undefined)?.effort ?? body.reasoning?.effort,
     reasoning: { max_tokens: body.reasoning?.max_tokens },
     response_format: type === 'json_schema' ? { type, json_schema: schema } : { type },
     deterministic: body.deterministic,
@@ -217,7 +218,9 @@ function ignoredIn({ input, include, truncation }: Body): string[] {
   const isForeign = (item: z.infer<typeof InputItem>): boolean =>
     'encrypted_content' in item && Boolean(item.encrypted_content) && decodeReasoning(item.encrypted_content ?? '') === null;
   return [
-    ...items.flatMap((item) => ('ignoredType' in item ? [`input[].type=${item.ignoredType}`] : [])),
+    ...items.flatMap((item) =>
+      'ignoredType' in item && !readOtherItem(item.sent).isUnderstood ? [`input[].type=${item.ignoredType}`] : [],
+    ),
     // What another provider encrypted is ignored, because only that provider can decrypt it.
     ...(items.some(isForeign) ? ['input[].encrypted_content'] : []),
     ...(include ?? []).filter((name) => name !== ENCRYPTED_REASONING).map((name) => `include[]=${name}`),
@@ -231,7 +234,7 @@ function itemsOf({ input }: Body, kept: Referable): readonly ConversationItem[] 
   if (typeof input === 'string') return [{ role: 'user', content: input }];
   let referred = 0;
   return input.flatMap((item, at): ConversationItem | [] => {
-    if ('ignoredType' in item) return [];
+    if ('ignoredType' in item) return readOtherItem(item.sent).item ?? [];
     if (item.type !== 'item_reference') return item;
     const known = kept.item(item.id, `input[${at}].id`);
     // A short reference may expand to a megabyte, and may be repeated thousands of times.
@@ -249,13 +252,17 @@ export function parseResponsesRequest(
   images?: ImageInput,
 ): ResponsesRequest {
   const { data, ignored } = parseBody(body);
-  const tools = chatToolsOf(data.tools ?? []);
+  const others = typeof data.input === 'string' ? [] : data.input.flatMap((item) => ('sent' in item ? readOtherItem(item.sent) : []));
+  const tools = chatToolsOf(
+    data.tools ?? [],
+    others.flatMap((other) => other.tools ?? []),
+  );
   const before = data.previous_response_id == null ? null : kept.upTo(data.previous_response_id);
   const items = itemsOf(data, kept);
   const isKept = kept.isKept && data.store !== false;
   try {
     const conversation = [...(before?.items ?? []), ...items];
-    const chat = parseChatRequest(chatBodyOf(data, conversation, tools), randomSeed, images);
+    const chat = parseChatRequest(chatBodyOf(data, conversation, tools, others), randomSeed, images);
     return {
       chat,
       conversation,

@@ -75,7 +75,7 @@
         <div class="end">
           {#if mayLoad}<Button busy={action.busy} onclick={() => act(loaded ? 'unload' : 'load')}>{loaded ? 'Unload' : 'Load'}</Button>{/if}
           {#if (model.stored || model.server) && may('DELETE /api/models/:name')}<Button onclick={() => removal?.open()}>Remove</Button>{/if}
-          {#if may('POST /v1/chat/completions') && ['chat', 'text'].includes(kindOf(model.facts))}
+          {#if may('POST /v1/chat/completions') && ['chat', 'text'].includes(model.kind ?? kindOf(model.facts))}
             <Button look="solid" onclick={() => router.go(`/playground?model=${encodeURIComponent(name)}`)}>Open in playground</Button>
           {:else if isSpeech && may('POST /v1/audio/transcriptions')}
             <Button look="solid" onclick={() => router.go(`/playground/transcription?model=${encodeURIComponent(name)}`)}>Open in playground</Button>
@@ -107,14 +107,14 @@
           {/if}
         </Section>
         {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
-        <Section title="From a program" hint="any OpenAI client"><RequestCode request={exampleRequest(name, kindOf(facts))} /></Section>
+        <Section title="From a program" hint="any OpenAI client"><RequestCode request={exampleRequest(name, model.kind ?? kindOf(facts))} /></Section>
       </div>
       <div>
         {#if !server}<Section title="File">
           <dl>
             {#if facts}<div><dt>Kind</dt><dd>{kindOf(facts)} ({facts.architecture})</dd></div>{/if}
             <div><dt>Size</dt><dd>{bytes(fileBytesOf(model))}{adapter ? `, with an adapter at scale ${adapter.scale}` : ''}{projector ? ', with a projector' : ''}</dd></div>
-            <div><dt>Context</dt><dd>{counted(model.contextSize, 'token')}{facts?.contextLength ? `, trained for ${count(facts.contextLength)}` : ''}</dd></div>
+            <div><dt>Context</dt><dd>{model.isContextAssumed ? 'not reported' : counted(model.contextSize, 'token')}{facts?.contextLength ? `, trained for ${count(facts.contextLength)}` : ''}</dd></div>
             <div><dt>Source</dt><dd>{model.source ?? 'offered by agents'}</dd></div>
             <div><dt>SHA-256</dt><dd><code>{shortHash(model.sha256)}</code> <CopyButton text={model.sha256} what="the hash" /></dd></div>
           </dl>

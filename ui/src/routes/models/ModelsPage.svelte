@@ -48,11 +48,11 @@
   const COLUMNS: CsvColumns<ModelReport> = {
     model: (m) => m.name,
     state: (m) => modelState(m).text,
-    kind: (m) => m.facts && kindOf(m.facts),
+    kind: (m) => m.kind ?? (m.facts && kindOf(m.facts)),
     architecture: (m) => m.facts?.architecture,
     file_bytes: fileBytesOf,
     needs_bytes: (m) => m.needsBytes,
-    context_tokens: (m) => (m.server?.isNew ? null : m.contextSize),
+    context_tokens: (m) => (m.isContextAssumed ? null : m.contextSize),
     tokens_per_second: (m) => m.speed.tokensPerSecond,
     first_token_ms: (m) => m.speed.firstTokenMs,
     queued: (m) => m.queued,
@@ -114,7 +114,7 @@
             {#if hasFacts}<td class="roomy">{#if model.facts}{kindOf(model.facts)} <span>{model.facts.architecture}</span>{:else}{DASH}{/if}</td>{/if}
             <td class="n roomy">{model.server ? DASH : bytes(fileBytesOf(model))}</td>
             {#if hasFacts}<td class="n roomy">{bytes(model.needsBytes)}</td>{/if}
-            <td class="n roomy">{model.server?.isNew ? DASH : count(model.contextSize)}</td>
+            <td class="n roomy">{model.isContextAssumed ? DASH : count(model.contextSize)}</td>
             {#if hasFacts}<td class="n roomy">{model.fitsOn.length === 0 && model.split?.stages ? `${model.split.stages.length} together` : model.stored ? counted(model.fitsOn.length, 'device') : DASH}</td>{/if}
             {#if hasSpeed}
               <td class="n" data-label="Tokens/s">{speedText(model.speed.tokensPerSecond)}</td>

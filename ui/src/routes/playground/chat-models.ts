@@ -32,7 +32,7 @@ export async function listChatModels(http: Pick<GridHttp, 'models' | 'callableMo
   if (!mayReadReports) return (await http.callableModels()).data.flatMap(({ id, kind }) => (kind === 'transcription' ? [] : { name: id }));
   const models = (await http.models()).flatMap((model) => {
     const { name, facts, settings, replicas } = model;
-    const mode = kindOf(facts);
+    const mode = model.kind ?? kindOf(facts);
     const isReady = replicas.some(({ state }) => state === 'ready');
     return mode === 'chat' || mode === 'text' ? { name, mode, defaults: settings.sampling, wait: waitText(model), isReady } : [];
   });

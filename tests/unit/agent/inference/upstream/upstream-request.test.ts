@@ -8,7 +8,7 @@ import { completeByOllama } from '#agent/inference/upstream/ollama-chat.ts';
 import { UpstreamCalls } from '#agent/inference/upstream/upstream-calls.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
 import { refuseUnsupported, type ServerKind, upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
-import { upstreamRequests } from '#agent/inference/upstream/upstream.ts';
+import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
@@ -84,7 +84,14 @@ describe('the request to an upstream', () => {
   ])('has a limit that %s accepts for a text completion without one (%j)', async (kind, changes, limit) => {
     const end = events([{ choices: [{ text: '', finish_reason: 'stop' }] }, '[DONE]']);
     const { url, calls } = await scriptedHttp({ '/tokenize': json({ tokens: [1, 2, 3] }), '/v1/completions': end });
-    const server = { host: realHost(), ping: async () => {}, root: createHttpClient(url), http: createHttpClient(`${url}/v1`), model: 'm' };
+    const server = {
+      host: realHost(),
+      ping: async () => {},
+      onStall() {},
+      root: createHttpClient(url),
+      http: createHttpClient(`${url}/v1`),
+      model: 'm',
+    };
     const { complete } = upstreamRequests(server, { kind, contextSize: 100 });
     const text = { messages: undefined, prompt: 'Once', sampling: { ...SAMPLING, maxTokens: NO_TOKEN_LIMIT }, ...changes };
     expect(await run(complete, text)).toMatchObject({ end: 'stop' });

@@ -1,0 +1,117 @@
+import { hasImages } from '#contract/inference/chat-image.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { isVocabularyTask, type ModelTask } from '#contract/inference/model-task.ts';
+import { relevanceOf } from '#contract/inference/relevance.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
+
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import { type PingedServer, tolerateSilence } from '../http-engine/long-silence.ts';
+import type { Completion, CompletionEnd, ServedBackend } from '../http-engine/served-engine.ts';
+import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
+import { StallWatch } from '../http-engine/stall-watch.ts';
+import { createTokenBatcher } from '../token-batcher.ts';
+import { completeByOllama } from './ollama-chat.ts';
+import { SharedContext } from './shared-context.ts';
+import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
+import { inAcceptedForm } from './upstream-conversation.ts';
+import { UpstreamInfill } from './upstream-infill.ts';
+import { isLikeVllm } from './upstream-request.ts';
+import { tokenizeByUpstream, withinContext } from './upstream-tokens.ts';
+import type { UpstreamTraits } from './upstream-traits.ts';
+
+/** The part of an engine that does not depend on who runs the server. */
+
+interface Server extends PingedServer, Pick<UpstreamModel, 'model'> {
+  /** For its `/v1`. */
+  readonly http: HttpClient;
+  readonly root: HttpClient;
+  /** The server has requests and produces nothing. */
+  readonly onStall: (reason: string) => void;
+}
+
+export function upstreamRequests(server: Server, traits: UpstreamTraits): Omit<ServedBackend, 'open' | 'close'> {
+  const watch = new StallWatch(server.host, server.onStall);
+  return { pid: undefined, complete: completer(server, traits, watch), compute: computer(server, traits, watch) };
+}
+
+function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): ServedBackend['complete'] {
+  const { host, http, model } = server;
+  const { kind, canReason, efforts, contextSize, template } = traits;
+  const root = { host, http: server.root, model, kind };
+  const infill = new UpstreamInfill({ ...root, http }, root);
+  const context = new SharedContext(root, traits);
+  const send = async (completion: Completion): Promise<CompletionEnd> =>
+    kind === 'ollama'
+      ? completeByOllama({ ...root, canReason }, completion)
+      : completeByUpstream({ ...root, http, efforts }, await withinContext(root, contextSize, completion));
+
+  /** Some servers refuse a limit that exceeds the rest of the context, where other engines stop at its end. */
+  const sendWithinContext = (completion: Completion): Promise<CompletionEnd> =>
+    send(completion).catch((error: unknown) => {
+      const { sampling, messages } = completion.request;
+      const isRefused = error instanceof ServedError && error.code === 'CONTEXT_LENGTH' && error.status !== undefined;
+      const mayBeLimit = sampling.maxTokens !== NO_TOKEN_LIMIT && (isLikeVllm(kind) || (kind === 'other' && messages !== undefined));
+      if (!isRefused || !mayBeLimit) throw error;
+      return send({ ...completion, request: { ...completion.request, sampling: { ...sampling, maxTokens: NO_TOKEN_LIMIT } } });
+    });
+
+  const probeFor = ({ request, options }: Completion) => {
+    const input = request.messages === undefined ? { prompt: 'Hi' } : { messages: [{ role: 'user' as const, content: 'Hi' }] };
+    const small: GenerationRequest = { ...input, sampling: { maxTokens: 1, temperature: 1, topP: 1, seed: 0, stop: [] }, givenFields: [] };
+    const unheard = { batcher: createTokenBatcher(host, () => {}), take: () => Promise.resolve(), onProgress() {}, onPrompt() {} };
+    return (signal: AbortSignal) => send({ ...unheard, request: small, options, signal });
+  };
+
+  return async (completion) => {
+    let hasBegun = false;
+    const take = (): Promise<void> => {
+      hasBegun = true;
+      watch.onOutput();
+      return watch.paused(completion.take());
+    };
+    async function complete(watched: Completion): Promise<CompletionEnd> {
+      const sendForm = (request: GenerationRequest): Promise<CompletionEnd> =>
+        context.run({ ...watched, request }, () => sendWithinContext({ ...watched, request }));
+      return inAcceptedForm(await infill.prepare(watched.request, watched.signal), template, sendForm, () => !hasBegun);
+    }
+    // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
+    const mayBeSilent = (): boolean => !hasBegun || kind === 'ollama' || completion.request.toolUse !== undefined;
+    const queueMovedAt = (): number => (hasBegun ? 0 : watch.lastOutputAt);
+    const end = await watch.during(probeFor(completion), () =>
+      tolerateSilence({ ...server, mayBeSilent, queueMovedAt }, { ...completion, take, onPromptProgress: watch.onOutput }, complete),
+    );
+    if (end.outcome !== 'cancelled') watch.onOutput();
+    return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
+  };
+}
+
+function computer(server: Server, { kind, template, modelKind, isCausal }: UpstreamTraits, watch: StallWatch): ServedBackend['compute'] {
+  const { host, http, model } = server;
+  const root = { host, http: server.root, model, kind };
+  const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
+  const send = (work: ServedTask): Promise<number> => computeByHttp(http, { model, prefix: '', scoreOf }, work);
+
+  function tokenize(work: ServedTask): Promise<number> {
+    const { task } = work;
+    if (kind === 'ollama' || kind === 'other') return send(work);
+    if (task.kind !== 'tokenize-prompt') return tokenizeByUpstream(root, work);
+    return inAcceptedForm(task.request, template, (request) => tokenizeByUpstream(root, { ...work, task: { ...task, request } }));
+  }
+
+  return async (work) => {
+    // A hung server may still tokenize.
+    if (isVocabularyTask(work.task)) return tolerateSilence(server, work, tokenize);
+    const isRanking = work.task.kind === 'rerank';
+    // The coordinator does not know the kind yet if this request has started the server.
+    if (modelKind === 'rerank' && !isRanking) throw new ServedError('PROMPT', 'its kind is rerank; send the request to /v1/rerank');
+    const small: ModelTask = isRanking ? { kind: 'rerank', query: 'Hi', documents: ['Hi'] } : { kind: 'embedding', inputs: ['Hi'] };
+    const values: ServedTask['values'] = (computed) => {
+      watch.onOutput();
+      work.values(computed);
+    };
+    return watch.during(
+      (signal) => send({ task: small, signal, values() {}, onProgress() {} }),
+      () => tolerateSilence({ ...server, queueMovedAt: () => watch.lastOutputAt }, { ...work, values }, send),
+    );
+  };
+}

@@ -1,0 +1,67 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+
+import { withFlatSchema } from '../chat/template-fallbacks.ts';
+import { serverMessages } from '../chat/template-messages.ts';
+import type { ServerTemplate } from '../chat/template-traits.ts';
+import { ServedError } from '../http-engine/http-client.ts';
+import { withDocumentsAsText } from './upstream-request.ts';
+
+/** Repairs a conversation for a server's chat template, in the steps that `ModelChat.prompt` takes for the agent's own engines. */
+
+/** For a server that does not reveal its template. That may drop a later system message without an error. */
+const USUAL_TEMPLATE: ServerTemplate = {
+  calls: undefined,
+  showsTools: true,
+  showsCalls: true,
+  showsResults: true,
+  showsSystem: true,
+  showsLaterSystem: false,
+};
+
+/** The forms of a request, from the closest to the one that most templates take. */
+function* formsOf(asked: GenerationRequest, template: ServerTemplate | undefined): Generator<GenerationRequest> {
+  const request = withDocumentsAsText(asked);
+  const { messages, toolUse, plainResults } = request;
+  if (messages === undefined) return yield request;
+  const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
+  const formOf = (traits: ServerTemplate, alternates: boolean): GenerationRequest => ({
+    ...request,
+    messages: serverMessages({ messages, tools, plainResults }, traits, alternates),
+  });
+  yield formOf(template ?? USUAL_TEMPLATE, false);
+  const alternating = formOf(template ?? USUAL_TEMPLATE, true);
+  yield alternating;
+  if (template === undefined) yield formOf({ ...USUAL_TEMPLATE, showsSystem: false }, true);
+  // The server builds its grammar from the schemas that it gets, so a strict tool keeps its own.
+  if (toolUse !== undefined)
+    yield { ...alternating, toolUse: { ...toolUse, tools: toolUse.tools.map((tool) => (tool.strict ? tool : withFlatSchema(tool))) } };
+}
+
+/**
+ * Sends the forms of a request until the server's template takes one.
+ *
+ * @param mayRepeat false once the client has had output
+ * @throws the first refusal if it takes none, and any other error at once
+ */
+export async function inAcceptedForm<T>(
+  request: GenerationRequest,
+  template: ServerTemplate | undefined,
+  send: (form: GenerationRequest) => Promise<T>,
+  mayRepeat: () => boolean = () => true,
+): Promise<T> {
+  const refused: GenerationRequest[] = [];
+  let refusal: unknown;
+  for (const form of formsOf(request, template)) {
+    if (refused.some((other) => isDeepStrictEqual(other, form))) continue;
+    try {
+      return await send(form);
+    } catch (error) {
+      if (!(error instanceof ServedError) || error.code !== 'PROMPT' || !mayRepeat()) throw error;
+      refused.push(form);
+      refusal ??= error;
+    }
+  }
+  throw refusal;
+}

@@ -1,0 +1,105 @@
+import { ServedError } from '#agent/inference/http-engine/http-client.ts';
+import type { ServedBackend } from '#agent/inference/http-engine/served-engine.ts';
+import { Turns } from '#agent/inference/http-engine/turns.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+const MAX_RECORDS = 1_024;
+/** The cause may be a passing state of the machine, so a request gets another chance after this time. */
+const REMEMBERED_MS = 3_600_000;
+/** More requests than a replica ever has. */
+const ALL = 2 ** 20;
+const FATAL = 'it has stopped the model’s server twice, and is not sent again for an hour; change the request';
+
+/** What a machine remembers about requests, by a hash of each, from one replica to the next. */
+export type CrashRecords = Map<string, { readonly verdict: 'suspect' | 'fatal'; readonly until: number }>;
+
+interface CrashGuardArgs {
+  /** Identifies the server's definition. */
+  readonly server: string;
+  readonly clock: Clock;
+  readonly records: CrashRecords;
+  /** Called after a request has failed. It calls `serverFailed` if the server is gone. */
+  readonly checkServer: () => Promise<void>;
+}
+
+/**
+ * Finds the request that stops a server, so that it fails alone.
+ *
+ *   unknown ──the server stops before its first output──▶ suspect: its next try runs alone
+ *   suspect ──it succeeds──▶ unknown
+ *   suspect ──the server stops again──▶ fatal: it is refused
+ */
+export class CrashGuard {
+  readonly #args: CrashGuardArgs;
+  readonly #turns = new Turns(ALL);
+  readonly #running = new Set<(error: Error) => void>();
+  #failure: { readonly reason: string; readonly requests: number } | undefined;
+
+  constructor(args: CrashGuardArgs) {
+    this.#args = args;
+  }
+
+  /** Ends all requests within the current turn of the event loop. */
+  serverFailed(reason: string): void {
+    this.#failure ??= { reason, requests: this.#running.size };
+    for (const end of this.#running) end(new ServedError('HOST_LOST', reason));
+  }
+
+  guard({ complete, compute }: Pick<ServedBackend, 'complete' | 'compute'>): Pick<ServedBackend, 'complete' | 'compute'> {
+    return {
+      complete: (completion) => {
+        const { tenant, request, signal } = completion;
+        let hasOutput = false;
+        const take = (): Promise<void> => {
+          hasOutput = true;
+          return completion.take();
+        };
+        // A client's next try gets another seed.
+        const asked = [tenant, { ...request, sampling: { ...request.sampling, seed: 0 } }];
+        return this.#run(
+          asked,
+          signal,
+          () => complete({ ...completion, take }),
+          () => hasOutput,
+        );
+      },
+      compute: (work) => this.#run(work.task, work.signal, () => compute(work)),
+    };
+  }
+
+  async #run<T>(asked: unknown, signal: AbortSignal, send: () => Promise<T>, hasOutput = (): boolean => false): Promise<T> {
+    const { server, clock, records, checkServer } = this.#args;
+    const keyOf = (): string => sha256Hex(Buffer.from(JSON.stringify([server, asked])));
+    const known = records.size === 0 ? undefined : records.get(keyOf());
+    const verdict = known !== undefined && known.until > clock.now() ? known.verdict : undefined;
+    if (verdict === 'fatal') throw new ServedError('PROMPT', FATAL);
+    using _turn = await this.#turns.take(verdict === 'suspect' ? ALL : 1, signal);
+    // The request has not reached this server, so it has lost no engine.
+    if (this.#hasFailed) throw new ServedError('NOT_READY', 'its server has stopped');
+    const { promise, reject } = Promise.withResolvers<never>();
+    this.#running.add(reject);
+    try {
+      const result = await Promise.race([send(), promise]);
+      if (known !== undefined && !signal.aborted) records.delete(keyOf());
+      return result;
+    } catch (error) {
+      if (error instanceof ServedError && error.code === 'UPSTREAM' && !signal.aborted)
+        await Promise.race([checkServer(), promise.catch(() => {})]);
+      if (this.#failure === undefined) throw error;
+      // Of many replies that were under way, none is likely to be the cause, and their next tries should not have to take turns.
+      if (!hasOutput() || this.#failure.requests === 1) {
+        records.set(keyOf(), { verdict: verdict === 'suspect' ? 'fatal' : 'suspect', until: clock.now() + REMEMBERED_MS });
+        evictOldest(records, MAX_RECORDS);
+      }
+      throw verdict === 'suspect' ? new ServedError('PROMPT', FATAL) : new ServedError('HOST_LOST', this.#failure.reason);
+    } finally {
+      this.#running.delete(reject);
+    }
+  }
+
+  get #hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+}

@@ -1,0 +1,62 @@
+import { z } from 'zod';
+
+import { isRecord } from '#contract/json-value.ts';
+import { noteFor } from '#gateway/inference/request/attachments.ts';
+import { textsIn } from '#gateway/inference/request/unknown-text.ts';
+import { unknownFieldFilter } from '#gateway/inference/request/unknown-fields.ts';
+
+import { Effort } from '../schema-thinking.ts';
+import type { ConversationItem } from './conversation-items.ts';
+import { Tool } from './response-tools.ts';
+
+/**
+ * Reads the input items that are no part of OpenAI's public API, such as those of Codex. None is refused, because the client would send it
+ * again with every later request.
+ */
+
+export interface OtherItem {
+  readonly item?: ConversationItem | undefined;
+  /** Tools that the model may call besides those of the request. */
+  readonly tools?: readonly z.infer<typeof Tool>[];
+  /** Replaces the request's reasoning effort. */
+  readonly effort?: z.infer<typeof Effort>;
+  /** False if the item is listed in `x-corpgrid-ignored`, because at most its text has an effect. */
+  readonly isUnderstood: boolean;
+}
+
+type Sent = Readonly<Record<string, unknown>>;
+
+/** OpenAI's encrypted texts are Fernet tokens. With any other provider, Codex puts plain text into the same field. */
+const CIPHERTEXT = /^gAAAA[\w-]+=*$/;
+const Update = z.object({ reasoning: z.object({ effort: Effort }) });
+const withoutUnknown = unknownFieldFilter(Tool);
+
+const isCiphertext = (part: unknown): boolean => isRecord(part) && CIPHERTEXT.test(String(part['encrypted_content']));
+
+function agentMessage({ author, content }: Sent): OtherItem {
+  const parts = [content].flat();
+  const texts = parts.flatMap((part) =>
+    isCiphertext(part) ? noteFor('An encrypted text') : textsIn(isRecord(part) ? [part, part['encrypted_content']] : part),
+  );
+  const heading = `[A message from ${textsIn(author)[0] ?? 'another agent'}:]`;
+  return { item: { role: 'user', content: [heading, ...texts].join('\n') }, isUnderstood: !parts.some(isCiphertext) };
+}
+
+function listedTools({ tools: given }: Sent): OtherItem {
+  const all = [given ?? []].flat();
+  const tools = all.flatMap((tool) => Tool.safeParse(withoutUnknown(tool, () => {})).data ?? []);
+  return { tools, isUnderstood: tools.length === all.length };
+}
+
+export function readOtherItem(sent: Sent): OtherItem {
+  const { type, role, encrypted_content: summary } = sent;
+  if (type === 'agent_message') return agentMessage(sent);
+  if (type === 'additional_tools' || type === 'tool_search_output') return listedTools(sent);
+  if ((type === 'context_compaction' || type === 'compaction_summary') && typeof summary === 'string')
+    return { item: { type: 'compaction', encrypted_content: summary }, isUnderstood: !isCiphertext(sent) };
+  const update = type === 'configuration_update' ? Update.safeParse(sent).data : undefined;
+  if (update !== undefined) return { effort: update.reasoning.effort, isUnderstood: true };
+  const content = textsIn(sent).join('\n');
+  const from = role === 'system' || role === 'developer' ? role : 'user';
+  return { item: content === '' ? undefined : { role: from, content }, isUnderstood: false };
+}
