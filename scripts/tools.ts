@@ -11,6 +11,8 @@ const NETWORK = 'faults/network.slow';
 const MANUAL = 'integration/manual.slow';
 const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
 const CODING_AGENTS = 'conformance/coding-agents.slow';
+const SERVED_AGENTS = 'conformance/served-agents.slow';
+const ENGINES = 'conformance/engines.slow';
 const LOCAL_RESULTS = 'integration/local-results.slow';
 const IMAGE_JOB = 'integration/builds/image-job';
 const IMAGES = 'integration/builds/images.slow';
@@ -34,6 +36,8 @@ export const USER_NAMESPACES: Tool = {
   ...BUBBLEWRAP,
   name: 'user namespaces',
   files: [
+    ENGINES,
+    SERVED_AGENTS,
     LOCAL_RESULTS,
     IMAGE_JOB,
     IN_SANDBOX,
@@ -287,6 +291,7 @@ const MODELS: readonly Tool[] = [
   {
     name: 'llama-server',
     check: '"${CORPGRID_LLAMA_SERVER:-llama-server}" --version',
+    files: [ENGINES, SERVED_AGENTS],
     usedBy: [/support\/llama-server\.ts/],
     variable: ['CORPGRID_LLAMA_SERVER', 'bin/llama-server'],
     recipe: { conda: 'llama.cpp=9222=cpu*' },
@@ -340,6 +345,13 @@ const MODELS: readonly Tool[] = [
     },
   },
   {
+    name: 'transformers-serve',
+    check: '"${CORPGRID_TRANSFORMERS:-transformers}" serve --help',
+    files: [ENGINES],
+    variable: ['CORPGRID_TRANSFORMERS', 'bin/transformers'],
+    recipe: { conda: 'python=3.12.15 pytorch-cpu=2.13.0 transformers=5.17.0 accelerate fastapi uvicorn openai rich requests pillow' },
+  },
+  {
     name: 'lm-eval',
     check: hasPackages('CORPGRID_LM_EVAL_PYTHON', 'lm-eval torch accelerate'),
     files: [/CORPGRID_LM_EVAL_PYTHON/],
@@ -367,9 +379,16 @@ const MODELS: readonly Tool[] = [
   {
     name: 'codex',
     check: '"${CORPGRID_CODEX:-codex}" --version',
-    files: [CODING_AGENTS],
+    files: [CODING_AGENTS, SERVED_AGENTS],
     variable: ['CORPGRID_CODEX', 'node_modules/.bin/codex'],
     recipe: { npm: '@openai/codex@0.177.3' },
+  },
+  {
+    name: 'claude-code',
+    check: '"${CORPGRID_CLAUDE:-claude}" --version',
+    files: [SERVED_AGENTS],
+    variable: ['CORPGRID_CLAUDE', 'node_modules/.bin/claude'],
+    recipe: { npm: '@anthropic-ai/claude-code@2.1.358' },
   },
   {
     name: 'opencode',

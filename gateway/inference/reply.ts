@@ -23,6 +23,8 @@ export interface ReplyUsage {
   readonly reasoningTokens?: number;
   /** Absent if no device verified a draft. */
   readonly drafts?: DraftCounts;
+  /** The model itself has ended a choice inside its reasoning, so that choice's `length` has no limit as its cause. */
+  readonly isUnanswered?: true;
 }
 
 /** Receives the choices of a reply. Choices interleave; within each, the parts are in order and `finished` comes last. */
@@ -92,10 +94,11 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
   const drafts = { proposed: 0, accepted: 0 };
   let failure: { readonly error: unknown } | null = null;
   let isRefused = false;
+  let isUnanswered = false;
 
   function usage(): ReplyUsage {
     const sum = (pick: (prompt: ReplyUsage) => number): number => prompts.reduce((total, prompt) => total + pick(prompt), 0);
-    const output = { completionTokens, reasoningTokens, ...(drafts.proposed > 0 && { drafts }) };
+    const output = { completionTokens, reasoningTokens, ...(drafts.proposed > 0 && { drafts }), ...(isUnanswered && { isUnanswered }) };
     return { promptTokens: sum((p) => p.promptTokens), cachedTokens: sum((p) => p.cachedTokens), ...output };
   }
 
@@ -130,7 +133,9 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
     // A choice that was cancelled in the queue has no prompt tokens, so a later choice may set them.
     if ((prompts[prompt]?.promptTokens ?? 0) === 0) prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
     if (result.finish === 'cancelled') return fail(requestCancelled());
-    if (failure === null) sink.finished(index, marksReasoning && reasoning.isOpen ? 'length' : result.finish);
+    const isCut = result.finish === 'stop' && marksReasoning && reasoning.isOpen;
+    isUnanswered ||= isCut;
+    if (failure === null) sink.finished(index, isCut ? 'length' : result.finish);
     onChoiceEnded();
   }
 

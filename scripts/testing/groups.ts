@@ -63,7 +63,7 @@ export const GROUPS: readonly Group[] = [
   {
     name: 'models',
     files: [
-      '{conformance/trained-models,faults/trained-model,e2e/ui-transcription}',
+      '{conformance/engines,conformance/trained-models,faults/trained-model,e2e/ui-transcription}',
       'integration/transcription/*',
       'integration/engines/{onnx,onnx-trial,saved-checkpoints,model-servers/equal-replies,model-servers/real-servers}',
       'integration/inference/{llama-converter,lm-eval,reference-*,trained-*,control/granite,drafts/audited-drafts,text/smollm3}',
@@ -84,7 +84,7 @@ export const GROUPS: readonly Group[] = [
     files: [
       'integration/{brought-programs,capture-rule,command-files,everyday-programs,local-results,photos,access/machine-software}',
       'integration/python/{executor,snakemake}',
-      '{conformance/coding-agents,conformance/ollama-clients,e2e/keycloak}',
+      '{conformance/coding-agents,conformance/served-agents,conformance/ollama-clients,e2e/keycloak}',
       'unit/agent/drivers/process/{real-programs,runtimes}',
     ],
     nightly: 'unit/agent/drivers/process/real-programs',

@@ -1,12 +1,9 @@
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
@@ -15,6 +12,8 @@ import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { type Asked, type ScriptedAgent, startScriptedAgent } from '#tests/support/scripted-agent.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
+
+import { closedProxy, CODEX_OFFLINE, writeSettings } from './agent-programs.ts';
 
 /** The real Codex and opencode programs, with the settings that docs/models/clients.md prints, against a grid with a scripted model. */
 
@@ -28,7 +27,6 @@ const CALLS = [
   { name: 'edit', arguments: { filePath: 'note.txt', oldString: 'Hello', newString: 'Grüß dich' } },
 ];
 const TURN_MS = 120_000;
-const page = readFileSync(path.join(import.meta.dirname, '../../docs/models/clients.md'), 'utf8');
 
 let grid: Grid;
 let scripted: ScriptedAgent;
@@ -58,40 +56,6 @@ afterAll(async () => {
   await endWithoutLeak(grid);
 });
 
-/** Writes the files of a section of the page into a home folder. The last path before a code block names its file. */
-function writeSettings(heading: string, home: string): void {
-  const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
-  for (const [, name = '', text = ''] of section.matchAll(/`~\/([^`]+)`[^~]*?```\w+\n([^]*?)```/g)) {
-    const file = path.join(home, name);
-    mkdirSync(path.dirname(file), { recursive: true });
-    writeFileSync(file, text.replaceAll('http://127.0.0.1:7070', grid.url));
-  }
-}
-
-/** A proxy that forwards nothing, so that a program can reach only the grid. */
-async function closedProxy(): Promise<{ url: string; asked: string[] }> {
-  const asked: string[] = [];
-  const server = createServer((request, response) => {
-    asked.push(request.url ?? '');
-    response.writeHead(403).end();
-  });
-  server.on('connect', (request, socket) => {
-    asked.push(request.url ?? '');
-    socket.destroy();
-  });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  onTestFinished(() => void server.close());
-  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, asked };
-}
-
-/** Keep each program from telemetry, update checks, model lists and downloads. They do not change its requests to the model. */
-const CODEX_OFFLINE = [
-  'check_for_update_on_startup=false',
-  'analytics.enabled=false',
-  'feedback.enabled=false',
-  'features.plugins=false',
-  'features.apps=false',
-];
 const OPENCODE_OFFLINE = {
   OPENCODE_DISABLE_AUTOUPDATE: '1',
   OPENCODE_DISABLE_MODELS_FETCH: '1',
@@ -112,7 +76,7 @@ it.each([
   '$heading completes a turn that edits a file',
   async ({ heading, program, args, offline }) => {
     const [home, cwd] = [await temporaryFolder('home'), await temporaryFolder('project')];
-    writeSettings(heading, home);
+    writeSettings(heading, home, grid.url);
     writeFileSync(path.join(cwd, 'note.txt'), 'Hello\n');
     const proxy = await closedProxy();
     const proxies = { HTTP_PROXY: proxy.url, HTTPS_PROXY: proxy.url, NO_PROXY: '127.0.0.1' };

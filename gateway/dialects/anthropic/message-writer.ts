@@ -119,9 +119,9 @@ export class MessageWriter {
     return { stop_reason: this.#stopReason(usage), stop_sequence: this.#stop };
   }
 
-  #stopReason({ promptTokens, completionTokens }: ReplyUsage): string {
+  #stopReason({ promptTokens, completionTokens, isUnanswered }: ReplyUsage): string {
     const { maxTokens } = this.#format;
-    if (maxTokens === 0) return 'max_tokens';
+    if (maxTokens === 0 || isUnanswered === true) return 'max_tokens';
     // An upstream server that reports no prompt tokens does not count those of the completion either.
     if (this.#reason === 'length') return completionTokens < maxTokens && promptTokens > 0 ? 'model_context_window_exceeded' : 'max_tokens';
     if (this.#stop !== null) return 'stop_sequence';

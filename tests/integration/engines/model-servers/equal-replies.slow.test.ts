@@ -7,21 +7,8 @@ import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { hubModel, SMOL } from '#tests/support/hub-models.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
+import { REQUESTS, STORY } from '#tests/support/request-cases.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
-
-const STORY = { role: 'user', content: 'Tell me a story.' } as const;
-const SCHEMA = { type: 'object', properties: { city: { enum: ['Paris', 'Rome'] } }, required: ['city'], additionalProperties: false };
-const REQUESTS: Record<string, object> = {
-  'the server’s own defaults': {},
-  'a seed': { seed: 3 },
-  'greedy sampling': { temperature: 0 },
-  'neutral values': { temperature: 1, top_p: 1, top_k: 0, min_p: 0, repeat_penalty: 1 },
-  penalties: { frequency_penalty: 1, presence_penalty: 0.5, repeat_penalty: 1.3 },
-  'a stop sequence': { temperature: 0, stop: [' a'] },
-  'a conversation': { messages: [{ role: 'system', content: 'Be brief.' }, STORY, { role: 'assistant', content: 'No.' }, STORY] },
-  'a schema': { response_format: { type: 'json_schema', json_schema: { name: 'a', schema: SCHEMA } } },
-  'log-probabilities': { logprobs: true, top_logprobs: 2 },
-};
 
 describe.skipIf(LLAMA_SERVER === undefined)('a llama-server that starts after its agent', () => {
   let grid: Grid;

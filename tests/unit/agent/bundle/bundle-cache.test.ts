@@ -72,3 +72,16 @@ it('keeps nothing of other bytes, and lets an attempt continue when the one that
   const outcomes = await Promise.allSettled([read(cache, 'a', AbortSignal.abort()), read(cache, 'a')]);
   expect(outcomes).toMatchObject([{ status: 'rejected' }, { value: BUNDLES.a }]);
 });
+
+it('keeps the weights of model servers beyond its size, also after a restart, until the machine needs the space', async () => {
+  const { open, read, body, transfer, downloads } = await scene();
+  const serve = (cache: BundleCache, name: Name) => cache.with([{ ...body(name), isOfServer: true }], transfer(), async () => {});
+  const first = open(SIZE / 2);
+  for (const name of ['a', 'b'] as const) await serve(first, name);
+  const cache = open(SIZE / 2);
+  await read(cache, 'c');
+  for (const name of ['a', 'b'] as const) await serve(cache, name);
+  expect(downloads()).toBe('abc');
+  for (const entry of await cache.entries()) await entry.evict();
+  expect(await cache.bytes()).toBe(0);
+});

@@ -33,6 +33,7 @@ async function sceneOf(maxBytes = 100 * MIB) {
     use,
     pack: (files: TreeFiles) => packFiles(parent, files),
     treeOf: (archive: Archive, tenant?: string) => use(archive, (root) => describeTree(root), tenant),
+    serve: (archive: Archive) => cache.with({ tenant: 'a', id: archive.id, archive, isOfServer: true }, async () => {}),
     restart: async () => void (cache = await open()),
     bytes: () => cache.bytes(),
     cached: () => cache.vitals().environments ?? [],
@@ -170,6 +171,17 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     expect([scene.cached(), scene.stored().length]).toEqual([keysOf(a, c), 5]);
     await scene.treeOf(await scene.pack(packages(5)), 'b');
     expect([scene.cached().length, scene.stored().length]).toEqual([1, 5]);
+  });
+
+  it('keeps the environment of a model server beyond its size, also after a restart', async () => {
+    const scene = await sceneOf(3.5 * MIB);
+    const [first, second, large] = await Promise.all([2, 2, 4].map((count) => scene.pack(packages(count))));
+    await scene.serve(large);
+    await scene.restart();
+    for (const archive of [first, second]) await scene.treeOf(archive);
+    expect(scene.cached()).toEqual(keysOf(second, large));
+    await scene.serve(breaking(large, MIB));
+    expect(scene.cached()).toEqual(keysOf(second, large));
   });
 
   it('refuses an environment that does not fit, as a fault of the machine, and evicts none that is in use', async () => {

@@ -3,94 +3,15 @@ import { describe, expect, it } from 'vitest';
 
 import { type ImageInput, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import { type ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
-import { parseMessageRequest } from '#gateway/dialects/anthropic/request.ts';
-import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
-import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { png } from '#tests/support/png.ts';
+import { CHAT, MESSAGES, type Parsed, PICTURE, REPLY, RESPONSES, user } from '#tests/support/api-conversations.ts';
+import { HISTORIES } from '#tests/support/request-cases.ts';
 
 /** What clients resend in a conversation, in each of the three APIs. */
 
-const DATA = png([255, 0, 0]).toString('base64');
-const PICTURE = `data:image/png;base64,${DATA}`;
 const REMOTE = 'https://example.com/a.png';
 const NOTE = /\[An? \w+ is left out here/;
 const NO_RESULT = expect.stringContaining('no result') as string;
 
-interface Parsed {
-  readonly request: GenerationRequest;
-  readonly ignored: readonly string[];
-}
-
-interface Api {
-  readonly name: string;
-  parse(messages: readonly object[], images?: ImageInput, tools?: readonly object[]): Parsed;
-  call(id: string, name?: string): object;
-  result(id: string, content: unknown): object;
-  image(url: string): object;
-  tool(name: string, description: string, schema: object): object;
-  readonly pdf: object;
-  readonly fields: Readonly<Record<'image' | 'pdf' | 'name' | 'callId' | 'resultId' | 'schema', string>>;
-}
-
-const CHAT: Api = {
-  name: 'Chat Completions',
-  parse: (messages, images, tools) => parseChatRequest({ model: 'm', messages, tools }, () => 1, images),
-  call: (id, name = 'f') => ({ role: 'assistant', tool_calls: [{ id, type: 'function', function: { name, arguments: '{}' } }] }),
-  result: (id, content) => ({ role: 'tool', tool_call_id: id, content }),
-  image: (url) => ({ type: 'image_url', image_url: { url } }),
-  tool: (name, description, parameters) => ({ type: 'function', function: { name, description, parameters } }),
-  pdf: { type: 'file', file: { filename: 'a.pdf', file_data: 'data:application/pdf;base64,JVBERg==' } },
-  fields: {
-    image: 'messages[].content[].type=image_url',
-    pdf: 'messages[].content[].type=file',
-    name: 'messages[].tool_calls[].function.name',
-    callId: 'messages[].tool_calls[].id',
-    resultId: 'messages[].tool_call_id',
-    schema: 'tools[].function.parameters',
-  },
-};
-
-const RESPONSES: Api = {
-  name: 'Responses',
-  parse(input, images, tools) {
-    const { chat, ignored } = parseResponsesRequest({ model: 'm', input, tools }, () => 1, undefined, images);
-    return { request: chat.request, ignored };
-  },
-  call: (id, name = 'f') => ({ type: 'function_call', call_id: id, name, arguments: '{}' }),
-  result: (id, output) => ({ type: 'function_call_output', call_id: id, output }),
-  image: (url) => ({ type: 'input_image', image_url: url }),
-  tool: (name, description, parameters) => ({ type: 'function', name, description, parameters }),
-  pdf: { type: 'input_file', filename: 'a.pdf', file_data: 'data:application/pdf;base64,JVBERg==' },
-  fields: {
-    image: 'input[].content[].type=input_image',
-    pdf: 'input[].content[].type=input_file',
-    name: 'input[].name',
-    callId: 'input[].call_id',
-    resultId: 'input[].call_id',
-    schema: 'tools[].parameters',
-  },
-};
-
-const MESSAGES: Api = {
-  name: 'Messages',
-  parse: (messages, images, tools) => parseMessageRequest({ model: 'm', max_tokens: 9, messages, tools }, () => 1, images),
-  call: (id, name = 'f') => ({ role: 'assistant', content: [{ type: 'tool_use', id, name, input: {} }] }),
-  result: (id, content) => ({ role: 'user', content: [{ type: 'tool_result', tool_use_id: id, content }] }),
-  image: (url) => ({ type: 'image', source: url === PICTURE ? { type: 'base64', data: DATA } : { type: 'url', url } }),
-  tool: (name, description, schema) => ({ name, description, input_schema: schema }),
-  pdf: { type: 'document', source: { type: 'base64', media_type: 'application/pdf', data: 'JVBERg==' } },
-  fields: {
-    image: 'messages[].content[].type=image',
-    pdf: 'messages[].content[].type=document',
-    name: 'messages[].content[].name',
-    callId: 'messages[].content[].id',
-    resultId: 'messages[].content[].tool_use_id',
-    schema: 'tools[].input_schema',
-  },
-};
-
-const user = (content: unknown): object => ({ role: 'user', content });
-const REPLY = { role: 'assistant', content: 'Yes.' };
 const note = (role: string): object => ({ role, content: expect.stringMatching(NOTE) as string });
 const messagesOf = ({ request }: Parsed): readonly ChatMessage[] => request.messages ?? [];
 
@@ -102,6 +23,13 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image), REPLY, user(image)], 'text only');
     expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }, REPLY, note('user')]);
     expect(ignored).toEqual([fields.image]);
+  });
+
+  it.each(Object.entries(HISTORIES))('keeps every text of %s', (_title, history) => {
+    const texts: string[] = [];
+    const messages = history(api, () => `text ${texts.push(`text ${texts.length + 1}`)}`);
+    const all = JSON.stringify(messagesOf(api.parse(messages)));
+    for (const text of texts) expect(all).toContain(text);
   });
 
   it('has a note in place of a PDF', () => {
@@ -226,4 +154,58 @@ it.each([CHAT, RESPONSES, MESSAGES])('$name: a refused image does not refuse the
   const first = { role: 'user', content: [api.image(REMOTE)] };
   expect(() => api.parse([first])).toThrow();
   expect(JSON.stringify(api.parse([first, { role: 'user', content: 'never mind' }]).request.messages)).toMatch(NOTE);
+});
+
+describe('the items of Codex', () => {
+  const contentsOf = (...items: object[]) => {
+    const parsed = RESPONSES.parse([user('Go.'), ...items]);
+    return [
+      messagesOf(parsed)
+        .slice(1)
+        .map(({ content }) => content),
+      parsed.ignored,
+    ];
+  };
+  const message = (text: string): object => ({
+    type: 'agent_message',
+    author: '/root',
+    recipient: '/root/worker',
+    content: [
+      { type: 'input_text', text: 'Your task:' },
+      { type: 'encrypted_content', encrypted_content: text },
+    ],
+  });
+
+  it('give a sub-agent its task, or say that only OpenAI can read it', () => {
+    expect(contentsOf(message('Count.'))).toEqual([['[A message from /root:]\nYour task:\nCount.'], []]);
+    expect(contentsOf(message('gAAAAABp-_x='))).toEqual([[expect.stringContaining('left out')], ['input[].type=agent_message']]);
+  });
+
+  it('add tools, of which the request’s own take precedence, and change the effort', () => {
+    const tool = (name: string, description: string): object => RESPONSES.tool(name, description, {});
+    const items = [
+      { type: 'additional_tools', role: 'developer', tools: [tool('a', 'added'), tool('b', 'old')] },
+      { type: 'tool_search_output', call_id: 'c', tools: [{ ...tool('b', 'new'), defer_loading: true }] },
+      { type: 'configuration_update', reasoning: { effort: 'high' } },
+    ];
+    const { request, ignored } = RESPONSES.parse([...items, user('Go.')], undefined, [tool('a', 'own')]);
+    expect([request, ignored]).toMatchObject([
+      { thinking: 'high', toolUse: { tools: [{ description: 'own' }, { description: 'new' }] } },
+      [],
+    ]);
+  });
+
+  it.each(['agent_message', 'additional_tools', 'context_compaction', 'configuration_update'])('are never refused (%s)', (type) => {
+    expect(() => contentsOf({ type }, { type, content: 1, tools: [null, { type: 'function' }], reasoning: 2, author: {} })).not.toThrow();
+  });
+});
+
+it('the text of an unknown item or block reaches the model, without its ids', () => {
+  const unknown = { type: 'something_new', id: 'secret', content: [{ type: 'text', text: 'Monday' }] };
+  const parsed = [
+    RESPONSES.parse([unknown]),
+    MESSAGES.parse([user([unknown])]),
+    MESSAGES.parse([user('Go.'), { role: 'assistant', content: [unknown] }]),
+  ];
+  for (const each of parsed) expect(JSON.stringify(messagesOf(each))).toMatch(/^(?!.*secret).*Monday/);
 });

@@ -1,0 +1,203 @@
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+
+import { type Api, CHAT, MESSAGES, RESPONSES, REPLY, user } from '#tests/support/api-conversations.ts';
+import { claudeCodeRequest } from '#tests/support/claude-code-request.ts';
+import { HISTORIES, REQUESTS, STORY } from '#tests/support/request-cases.ts';
+
+import { CONTEXT, type Engine, ENGINES, type Model, startEngineGrid } from './engine-grid.ts';
+
+/** A request means the same on every engine: each gives the reply of the built-in one, or a refusal that the manual lists. */
+
+vi.setConfig({ testTimeout: 600_000 });
+
+interface Reply {
+  readonly status: number;
+  /** The whole response. */
+  readonly json: string;
+  readonly promptTokens: number;
+  readonly body: Readonly<Record<string, unknown>>;
+}
+
+interface Endpoint extends Pick<Api, 'name' | 'call' | 'result' | 'tool'> {
+  readonly path: string;
+  fields(messages: readonly object[], tokens: number): object;
+  /** How a response says that it is incomplete. */
+  readonly incomplete: string;
+}
+
+const OLLAMA: Endpoint = {
+  name: 'Ollama',
+  path: '/api/chat',
+  call: (id, name = 'f') => ({ role: 'assistant', tool_calls: [{ id, function: { name, arguments: {} } }] }),
+  result: (id, content) => CHAT.result(id, content),
+  tool: (...parts) => CHAT.tool(...parts),
+  fields: (messages, tokens) => ({ messages, stream: false, options: { num_predict: tokens, temperature: 0 } }),
+  incomplete: '"done_reason":"length"',
+};
+const limited = (messages: readonly object[], tokens: number): object => ({ messages, max_tokens: tokens, temperature: 0 });
+const COMPLETIONS: Endpoint = { ...CHAT, path: '/v1/chat/completions', fields: limited, incomplete: '"finish_reason":"length"' };
+const ENDPOINTS: Endpoint[] = [
+  COMPLETIONS,
+  {
+    ...RESPONSES,
+    path: '/v1/responses',
+    fields: (input, tokens) => ({ input, max_output_tokens: tokens, temperature: 0 }),
+    incomplete: '"status":"incomplete"',
+  },
+  { ...MESSAGES, path: '/v1/messages', fields: limited, incomplete: '"stop_reason":"max_tokens"' },
+  OLLAMA,
+];
+
+/** A text has about 50 tokens. The prompts of two engines may differ by less, as by the tags of one message. */
+const TEXT = 'one two three four five '.repeat(2).trim();
+const TOLERANCE = 15;
+const OTHERS = ENGINES.filter((engine) => engine !== 'builtin');
+const WITH_GGUF = OTHERS.filter((engine) => engine !== 'python');
+
+let engines: Awaited<ReturnType<typeof startEngineGrid>>;
+
+async function send(model: `${Engine}-${Model}`, route: string, fields: object): Promise<Reply> {
+  const { url, adminKey } = engines.grid;
+  const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' };
+  const response = await fetch(url + route, { method: 'POST', headers, body: JSON.stringify({ ...fields, model }) });
+  const json = await response.text();
+  const counts = json.matchAll(/"(?:prompt_tokens|input_tokens|cache_read_input_tokens|prompt_eval_count)":(\d+)/g);
+  const promptTokens = [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
+  return { status: response.status, json, promptTokens, body: JSON.parse(json) as Reply['body'] };
+}
+
+/** Sends a request to the engine, and expects that it reads as much as the built-in one. Returns both replies. */
+async function compare(engine: Engine, model: Model, route: string, fields: object, tolerance = TOLERANCE): Promise<[Reply, Reply]> {
+  const control = await send(`builtin-${model}`, route, fields);
+  const reply = await send(`${engine}-${model}`, route, fields);
+  for (const { status, json } of [control, reply]) expect(status, json).toBe(200);
+  expect(Math.abs(reply.promptTokens - control.promptTokens), `${reply.json} ${control.json}`).toBeLessThanOrEqual(tolerance);
+  return [reply, control];
+}
+
+describe('the engines', () => {
+  beforeAll(async () => void (engines = await startEngineGrid()), 1_800_000);
+  afterAll(() => engines.end());
+
+  describe.each(OTHERS)('%s', (engine) => {
+    describe.each(ENDPOINTS)('through the $name API', (api) => {
+      it('writes the same reply', async () => {
+        const replies = await compare(engine, 'chat', api.path, api.fields([user('What is the capital of France?')], 8), 0);
+        const [text, expected] = replies.map(({ json }) => /"(?:content|text)":"(\w{8})"/.exec(json)?.[1]);
+        expect(text).toBe(expected ?? 'a reply');
+      });
+
+      it.each(Object.entries(HISTORIES))('reads %s', async (_title, history) => {
+        await compare(
+          engine,
+          'chat',
+          api.path,
+          api.fields(
+            history(api, () => TEXT),
+            1,
+          ),
+        );
+      });
+
+      it('reads the tools', async () => {
+        await compare(engine, 'chat', api.path, { ...api.fields([user('Go.')], 1), tools: [api.tool('f', TEXT, { type: 'object' })] });
+      });
+    });
+
+    it('reads a request of Claude Code', async () => {
+      await compare(engine, 'chat', '/v1/messages', {
+        ...claudeCodeRequest('', { tools: 1 }),
+        stream: false,
+        temperature: 0,
+        max_tokens: 1,
+      });
+    });
+
+    it('reads the task of a sub-agent of Codex', async () => {
+      const task = { type: 'agent_message', author: '/root', content: [{ type: 'encrypted_content', encrypted_content: TEXT }] };
+      const [reply] = await compare(engine, 'chat', '/v1/responses', { input: [user('Go.'), task], max_output_tokens: 1 });
+      expect(reply.promptTokens).toBeGreaterThan(TEXT.length);
+    });
+
+    it.each(Object.entries(REQUESTS))('answers or names what it cannot do, with %s', async (_title, fields) => {
+      const { status, json } = await send(`${engine}-chat`, COMPLETIONS.path, { messages: [STORY], max_tokens: 16, ...fields });
+      const isRefused = engine === 'python' && 'repeat_penalty' in fields && fields.repeat_penalty !== 1;
+      expect(status, json).toBe(isRefused ? 400 : 200);
+      if (isRefused) expect(json).toContain('repetition penalty');
+    });
+  });
+
+  it('python refuses a suffix, embeddings and reranking for good', async () => {
+    const requests = {
+      '/v1/completions': { prompt: 'a', suffix: 'b' },
+      '/v1/embeddings': { input: 'a' },
+      '/v1/rerank': { query: 'a', documents: ['b'] },
+    };
+    for (const [route, fields] of Object.entries(requests))
+      expect(await send('python-chat', route, fields)).toMatchObject({ status: 400, body: { error: { code: 'unsupported_parameter' } } });
+  });
+
+  describe.each(WITH_GGUF)('%s', (engine) => {
+    it('shortens a long chat of Ollama, and refuses it in the other APIs', async () => {
+      const messages = [...Array.from({ length: 30 }, () => [user(TEXT), REPLY]).flat(), user('And now?')];
+      await compare(engine, 'chat', OLLAMA.path, OLLAMA.fields(messages, 2));
+      for (const api of ENDPOINTS.filter((each) => each !== OLLAMA))
+        expect(await send(`${engine}-chat`, api.path, api.fields(messages, 2))).toMatchObject({ status: 400, json: /context|too long/ });
+    });
+
+    it('continues a message of the assistant', async () => {
+      const messages = [user('What is the capital of France?'), { role: 'assistant', content: 'The capital of France is' }];
+      const [reply, control] = await compare(engine, 'chat', '/v1/messages', limited(messages, 1));
+      expect(reply.body['content']).toEqual(control.body['content']);
+    });
+
+    it.each(ENDPOINTS)('calls a tool with a template that has neither tools nor a system message ($name)', async (api) => {
+      const messages = [{ role: 'system', content: TEXT }, user('Go.'), api.call('c'), api.result('c', TEXT)];
+      const fields = { ...api.fields(messages, 64), tools: [api.tool('f', TEXT, { type: 'object' })] };
+      for (const { json } of await compare(engine, 'gemma', api.path, fields)) expect(json).toContain('"name":"f"');
+    });
+
+    it.each(ENDPOINTS)('reports a reply that ends inside its reasoning as incomplete ($name)', async (api) => {
+      const thinking = { thinking: { type: 'adaptive' }, think: true };
+      const fields = { ...api.fields([user('Go.')], 64), ...thinking };
+      for (const { json } of await compare(engine, 'thinker', api.path, fields)) expect(json).toContain(api.incomplete);
+    });
+
+    it('fills in the middle, also before a long suffix', async () => {
+      const texts = { prompt: 'the fox', suffix: 'x'.repeat(600) };
+      await compare(engine, 'coder', '/v1/completions', { ...texts, max_tokens: 2 }, 0);
+      await compare(engine, 'coder', '/api/generate', { ...texts, stream: false, options: { num_predict: 2 } }, 0);
+    });
+
+    it('ends a reply at the end of the context', async () => {
+      const [reply] = await compare(engine, 'coder', COMPLETIONS.path, limited([user('x'.repeat(CONTEXT - 50))], 32_000));
+      expect(reply.json).toContain(COMPLETIONS.incomplete);
+    });
+
+    it.each([false, true])('gives the same scores (raw_scores: %s)', async (isRaw) => {
+      const fields = { query: 'a fox', documents: ['the river', 'a fox ran', 'one old tree'], raw_scores: isRaw };
+      const [reply, control] = await compare(engine, 'reranker', '/v1/rerank', fields);
+      const results = control.body['results'] as { index: number; relevance_score: number }[];
+      expect(reply.body['results']).toEqual(results.map((each) => ({ ...each, relevance_score: expect.closeTo(each.relevance_score, 2) })));
+    });
+
+    it('lists the kind and context of each model, and refuses requests of another kind', async () => {
+      await compare(engine, 'embedder', '/v1/embeddings', { input: 'a fox' });
+      const refused = [
+        await send(`${engine}-embedder`, COMPLETIONS.path, limited([user('Go.')], 1)),
+        await send(`${engine}-reranker`, '/v1/embeddings', { input: 'a' }),
+      ];
+      for (const { body } of refused) expect(body).toMatchObject({ error: { code: 'invalid_prompt' } });
+      for (const model of ['chat', 'embedder', 'reranker']) {
+        const listed = (name: string) => engines.grid.client.get<{ kind: string; context_length: number }>(`/v1/models/${name}-${model}`);
+        const { kind, context_length: context } = await listed('builtin');
+        expect(await listed(engine)).toMatchObject({ kind, context_length: context });
+      }
+    });
+  });
+
+  it('requests that do not fit the shared context of a served llama-server together take turns', async () => {
+    const ask = (letter: string) => send('llama-coder', COMPLETIONS.path, limited([user(letter.repeat(0.3 * CONTEXT))], 400));
+    for (const { status, json } of await Promise.all(['x', 'y', 'z'].map(ask))) expect(status, json).toBe(200);
+  });
+});
