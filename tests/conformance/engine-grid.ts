@@ -54,14 +54,16 @@ export type Model = keyof typeof MODELS;
 async function writeModels(folder: string): Promise<void> {
   const file = (model: Model): string => path.join(folder, `${model}.gguf`);
   const source = path.join(folder, 'chat');
+  const decoder = { type: 'ByteLevel', add_prefix_space: false, trim_offsets: false, use_regex: false };
   const { vocab } = smallTokenizer()['model'] as { vocab: Record<string, number> };
   writeModelFolder(source, {
+    tokenizer: { ...smallTokenizer(), decoder },
     config: { max_position_embeddings: CONTEXT },
     // It writes only letters, because the engines differ in how they show a broken character.
     edit(tensors) {
       const { shape: [, width = 0] = [], values } = tensors.get('lm_head.weight') ?? {};
       const letters = new Set(Object.entries(vocab).flatMap(([token, id]) => (/^[a-z]$/.test(token) ? id : [])));
-      values?.forEach((value, at) => (values[at] = letters.has(Math.floor(at / width)) ? value : 0));
+      values?.forEach((value, at) => (values[at] = letters.has(Math.floor(at / width)) ? 20 * value : 0));
     },
   });
   writeJson(source, 'tokenizer_config.json', { eos_token: '<|im_end|>', bos_token: null, chat_template: STRICT });
@@ -75,9 +77,10 @@ async function writeModels(folder: string): Promise<void> {
   writeTinyBert(file('reranker'), { reranks: true });
 }
 
-export async function startEngineGrid(): Promise<{ grid: Grid; end(): Promise<void> }> {
+export async function startEngineGrid(): Promise<{ grid: Grid; upstreamUrls: Record<string, string>; end(): Promise<void> }> {
   const grid = await startGrid();
   const servers: ChildProcess[] = [];
+  const upstreamUrls: Record<string, string> = {};
   async function end(): Promise<void> {
     for (const server of servers) server.kill('SIGKILL');
     await grid.end();
@@ -96,7 +99,8 @@ export async function startEngineGrid(): Promise<{ grid: Grid; end(): Promise<vo
       const args = ['-m', `${model}.gguf`, '-c', String(CONTEXT), '-t', '1', ...options];
       const port = String(await freePort());
       servers.push(spawn(LLAMA_SERVER ?? '', [...args, '--port', port, '--alias', `upstream-${model}`], { cwd: folder, stdio: 'ignore' }));
-      more.push('--upstream', `http://127.0.0.1:${port}/v1`);
+      upstreamUrls[model] = `http://127.0.0.1:${port}/v1`;
+      more.push('--upstream', upstreamUrls[model]);
       const inputs = ['--input', `${model}.gguf`, '--mount', 'llama'];
       await servedModel(grid, `llama-${model}`).serve(folder, ...inputs, '--', `${llama.bin}/llama-server`, ...args, '--port', '8000');
       const context = options.length > 0 ? [] : ['--context', String(CONTEXT)];
@@ -109,7 +113,7 @@ export async function startEngineGrid(): Promise<{ grid: Grid; end(): Promise<vo
     await grid.startAgent('all', { slots: 2, threads: 1, dedicated: true, more });
     await waitUntil('all models are listed', async () => (await grid.client.models()).length === 3 * servers.length + 1);
     for (const model of ['llama-chat', 'python-chat']) await corpgrid('models', 'load', model, '--wait');
-    return { grid, end };
+    return { grid, upstreamUrls, end };
   } catch (error) {
     await end();
     throw error;

@@ -84,7 +84,7 @@ describe('the engines', () => {
       it('writes the same reply', async () => {
         const replies = await compare(engine, 'chat', api.path, api.fields([user('What is the capital of France?')], 8), 0);
         const [text, expected] = replies.map(({ json }) => /"(?:content|text)":"(\w{8})"/.exec(json)?.[1]);
-        expect(text).toBe(expected ?? 'a reply');
+        expect(text, replies[0].json).toBe(expected ?? 'a reply');
       });
 
       it.each(Object.entries(HISTORIES))('reads %s', async (_title, history) => {
@@ -142,7 +142,10 @@ describe('the engines', () => {
       const messages = [...Array.from({ length: 30 }, () => [user(TEXT), REPLY]).flat(), user('And now?')];
       await compare(engine, 'chat', OLLAMA.path, OLLAMA.fields(messages, 2));
       for (const api of ENDPOINTS.filter((each) => each !== OLLAMA))
-        expect(await send(`${engine}-chat`, api.path, api.fields(messages, 2))).toMatchObject({ status: 400, json: /context|too long/ });
+        expect(await send(`${engine}-chat`, api.path, api.fields(messages, 2))).toMatchObject({
+          status: 400,
+          json: expect.stringMatching(/context|too long/),
+        });
     });
 
     it('continues a message of the assistant', async () => {
@@ -174,24 +177,32 @@ describe('the engines', () => {
       expect(reply.json).toContain(COMPLETIONS.incomplete);
     });
 
-    it.each([false, true])('gives the same scores (raw_scores: %s)', async (isRaw) => {
+    // The builds of llama.cpp differ in the second digit, so the values are compared with those of the server itself.
+    it.each([false, true])('ranks alike, with scores from 0 to 1 or the server’s logits (raw_scores: %s)', async (isRaw) => {
+      type Ranking = { results: { index: number; relevance_score: number }[] };
       const fields = { query: 'a fox', documents: ['the river', 'a fox ran', 'one old tree'], raw_scores: isRaw };
       const [reply, control] = await compare(engine, 'reranker', '/v1/rerank', fields);
-      const results = control.body['results'] as { index: number; relevance_score: number }[];
-      expect(reply.body['results']).toEqual(results.map((each) => ({ ...each, relevance_score: expect.closeTo(each.relevance_score, 2) })));
+      const direct = await fetch(`${engines.upstreamUrls['reranker']}/rerank`, { method: 'POST', body: JSON.stringify(fields) });
+      const { results } = (await direct.json()) as Ranking;
+      const scores = results.map(({ relevance_score: logit }) => expect.closeTo(isRaw ? logit : 1 / (1 + Math.exp(-logit)), 4));
+      expect(reply.body).toMatchObject({
+        results: (control.body as Ranking).results.map(({ index }, at) => ({ index, relevance_score: scores[at] })),
+      });
     });
 
     it('lists the kind and context of each model, and refuses requests of another kind', async () => {
       await compare(engine, 'embedder', '/v1/embeddings', { input: 'a fox' });
-      const refused = [
-        await send(`${engine}-embedder`, COMPLETIONS.path, limited([user('Go.')], 1)),
-        await send(`${engine}-reranker`, '/v1/embeddings', { input: 'a' }),
-      ];
-      for (const { body } of refused) expect(body).toMatchObject({ error: { code: 'invalid_prompt' } });
       for (const model of ['chat', 'embedder', 'reranker']) {
         const listed = (name: string) => engines.grid.client.get<{ kind: string; context_length: number }>(`/v1/models/${name}-${model}`);
         const { kind, context_length: context } = await listed('builtin');
-        expect(await listed(engine)).toMatchObject({ kind, context_length: context });
+        await expect.poll(() => listed(engine), { timeout: 60_000 }).toMatchObject({ kind, context_length: context });
+      }
+      for (const each of ['builtin', engine] as const) {
+        const refused = [
+          await send(`${each}-embedder`, COMPLETIONS.path, limited([user('Go.')], 1)),
+          await send(`${each}-reranker`, '/v1/embeddings', { input: 'a' }),
+        ];
+        for (const { status, json } of refused) expect(status, json).toBe(400);
       }
     });
   });

@@ -58,7 +58,11 @@ export async function inAcceptedForm<T>(
     try {
       return await send(form);
     } catch (error) {
-      if (!(error instanceof ServedError) || error.code !== 'PROMPT' || !mayRepeat()) throw error;
+      // `transformers serve` reports the refusal of its template as an internal error, without a reason.
+      const mayBeRefusal =
+        error instanceof ServedError &&
+        (error.code === 'PROMPT' || (error.status === 500 && error.code === 'UPSTREAM' && template === undefined));
+      if (!mayBeRefusal || !mayRepeat()) throw error;
       refused.push(form);
       refusal ??= error;
     }
