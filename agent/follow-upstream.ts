@@ -97,7 +97,7 @@ function hasValidName({ name }: OfferedUpstream): boolean {
 async function describe(root: HttpClient, cards: Parameters<typeof describeCards>[1]) {
   let isComplete = true;
   function note(error: unknown): never {
-    isComplete &&= error instanceof ServedError && (error.status ?? 500) < 500;
+    isComplete &&= error instanceof ServedError && ((error.status ?? 500) < 500 || error.code === 'UNSUPPORTED');
     throw error;
   }
   const noting: HttpClient = {

@@ -78,8 +78,9 @@ export class ServerReplicas {
   #lastEnded = '';
   #failure: ServerFailure | undefined;
   #failures = 0;
-  /** The machines on which a start has failed. It is emptied when no other one can run the server. */
+  /** The machines on which a start has failed. It is emptied when no other one can run the server, and at `#avoidsUntil`. */
   readonly #avoided = new Set<string>();
+  #avoidsUntil = 0;
   /** After crashes, no replica starts before this time unless a request or an admin wants it. */
   #keepsLoadedAt = 0;
   #crashes = 0;
@@ -201,6 +202,7 @@ export class ServerReplicas {
   /** Call it every second. It reads the store only while a job is not a ready replica of this pool. */
   tick(): void {
     this.#args.replicas.releaseIdle();
+    if (this.#now >= this.#avoidsUntil) this.#avoided.clear();
     const ready = this.#readyHere;
     // Another coordinator may start a failed server successfully.
     this.#isStale ||= this.#failure !== undefined && ++this.#ticks % 10 === 0;
@@ -362,6 +364,7 @@ export class ServerReplicas {
     this.#ended(id, failure);
     if (failedOn === undefined) return;
     this.#avoided.add(failedOn);
+    this.#avoidsUntil = this.#now + RETRY.maxMs;
     if (machines.every(({ device = '' }) => this.#avoided.has(device))) this.#avoided.clear();
     else if (purpose?.claimant === 'job' && purpose.device === undefined) this.#wish ??= { claimant: 'job' };
   }

@@ -67,8 +67,9 @@ it('shortens a chat of Ollama for a server that cannot count tokens', async () =
 });
 
 it('refuses a request that crashes the server, and answers the colleagues', async () => {
+  const job = await model.job();
   const fatal = expect(model.ask('fatal')).rejects.toThrow(/^400 .*stopped the model’s server twice/);
-  await model.until('starting');
+  await expect.poll(model.job, POLL).not.toBe(job);
   expect(await Promise.all(['a', 'b'].map((prompt) => model.ask(prompt)))).toEqual(['adapter 1', 'adapter 1']);
   await fatal;
   expect(await model.ask('c')).toBe('adapter 1');
@@ -107,14 +108,10 @@ it('avoids a machine that cannot start a server, and pauses when no other is lef
 });
 
 it('warns of files that exceed the disk limit of every machine', async () => {
-  const limited = await startGrid();
-  try {
-    await limited.startAgent('small', { environment: { CORPGRID_LIMIT_DISK: '64M' } });
-    await writeFile(path.join(limited.folder, 'weights'), Buffer.alloc(70e6));
-    const args = ['models', 'serve', 'large', '--port', '8000', '--no-workdir', '--input', 'weights', '--', 'true'];
-    const { stderr } = await runCorpgrid(args, { CORPGRID_URL: limited.url, CORPGRID_KEY: limited.adminKey }, limited.folder);
-    expect(stderr).toMatch(/warning: the server’s files need .*Raise --disk/);
-  } finally {
-    await limited.end();
-  }
+  expect(await grid.corpgrid('agent', 'set', '--disk', '2M', '--state', path.join(grid.folder, 'first'))).toMatchObject({ code: 0 });
+  await expect.poll(async () => JSON.stringify(await grid.client.devices()), POLL).toContain('"diskMiB":2');
+  await writeFile(path.join(grid.folder, 'weights'), Buffer.alloc(3e6));
+  const args = ['models', 'serve', 'large', '--port', '8000', '--no-workdir', '--input', 'weights', '--', 'true'];
+  const { stderr } = await runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey }, grid.folder);
+  expect(stderr).toMatch(/warning: the server’s files need .*Raise --disk/);
 });

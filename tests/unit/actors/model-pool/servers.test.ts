@@ -16,11 +16,19 @@ const server = {
 };
 
 /** A pool whose jobs all meet one fate. */
-function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', keepLoaded = false, failed: object[] = []) {
+function poolOf(
+  { system, host }: Stage,
+  fate: 'fails' | 'finds no machine',
+  keepLoaded = false,
+  failed: object[] = [],
+  machines: string[] = [],
+) {
+  let device: string | undefined;
   const open = new Map<string, OpenJob>();
   const starts: number[] = [];
   const jobs = {
     async submit(id: string, _server: unknown, purpose: OpenJob['purpose']) {
+      device = machines.find((each) => !purpose.avoided?.includes(each));
       starts.push(Math.round(host.clock.now() / 60_000));
       if (fate !== 'fails') open.set(id, { id, sha256, purpose, submittedAt: host.clock.wall(), phase: 'waiting' });
     },
@@ -28,7 +36,7 @@ function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', kee
     open: async () => [...open.values()],
     waitOf: async () => ({ reason: 'no GPU', hasNoMachine: true }),
     lastFailed: async () => failed,
-    failureOf: async (job: string) => (fate === 'fails' ? { job, reason: 'exit code 1', log: '' } : undefined),
+    failureOf: async (job: string) => (fate === 'fails' ? { job, device, reason: 'exit code 1', log: '' } : undefined),
   };
   const args = {
     services: { store: createMemoryStore(), log: logRecord() },
@@ -36,7 +44,7 @@ function poolOf({ system, host }: Stage, fate: 'fails' | 'finds no machine', kee
     known: () => ({ stored: null, offers: [], server, settings: { ...DEFAULT_SETTINGS, keepLoaded } }),
     serving: new Map(),
     serverJobs: () => jobs,
-    allModels: () => ({ find: async () => null }),
+    allModels: () => ({ find: async () => null, machines: async () => machines.map((each) => ({ device: each })) }),
   };
   return { open, starts, pool: system.spawn({ id: 'pool', actor: modelPoolActor, restart: 'transient', args: args as never }) };
 }
@@ -89,4 +97,11 @@ it('leaves the running job of another coordinator alone when its model is remove
     pool.close({ successor: null });
     await stage.host.advance(5_000);
     expect(open.size).toBe(1);
+  }));
+
+it('tries each machine once before it pauses', () =>
+  withSystem(async (stage) => {
+    const { starts } = poolOf(stage, 'fails', true, [], ['a', 'b', 'c']);
+    await stage.host.advance(240_000);
+    expect(starts).toEqual([0, 0, 0, 1, 1, 1, 3, 3, 3]);
   }));

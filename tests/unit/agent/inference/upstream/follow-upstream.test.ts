@@ -9,7 +9,7 @@ import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
 it('waits for an upstream, follows its list, and keeps what a failed query cannot confirm', async () => {
   const listing = (...ids: string[]) => json({ data: ids.map((id) => ({ id, owned_by: 'llamacpp' })) });
   const [busy, props] = [json({}, 503), json({ total_slots: 3 })];
-  const replies = { '/v1/models': busy, '/props': props };
+  const replies = { '/v1/models': busy, '/props': props, '/v1/rerank': json({}, 501) };
   const { url } = await scriptedHttp(replies);
   const timers: (() => void)[] = [];
   const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
@@ -27,4 +27,7 @@ it('waits for an upstream, follows its list, and keeps what a failed query canno
   expect(await after({ '/v1/models': listing('a', 'b'), '/props': busy })).toEqual(['a 3', 'b 256']);
   expect(await after({ '/props': props })).toEqual(['a 3', 'b 3']);
   expect(await after({ '/v1/models': listing('b') })).toEqual(['b 3']);
+  // A route that the server has turned off is no failed query.
+  const restarted = json({ data: [{ id: 'b', owned_by: 'llamacpp', meta: { n_ctx: 64 } }] });
+  expect(await after({ '/v1/models': restarted, '/props': json({ total_slots: 2 }) })).toEqual(['b 2']);
 });
