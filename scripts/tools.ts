@@ -1,3 +1,4 @@
+import { CODING_TOOLS, SERVED_AGENTS } from './testing/coding-tools.ts';
 import { DEPLOYMENT } from './testing/deployment-tools.ts';
 import { PEERS } from './testing/peer-tools.ts';
 import { hasPackages, inSystem, IS_X64, onPath } from './testing/tool-checks.ts';
@@ -10,8 +11,6 @@ const GIVEN_SERVERS = 'integration/given-servers.slow';
 const NETWORK = 'faults/network.slow';
 const MANUAL = 'integration/manual.slow';
 const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
-const CODING_AGENTS = 'conformance/coding-agents.slow';
-const SERVED_AGENTS = 'conformance/served-agents.slow';
 const ENGINES = 'conformance/engines.slow';
 const LOCAL_RESULTS = 'integration/local-results.slow';
 const IMAGE_JOB = 'integration/builds/image-job';
@@ -376,27 +375,7 @@ const MODELS: readonly Tool[] = [
     files: [OLLAMA_CLIENTS],
     recipe: { apt: 'python3-venv', npm: 'ollama@0.6.4', script: 'python3 -m venv python; python/bin/pip install ollama==0.6.5' },
   },
-  {
-    name: 'codex',
-    check: '"${CORPGRID_CODEX:-codex}" --version',
-    files: [CODING_AGENTS, SERVED_AGENTS],
-    variable: ['CORPGRID_CODEX', 'node_modules/.bin/codex'],
-    recipe: { npm: '@openai/codex@0.177.3' },
-  },
-  {
-    name: 'claude-code',
-    check: '"${CORPGRID_CLAUDE:-claude}" --version',
-    files: [SERVED_AGENTS],
-    variable: ['CORPGRID_CLAUDE', 'node_modules/.bin/claude'],
-    recipe: { npm: '@anthropic-ai/claude-code@2.1.358' },
-  },
-  {
-    name: 'opencode',
-    check: '"${CORPGRID_OPENCODE:-opencode}" --version',
-    files: [CODING_AGENTS],
-    variable: ['CORPGRID_OPENCODE', 'node_modules/.bin/opencode'],
-    recipe: { npm: 'opencode-ai@1.19.5' },
-  },
+  ...CODING_TOOLS,
   { name: 'ffmpeg', check: 'ffmpeg -version', usedBy: [TRANSCRIPTION], recipe: { apt: 'ffmpeg' } },
   {
     name: 'espeak-ng',

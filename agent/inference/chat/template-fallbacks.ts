@@ -42,7 +42,8 @@ export function joinedContent(...parts: readonly Content[]): Content {
   return images.length === 0 ? { content } : { content, images };
 }
 
-const [RESULT_OPEN, RESULT_CLOSE] = ['<tool_response>\n', '\n</tool_response>'];
+const RESULT_OPEN = '<tool_response>\n';
+const RESULT_CLOSE = '\n</tool_response>';
 
 export const resultText = (content: string): string => RESULT_OPEN + content + RESULT_CLOSE;
 

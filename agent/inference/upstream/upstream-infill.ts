@@ -9,7 +9,8 @@ import { tokenReader } from './upstream-tokens.ts';
 
 const Usage = z.object({ usage: z.object({ prompt_tokens: z.number() }).nullish() });
 const Infilled = z.object({ prompt: z.string() });
-const [BEFORE, AFTER] = ['cgxbefore', 'cgxafter'];
+const BEFORE = 'cgxbefore';
+const AFTER = 'cgxafter';
 
 /**
  * Makes the `suffix` of a request reach the model. Many servers ignore that field, and llama-server's `/infill` cuts both texts, so the

@@ -22,7 +22,7 @@ export async function llamaServerKind(root: HttpClient, signal: AbortSignal): Pr
   }
   const embeds = statusOf(await outcomeOf('/v1/embeddings'));
   if (embeds !== 400) return embeds === 501 ? { modelKind: 'chat' } : {};
-  // With `--embeddings`, a generative model does both.
+  // A generative model that also embeds has both kinds.
   const text = await outcomeOf('/v1/completions', { prompt: 'a', max_tokens: 1 });
   return text instanceof ServedError && text.code === 'UNSUPPORTED' ? { modelKind: 'embeddings' } : {};
 }
