@@ -348,7 +348,10 @@ const MODELS: readonly Tool[] = [
     check: '"${CORPGRID_TRANSFORMERS:-transformers}" serve --help',
     files: [ENGINES],
     variable: ['CORPGRID_TRANSFORMERS', 'bin/transformers'],
-    recipe: { conda: 'python=3.12.15 pytorch-cpu=2.13.0 transformers=5.17.0 accelerate fastapi uvicorn openai rich requests pillow' },
+    recipe: {
+      conda:
+        'python=3.12.15 pytorch-cpu=2.13.0 transformers=5.17.0 accelerate=1.13.0 fastapi=0.136.3 uvicorn=0.48.0 openai=2.29.0 rich=15.0.0 requests=2.34.2 pillow=12.3.0',
+    },
   },
   {
     name: 'lm-eval',
