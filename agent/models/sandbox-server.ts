@@ -144,8 +144,11 @@ export class SandboxServer {
     const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
     const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {
-        this.#onExit = onExit;
         const requests = upstreamRequests({ host, ping, http, root, model, onStall: (reason) => this.#lose(reason) }, traits);
+        this.#onExit = (reason) => {
+          requests.cancelProbe();
+          onExit(reason);
+        };
         return {
           ...requests,
           ...this.#crashGuard.guard(requests),

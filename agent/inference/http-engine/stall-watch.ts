@@ -55,8 +55,13 @@ export class StallWatch {
   readonly onOutput = (): void => {
     this.lastOutputAt = this.#countedAt = this.#host.clock.now();
     this.#silentMs = 0;
-    this.#endProbe?.();
+    this.cancelProbe();
   };
+
+  /** Call it when the engine ends, because a probe outlasts the requests. */
+  cancelProbe(): void {
+    this.#endProbe?.();
+  }
 
   #count(change: number): void {
     const now = this.#host.clock.now();

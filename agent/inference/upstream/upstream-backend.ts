@@ -29,9 +29,18 @@ interface Server extends PingedServer, Pick<UpstreamModel, 'model'> {
   readonly onStall: (reason: string) => void;
 }
 
-export function upstreamRequests(server: Server, traits: UpstreamTraits): Omit<ServedBackend, 'open' | 'close'> {
+/** Call `cancelProbe` when the engine ends. */
+export function upstreamRequests(
+  server: Server,
+  traits: UpstreamTraits,
+): Omit<ServedBackend, 'open' | 'close'> & Pick<StallWatch, 'cancelProbe'> {
   const watch = new StallWatch(server.host, server.onStall);
-  return { pid: undefined, complete: completer(server, traits, watch), compute: computer(server, traits, watch) };
+  return {
+    pid: undefined,
+    complete: completer(server, traits, watch),
+    compute: computer(server, traits, watch),
+    cancelProbe: () => watch.cancelProbe(),
+  };
 }
 
 function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): ServedBackend['complete'] {
@@ -45,13 +54,13 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): S
       ? completeByOllama({ ...root, canReason }, completion)
       : completeByUpstream({ ...root, http, efforts }, await withinContext(root, contextSize, completion));
 
-  /** Some servers refuse a limit that exceeds the rest of the context, where other engines stop at its end. */
+  /** Some servers refuse a limit that exceeds the rest of the context, where other engines stop at its end. They quote the limit. */
   const sendWithinContext = (completion: Completion): Promise<CompletionEnd> =>
     send(completion).catch((error: unknown) => {
       const { sampling, messages } = completion.request;
       const isRefused = error instanceof ServedError && error.code === 'CONTEXT_LENGTH' && error.status !== undefined;
       const mayBeLimit = sampling.maxTokens !== NO_TOKEN_LIMIT && (isLikeVllm(kind) || (kind === 'other' && messages !== undefined));
-      if (!isRefused || !mayBeLimit) throw error;
+      if (!isRefused || !mayBeLimit || !new RegExp(`\\b${sampling.maxTokens}\\b`).test(error.message)) throw error;
       return send({ ...completion, request: { ...completion.request, sampling: { ...sampling, maxTokens: NO_TOKEN_LIMIT } } });
     });
 

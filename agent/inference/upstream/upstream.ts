@@ -29,13 +29,17 @@ function createBackend(
 ): ServedBackend {
   const http = createHttpClient(url, key);
   const ping = (signal: AbortSignal) => http.get('/models', ModelList, signal);
+  const requests = upstreamRequests({ host, ping, http, root: createHttpClient(rootOf(url), key), model, onStall: onExit }, traits);
   return {
-    ...upstreamRequests({ host, ping, http, root: createHttpClient(rootOf(url), key), model, onStall: onExit }, traits),
+    ...requests,
     async open({ contextSize }, signal) {
       const { data } = await ping(signal);
       if (!data.some(({ id }) => id === model)) throw new Error(`the upstream at ${url} does not have the model ${model} any more`);
       return { memoryBytes: 0, contextSize };
     },
-    close: () => host.scheduler.microtask(() => onExit('the upstream is not used any more')),
+    close() {
+      requests.cancelProbe();
+      host.scheduler.microtask(() => onExit('the upstream is not used any more'));
+    },
   };
 }

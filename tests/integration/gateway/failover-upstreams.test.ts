@@ -72,7 +72,8 @@ describe('FailoverBench, with an upstream that', () => {
     expect(got).toMatchObject(RESCUED);
     // The server still lists its models, so it gets five more minutes to read the prompt.
     expect(ms).toBeLessThan(370_000);
-    expect(calls()).toBe(1);
+    // The request once, and the probe that tells a slow server from a hung one.
+    expect(calls()).toBe(2);
   });
 
   it('7: has the first token after 20 s: it is waited for', async () => {

@@ -48,7 +48,10 @@ async function serverOf(traits: Partial<UpstreamTraits>, replies: Record<string,
 }
 
 it('a limit that vLLM refuses as beyond the context is left out', async () => {
-  const tooLong = json({ error: { message: "This model's maximum context length is 49152 tokens." } }, 400);
+  const tooLong = json(
+    { error: { message: "This model's maximum context length is 49152 tokens, and you requested 32000 output tokens." } },
+    400,
+  );
   const { ask, bodies } = await serverOf({ kind: 'vllm' }, { [CHAT]: by((body) => ('max_tokens' in body ? tooLong : DONE)) });
   expect(await ask({ messages: [...HI] })).toBe('stop');
   expect(bodies(CHAT).map((body) => body['max_tokens'])).toEqual([32_000, undefined]);
