@@ -1,3 +1,4 @@
+import { CODING_TOOLS, SERVED_AGENTS } from './testing/coding-tools.ts';
 import { DEPLOYMENT } from './testing/deployment-tools.ts';
 import { PEERS } from './testing/peer-tools.ts';
 import { hasPackages, inSystem, IS_X64, onPath } from './testing/tool-checks.ts';
@@ -10,7 +11,7 @@ const GIVEN_SERVERS = 'integration/given-servers.slow';
 const NETWORK = 'faults/network.slow';
 const MANUAL = 'integration/manual.slow';
 const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
-const CODING_AGENTS = 'conformance/coding-agents.slow';
+const ENGINES = 'conformance/engines.slow';
 const LOCAL_RESULTS = 'integration/local-results.slow';
 const IMAGE_JOB = 'integration/builds/image-job';
 const IMAGES = 'integration/builds/images.slow';
@@ -34,6 +35,8 @@ export const USER_NAMESPACES: Tool = {
   ...BUBBLEWRAP,
   name: 'user namespaces',
   files: [
+    ENGINES,
+    SERVED_AGENTS,
     LOCAL_RESULTS,
     IMAGE_JOB,
     IN_SANDBOX,
@@ -287,6 +290,7 @@ const MODELS: readonly Tool[] = [
   {
     name: 'llama-server',
     check: '"${CORPGRID_LLAMA_SERVER:-llama-server}" --version',
+    files: [ENGINES, SERVED_AGENTS],
     usedBy: [/support\/llama-server\.ts/],
     variable: ['CORPGRID_LLAMA_SERVER', 'bin/llama-server'],
     recipe: { conda: 'llama.cpp=9222=cpu*' },
@@ -340,6 +344,16 @@ const MODELS: readonly Tool[] = [
     },
   },
   {
+    name: 'transformers-serve',
+    check: '"${CORPGRID_TRANSFORMERS:-transformers}" serve --help',
+    files: [ENGINES],
+    variable: ['CORPGRID_TRANSFORMERS', 'bin/transformers'],
+    recipe: {
+      conda:
+        'python=3.12.15 pytorch-cpu=2.13.0 transformers=5.17.0 accelerate=1.13.0 fastapi=0.136.3 uvicorn=0.48.0 openai=2.29.0 rich=15.0.0 requests=2.34.2 pillow=12.3.0',
+    },
+  },
+  {
     name: 'lm-eval',
     check: hasPackages('CORPGRID_LM_EVAL_PYTHON', 'lm-eval torch accelerate'),
     files: [/CORPGRID_LM_EVAL_PYTHON/],
@@ -364,20 +378,7 @@ const MODELS: readonly Tool[] = [
     files: [OLLAMA_CLIENTS],
     recipe: { apt: 'python3-venv', npm: 'ollama@0.6.4', script: 'python3 -m venv python; python/bin/pip install ollama==0.6.5' },
   },
-  {
-    name: 'codex',
-    check: '"${CORPGRID_CODEX:-codex}" --version',
-    files: [CODING_AGENTS],
-    variable: ['CORPGRID_CODEX', 'node_modules/.bin/codex'],
-    recipe: { npm: '@openai/codex@0.177.3' },
-  },
-  {
-    name: 'opencode',
-    check: '"${CORPGRID_OPENCODE:-opencode}" --version',
-    files: [CODING_AGENTS],
-    variable: ['CORPGRID_OPENCODE', 'node_modules/.bin/opencode'],
-    recipe: { npm: 'opencode-ai@1.19.5' },
-  },
+  ...CODING_TOOLS,
   { name: 'ffmpeg', check: 'ffmpeg -version', usedBy: [TRANSCRIPTION], recipe: { apt: 'ffmpeg' } },
   {
     name: 'espeak-ng',
