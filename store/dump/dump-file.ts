@@ -88,7 +88,8 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
       endWrite = resolve;
       gzip.write(bytes, () => resolve());
     });
-    [block, spare, filled] = [spare, block, 0];
+    [block, spare] = [spare, block];
+    filled = 0;
   }
 
   async function putBytes(bytes: Buffer): Promise<number> {
