@@ -335,3 +335,55 @@ def test_each_call_gets_its_future_as_it_was_submitted(tmp_path: Path) -> None:
             print([each.result() for each in calls])
     """
     assert run(tmp_path, script) == ["[10, 20, ([1], [1], 0)]"]
+
+
+def test_a_changed_global_reaches_the_initializers_objects_cached_arguments_and_queries(tmp_path: Path) -> None:
+    script = """
+        import dataclasses, pandas
+        LIMIT = 1
+        @dataclasses.dataclass(frozen=True)
+        class Model:
+            def limit(self): return LIMIT
+        def load():
+            global model
+            model = Model()
+        @functools.cache
+        def limit_of(given): return given.limit()
+        def rows(): return len(pandas.DataFrame({"a": range(4)}).query("a < @LIMIT"))
+        for call in ((lambda: model.limit(),), (limit_of, Model()), (rows,)):
+            with grid(initializer=load if len(call) == 1 and call[0] is not rows else None) as pool:
+                for LIMIT in (1, 2):
+                    print(pool.submit(*call).result())
+    """
+    assert run(tmp_path, script) == ["1", "2"] * 3
+
+
+def test_a_modules_state_that_a_change_affects_is_named(tmp_path: Path) -> None:
+    script = """
+        import own
+        with grid(initializer=own.start) as pool:
+            for own.RATE in (1, 2):
+                own.OPTIONS["rate"] = own.RATE
+                pool.submit(own.table).result()
+    """
+    own = """
+        OPTIONS, RATE, _table = {"rate": 1}, 1, None
+        def start(): OPTIONS["device"] = "gpu"
+        def table():
+            global _table
+            _table = _table or [RATE]
+    """
+    overwritten, kept = run(tmp_path, script, own)
+    assert overwritten.startswith("warning: your change of own.OPTIONS")
+    assert kept.startswith("warning: a worker keeps the global own._table")
+
+
+def test_a_write_to_shared_memory_is_named(tmp_path: Path) -> None:
+    script = """
+        import multiprocessing, numpy
+        shared = numpy.frombuffer(multiprocessing.RawArray("d", 4))
+        with grid() as pool:
+            pool.submit(lambda: shared.fill(1)).result()
+    """
+    (warning,) = run(tmp_path, script)
+    assert "shared, but it had a copy" in warning

@@ -83,21 +83,31 @@ def names_in(code: types.CodeType) -> tuple[frozenset[str], ...]:
     return tuple(frozenset(names).union(*(each[n] for each in inner)) for n, names in enumerate(own))
 
 
+def may_look_up_globals(names: frozenset[str]) -> bool:
+    """Whether code with these names may use globals that are not among them."""
+    return not names.isdisjoint(("globals", "modules", "eval", "exec", "query", "__subclasses__"))
+
+
 def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> dict[str, object]:
     """The globals that the function can reach without naming them in its code."""
 
-    def words_in(code: types.CodeType) -> set[str]:
-        words = {word for each in code.co_consts if type(each) is str for word in re.findall(r"\w+", each)}
-        return words.union(*(words_in(each) for each in code.co_consts if type(each) is types.CodeType))
+    def texts_in(code: types.CodeType) -> set[str]:
+        texts = {each for each in code.co_consts if type(each) is str}
+        return texts.union(*(texts_in(each) for each in code.co_consts if type(each) is types.CodeType))
 
+    has_namespace = "globals" in names or {"modules", "__name__"} <= names
+    if not may_look_up_globals(names):
+        return {}
+    # pandas marks a variable in a query with @.
+    pattern = r"\w+" if has_namespace or not names.isdisjoint(("eval", "exec")) else r"(?<=@)\w+"
+    words = {word for text in texts_in(function.__code__) - {function.__doc__} for word in re.findall(pattern, text or "")}
+    prefixes = tuple(word for word in words if has_namespace and word.strip("_") and word.endswith("_"))
     found: dict[str, object] = {}
-    if not names.isdisjoint(("globals", "eval", "exec", "__subclasses__")):
-        words = words_in(function.__code__) - set(re.findall(r"\w+", function.__doc__ or "")) if names & {"globals", "eval", "exec"} else ()
-        for name, value in list(function.__globals__.items()):
-            is_constant = "globals" in names and is_atom(value) and type(value) is not types.ModuleType and not name.startswith("_")
-            is_subclass = "__subclasses__" in names and isinstance(value, type) and is_definition(value) and value.__bases__ != (object,)
-            if name in words or is_constant or is_subclass:
-                found[name] = value
+    for name, value in list(function.__globals__.items()):
+        is_constant = has_namespace and is_atom(value) and type(value) is not types.ModuleType and not name.startswith("_")
+        is_subclass = "__subclasses__" in names and isinstance(value, type) and is_definition(value) and value.__bases__ != (object,)
+        if name in words or name.startswith(prefixes) or is_constant or is_subclass:
+            found[name] = value
     return found
 
 
@@ -119,7 +129,8 @@ def _is_mapped(array: Any) -> bool:
         if getattr(base, "mode", None) == "c":
             return False
         base = base.obj if type(base) is memoryview else base.base
-    return isinstance(base, mmap.mmap) and array.flags.writeable and not array.dtype.hasobject
+    is_shared = isinstance(base, mmap.mmap) or type(getattr(base, "_wrapper", None)).__module__ == "multiprocessing.heap"
+    return is_shared and array.flags.writeable and not array.dtype.hasobject
 
 
 class _Path:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import itertools
 import pickle
+import sys
 import threading
 import time
 import zlib
@@ -17,7 +18,7 @@ from concurrent.futures import Future
 from typing import Any, NamedTuple
 
 from ._chunks import changed
-from ._pickler import Pickler
+from ._pickler import Pickler, is_definition
 from ._script_globals import Dump, Global, Piece, gather, is_importable
 from ._worker.messages import Key, Part, Pickled, Script, Stream, Variable
 from ._worker.unpickling import load, shared_bytes
@@ -139,6 +140,14 @@ def pickle_whole(value: object, what: str) -> bytes:
     if not dump.buffers and dump.pickler.uses() is None:
         return b"".join(dump.stream)
     return pickle.dumps(_Whole(_with_script(dump, what, (), lambda pieces: list(map(bytes, pieces)))), 5)
+
+
+def classes_used_by(value: object, what: str) -> list[type]:
+    """Of the script."""
+    uses = _dump([value], what, ()).pickler.uses()
+    groups = gather(uses.needs, lambda values, keys: _dump([values], what, (), keys)) if uses else []
+    values = [vars(sys.modules[each.key[0]])[each.key[1]] for members, _ in groups for each in members]
+    return [each for each in values if isinstance(each, type) and is_definition(each)]
 
 
 def _flat(write: Any) -> Piece:

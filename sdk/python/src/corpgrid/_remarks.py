@@ -21,6 +21,8 @@ _TEXTS = {
     "it depends on that one, use a new executor; otherwise assign it in an initializer.",
     "initialized": "you have changed the global {}, but a worker keeps the earlier object, which the initializer has modified. Let the "
     "initializer assign a global of its own, or use a new executor.",
+    "overwritten": "your change of {} has replaced what the initializer had stored in it on a worker. Let the initializer assign a "
+    "variable of its own, or use a new executor.",
     "reloaded": "a worker has lost its changes to the global {}, because a later call uses another global that shares objects with it. "
     "Use both in an initializer.",
     "copied": "the script has imported {} by its name, but on a worker the two differ, so calls use a copy. Use it through its module.",

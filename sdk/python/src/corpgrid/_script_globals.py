@@ -16,7 +16,7 @@ import zlib
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from ._pickler import Pickler, is_atom, is_definition, is_script, names_in, origin_of
+from ._pickler import Pickler, is_atom, is_definition, is_script, may_look_up_globals, names_in, origin_of
 from ._worker.messages import IMPORTED, Key, Script, Uses
 from ._worker.objects import is_own_module
 from ._worker.unpickling import CachedFunction
@@ -120,7 +120,10 @@ class PlainFunction:
     def __init__(self, function: Any, script: Script | None) -> None:
         values = [function, *(_value_of(each.key) for members, _ in (script.groups if script else ()) for each in members)]
         self._functions = [value for value in values if not is_atom(value)]
-        self._is_plain = all(type(each) is types.FunctionType and not _has_state(each) for each in self._functions)
+        self._is_plain = all(
+            type(each) is types.FunctionType and not _has_state(each) and not may_look_up_globals(names_in(each.__code__)[0])
+            for each in self._functions
+        )
         if not self._is_plain:
             self._functions = []
         self._modules, self._parts = len(sys.modules), self._current_parts()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dis
 import functools
 import gc
 import sys
@@ -12,6 +13,7 @@ from typing import Any
 import cloudpickle
 
 from .objects import is_own_module
+from .script_state import note_outdated_assignment
 from .unpickling import CachedFunction
 
 _WRAPPED = {
@@ -57,6 +59,7 @@ def clear_caches(changed: set[str]) -> None:
     """A function depends on all functions, classes and variables whose names it uses."""
     named = [(None, *each) for name in filter(is_own_module, list(sys.modules)) for each in vars(sys.modules[name]).items()]
     named += [(kind, *each) for _, _, kind in named if issubclass(type(kind), type) and _is_own(kind) for each in vars(kind).items()]
+    variables = changed
     users = []
     for owner, name, value in named:
         parts = [*_parts_of(value, set())]
@@ -68,6 +71,10 @@ def clear_caches(changed: set[str]) -> None:
         for _, owner, name, parts in found:
             for cache in [each for each in parts if type(each) is CachedFunction]:
                 cache.cache_clear()
+            for function in [each for each in parts if type(each) is types.FunctionType and is_own_module(str(each.__module__))]:
+                assigned = {each.argval for each in dis.get_instructions(function) if each.opname == "STORE_GLOBAL"}
+                for variable in (assigned & function.__globals__.keys()) - variables:
+                    note_outdated_assignment((function.__globals__["__name__"], variable), function.__globals__[variable])
             if owner is not None and type(parts[0]) is functools.cached_property:
                 for instance in [each for each in gc.get_objects() if issubclass(type(each), owner)]:
                     vars(instance).pop(name, None)

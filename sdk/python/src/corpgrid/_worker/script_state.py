@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import gc
 import hashlib
 import importlib
 import sys
@@ -61,6 +62,9 @@ _bound: dict[Key, bytes] = {}
 """The origins in the user's modules that the script uses, with the digests that the client's objects had then."""
 _as_imported: dict[Key, bytes | None] = {}
 """The fingerprints of such modules' objects, before any call has changed them."""
+_before_calls: dict[Key, int] = {}
+"""The ids of such modules' values after the import and the initializer."""
+_initialized_in_modules: set[Key] = set()
 _initialized: dict[Key, bool] = {}
 """Whether the initializer has changed the client's object, instead of assigning another."""
 _initialized_attributes: dict[type, set[str]] = {}
@@ -104,6 +108,12 @@ def _is_cached(value: object) -> bool:
     return type(value).__module__ == "functools" and hasattr(type(value), "cache_clear")
 
 
+def _has_arguments_of(cache: object, classes: set[type]) -> bool:
+    """Only the garbage collector shows the keys of a cache."""
+    keys = [key for table in gc.get_referents(cache) if type(table) is dict for key in table if type(key) is tuple]
+    return any(not classes.isdisjoint(type(each).__mro__) for key in keys for each in key)
+
+
 def _takes_several(value: object) -> bool:
     return type(value) is types.FunctionType and value.__code__.co_argcount - len(value.__defaults__ or ()) > 1
 
@@ -123,6 +133,9 @@ def outdate(changed: set[Key]) -> None:
     while more := {user for user, uses in users if user not in found and not found.isdisjoint(uses.needs)}:
         found |= more
     _outdated.update(changed, (key for key in _held if key in found))
+    if classes := {held.value for key, held in _held.items() if key in found and isinstance(held.value, type)}:
+        for cache in [held.value for held in _held.values() if _is_cached(held.value) and _has_arguments_of(held.value, classes)]:
+            cache.cache_clear()
     callers = [uses for user, uses in users if user in found]
     _outdated_assignments.update(key for uses in callers for key in uses.assigns if key not in changed and key[0] not in _imported)
     for uses in callers:
@@ -207,9 +220,27 @@ def _assign(variable: Variable, value: Any, load: object, is_outdated: bool) -> 
 def note_import(module: types.ModuleType) -> None:
     """For one of the user's modules."""
     for name, value in list(vars(module).items()):
+        _before_calls[module.__name__, name] = id(value)
         is_small = isinstance(value, list | dict | set | deque) and len(value) <= _MAX_NOTED_ITEMS
         if not name.startswith("__") and (is_small or is_generator(value) or type(value).__module__ == module.__name__):
             _as_imported[module.__name__, name] = _fingerprint(value)
+
+
+def _state_of_modules() -> dict[Key, tuple[int, bytes | None]]:
+    values = {key: getattr(sys.modules.get(key[0]), "__dict__", {}).get(key[1]) for key in _before_calls}
+    return {key: (id(value), _fingerprint(value) if key in _as_imported else None) for key, value in values.items()}
+
+
+def note_change_of(key: Key) -> None:
+    """The client's change of a module's variable is about to replace the worker's value."""
+    if key in _initialized_in_modules:
+        remark("overwritten", ".".join(key))
+
+
+def note_outdated_assignment(key: Key, value: object) -> None:
+    """An outdated function of a module can assign this variable."""
+    if _before_calls.get(key) != id(value):
+        remark("kept", ".".join(key))
 
 
 def bind_to_origins() -> None:
@@ -256,7 +287,12 @@ def _places() -> Iterator[tuple[tuple[Any, str], object, bytes | None]]:
 def initializing() -> Iterator[None]:
     """Notes the globals and class attributes that the initializer assigns, or changes in place."""
     before = {place: (value, fingerprint) for place, value, fingerprint in _places()}
+    modules = _state_of_modules()
     yield
+    for key, state in _state_of_modules().items():
+        if state != modules[key]:
+            _initialized_in_modules.add(key)
+            _before_calls[key] = state[0]
     for (owner, name), value, fingerprint in _places():
         earlier = before.get((owner, name))
         if earlier is None or earlier[0] is not value or earlier[1] != fingerprint:

@@ -70,6 +70,7 @@ class AppliedSettings:
                 _refill(original, content)
         for change in settings.changes:
             if change not in before.changes:
+                script_state.note_change_of((change.module, change.key[0]))
                 self._change(change)
         if changed := {change.key[-1] for change in {*settings.changes} ^ {*before.changes}}:
             script_state.outdate({IMPORTED})
