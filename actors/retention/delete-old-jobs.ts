@@ -44,7 +44,8 @@ export async function deleteOldJobs({ store, at, agedAt = at, keepMs, deleted, s
   const periods = await periodsOf(store, keepMs);
   const counts: Partial<DeletedCounts>[] = [];
   for (const [ms, scope] of periods) {
-    for (let jobs = JOBS_PER_TRANSACTION; jobs === JOBS_PER_TRANSACTION && (await shouldContinue());) {
+    // The deletion of a retry frees the job before it, so a short batch is not the last.
+    for (let jobs = 1; jobs > 0 && (await shouldContinue());) {
       const gone = await store.deleteJobs({ ...scope, finishedBefore: agedAt - ms, limit: JOBS_PER_TRANSACTION }, at);
       jobs = gone.length;
       counts.push({ jobs });

@@ -4,6 +4,7 @@ import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { FULL_CHECK_MS } from '#store/retention.ts';
 
 import type { ClockWatch } from './clock-watch.ts';
@@ -51,6 +52,14 @@ const HOLD_MS = 600_000;
 const KEEP_EVENTS_MS = 365 * 86_400_000;
 const KEEP_NOTICES_MS = 30 * 86_400_000;
 const MAX_AUDIT_EVENTS = 10_000_000;
+
+/** Only an admin can ask for a sweep, and may see its cause. */
+function failureOf(cause: unknown): unknown {
+  const isFileError = cause instanceof Error && 'syscall' in cause && 'path' in cause && !isOutOfSpace(cause);
+  return isFileError
+    ? new GridError('INTERNAL', `the sweep has failed: ${cause.message}`, { fix: 'repair that file, and sweep again', cause })
+    : cause;
+}
 
 /**
  * Runs sweeps: due → held by one coordinator → due again later. The state is a database row, so a sweep is neither lost with a coordinator
@@ -160,7 +169,7 @@ export const retentionActor = defineActor({
         return context.answerLater<SweepReport>((reply) => {
           const work = dryRun ? preview() : full ? checkAndRun() : run(true);
           context.pipe<SweepReport | null>(work, (result) => {
-            if (!result.ok) reply.reject(result.error);
+            if (!result.ok) reply.reject(failureOf(result.error));
             else if (result.value !== null) reply.resolve({ ...result.value, ...clockWatch.hold });
             else reply.reject(new GridError('CONFLICT', 'a retention sweep is already running', { fix: 'try again when it has ended' }));
           });

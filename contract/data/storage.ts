@@ -21,7 +21,7 @@ export const TenantStorage = z.object({
 });
 export type TenantStorage = z.infer<typeof TenantStorage>;
 
-export const COUNTING_NOTE = 'the grid is still counting its history, and uses the last complete count until then';
+export const COUNTING_NOTE = 'the grid is still counting its history, and until then uses the last complete count, or only new uploads if there is none';
 
 /** The command that deletes one of `largest`. The CLI has none for the files of `/v1/files`. */
 export function deleteCommand({ type, id }: TenantStorage['largest'][number]): string {

@@ -134,6 +134,15 @@ it.each(SEEDS)('totals equal a full count, and a sweep deletes just what is unus
   await sql`update objects set is_held = true`.execute(db);
   await fullCheck({ store, objects: { list: () => [] }, now: () => NOW });
   for (const tenant of TENANTS) expect(await store.measureStorage(tenant, NOW)).toEqual(await control.measureStorage(tenant, NOW));
+  for (const tenant of TENANTS) {
+    const which = { tenant, finishedBefore: NOW };
+    const [preview, before] = [await store.previewDeletion(which), await store.measureStorage(tenant, NOW)];
+    let jobs = 0;
+    for (let gone; (gone = await store.deleteJobs({ ...which, limit: 7 }, NOW)).length > 0;) jobs += gone.length;
+    expect(preview.jobs).toBe(jobs);
+    // It leaves out the appended inputs of jobs without stored outputs.
+    expect(preview.bytes).toBeLessThanOrEqual(before.usedBytes - (await store.measureStorage(tenant, NOW)).usedBytes);
+  }
   for (const each of [store, control]) while ((await each.deleteJobs({ finishedBefore: NOW, limit: 7 }, NOW)).length > 0);
   expect(await swept(store)).toEqual(await swept(control));
   for (const tenant of TENANTS) expect(await store.measureStorage(tenant, NOW)).toEqual(await control.measureStorage(tenant, NOW));

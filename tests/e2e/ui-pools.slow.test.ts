@@ -78,7 +78,8 @@ describeRealGridUi('device pools', (ui) => {
   });
 
   it('deletes old jobs after a preview, in the web UI and the CLI, and sets a retention period', { timeout: 120_000 }, async () => {
-    const { client, corpgrid } = ui.grid;
+    const { client } = ui.grid;
+    const corpgrid = (...args: string[]) => ui.grid.corpgrid(...args);
     async function endedJob(): Promise<string> {
       const id = crypto.randomUUID();
       await client.post('/api/jobs', {

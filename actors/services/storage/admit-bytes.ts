@@ -1,5 +1,5 @@
 import { sizeText } from '#contract/data/size-text.ts';
-import { COUNTING_NOTE, deleteCommand, type TenantStorage } from '#contract/data/storage.ts';
+import { deleteCommand, type TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { totalSize } from '#runtime/chunks/object-batch.ts';
@@ -112,7 +112,7 @@ function refusal({ tenant, usedBytes, kinds, largest, isCounting }: TenantStorag
     .map(({ bytes, command }) => `\`${command}\` (${sizeText(bytes)})`);
   const raise = `an admin can raise the quota with \`corpgrid tenants set ${tenant} --storage SIZE\``;
   const problem = wanted === 0 ? 'so it can start no new work' : `and ${sizeText(wanted)} more do not fit`;
-  const later = isCounting ? `${COUNTING_NOTE}, so a deletion makes room only afterwards; ` : '';
+  const later = isCounting ? 'the grid is still counting its history, so a deletion makes room only afterwards; ' : '';
   return new GridError(
     'STORAGE_QUOTA',
     `the tenant ${tenant} stores ${sizeText(usedBytes)} of its quota of ${sizeText(quota)}, ${problem}`,

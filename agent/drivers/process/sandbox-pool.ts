@@ -170,8 +170,8 @@ export function createSandboxPool({
       gpus,
       root,
     });
-    const closeAndThrow = (error: unknown): Promise<never> => tree.close().then(() => Promise.reject(error));
-    const copied = overlay ? undefined : await room.reserve(shared).catch(closeAndThrow);
+    const reserved = overlay ? undefined : room.reserve(shared);
+    const copied = await reserved?.catch((error: unknown) => tree.close().then(() => Promise.reject(error)));
     return { tree, shared, key, copied, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
 

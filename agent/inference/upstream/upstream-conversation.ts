@@ -53,19 +53,27 @@ export async function inAcceptedForm<T>(
 ): Promise<T> {
   const refused: GenerationRequest[] = [];
   let refusal: unknown;
+  // `transformers serve` reports the refusal of its template as an internal error, without a reason.
+  const isUnexplained = (error: unknown): boolean =>
+    error instanceof ServedError && error.status === 500 && error.code === 'UPSTREAM' && template === undefined;
+  let doubtful: GenerationRequest | undefined;
+  const checkRefusal = (error: unknown): void => {
+    const mayBeRefusal = (error instanceof ServedError && error.code === 'PROMPT') || isUnexplained(error);
+    if (!mayBeRefusal || !mayRepeat()) throw error;
+    refusal ??= error;
+  };
   for (const form of formsOf(request, template)) {
     if (refused.some((other) => isDeepStrictEqual(other, form))) continue;
-    try {
-      return await send(form);
-    } catch (error) {
-      // `transformers serve` reports the refusal of its template as an internal error, without a reason.
-      const mayBeRefusal =
-        error instanceof ServedError &&
-        (error.code === 'PROMPT' || (error.status === 500 && error.code === 'UPSTREAM' && template === undefined));
-      if (!mayBeRefusal || !mayRepeat()) throw error;
-      refused.push(form);
-      refusal ??= error;
+    // An overloaded server sends such an error too, but unlike a template not every time. So the form before gets a second try.
+    for (const each of doubtful === undefined ? [form] : [doubtful, form]) {
+      try {
+        return await send(each);
+      } catch (error) {
+        checkRefusal(error);
+        doubtful = isUnexplained(error) ? each : undefined;
+      }
     }
+    refused.push(form);
   }
   throw refusal;
 }

@@ -6,7 +6,7 @@ import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 import type { OldJobs } from '../../retention.ts';
 import { cancelOnAbort } from '../cancel-on-abort.ts';
 import { type Database, inTransaction } from '../transaction.ts';
-import { COUNT_OF_JOB, hashesIn, IS_NO_SERVER } from './job-parts.ts';
+import { COUNT_OF_JOB, hashesIn, IS_NO_SERVER, PARTS_OF_JOB } from './job-parts.ts';
 import { anyJob, JOBS_WITH_INPUT, JOBS_WITH_OUTPUT, specObjects, USE_INDEXES } from './references.ts';
 import { tenantsIn } from './tenants-in.ts';
 
@@ -40,7 +40,7 @@ export function isOld({ finishedBefore, request, ...scope }: OldJobs): RawBuilde
   )`;
 }
 
-/** It counts the stored outputs of the jobs in full, and the files of their specs if nothing else has them. */
+/** It counts an object if nothing that stays has it. It reads the shards only of jobs that may have stored outputs. */
 export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSignal): Promise<{ jobs: number; bytes: number }> {
   const stays = sql`j.id not in (select id from chosen)`;
   // As for quotas, what another tenant has makes no difference.
@@ -58,15 +58,20 @@ export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSign
         ),
         chosen as materialized (select id from old except select id from kept),
         files as materialized (
-          select word as sha256 from chosen join jobs j using (id), lateral ${hashesIn('j.spec')} h where ltrim(word, '0123456789abcdef') = ''
+          select sha256 from (
+            select word as sha256 from chosen join jobs j using (id), lateral ${hashesIn('j.spec')} h
+            union all select sha256 from (
+              select j.* from chosen join jobs j using (id) where counted ->> 'outputObjects' is distinct from '0' offset 0
+            ) j, ${PARTS_OF_JOB} p
+          ) named where ltrim(sha256, '0123456789abcdef') = ''
           except (${specObjects(sql`j.counted is null and ${stays} and ${isSeen}`)} union all select sha256 from stored_models
             union all select built -> 'archive' ->> 'sha256' from ${ofTenant('environments')}
             union all select word from (select steps from ${ofTenant('schedules')}) s, lateral ${hashesIn('s.steps')} h)
         )
       select count(*) as jobs, (
-        coalesce(sum((c ->> 'inputs')::bigint + (c ->> 'outputs')::bigint + (c ->> 'logs')::bigint + (c ->> 'outputObjects')::bigint), 0) + (
+        coalesce(sum((c ->> 'inputs')::bigint + (c ->> 'outputs')::bigint + (c ->> 'logs')::bigint), 0) + (
           select coalesce(sum((select max(coalesce(j.size, s.size)) from objects s, ${ofTenant('object_owners')} and j.sha256 = o.sha256 and s.sha256 = o.sha256)), 0) from files o
-          where not ${anyJob(JOBS_WITH_INPUT, sql`${stays} and ${isSeen}`)} and not ${anyJob(JOBS_WITH_OUTPUT, isSeen)}
+          where not ${anyJob(JOBS_WITH_INPUT, sql`${stays} and ${isSeen}`)} and not ${anyJob(JOBS_WITH_OUTPUT, sql`${stays} and ${isSeen}`)}
         )
       )::bigint as bytes
       from (select coalesce(counted, ${COUNT_OF_JOB}) as c from chosen join jobs j using (id) offset 0) counts

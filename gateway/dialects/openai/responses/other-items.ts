@@ -57,6 +57,6 @@ export function readOtherItem(sent: Sent): OtherItem {
   const update = type === 'configuration_update' ? Update.safeParse(sent).data : undefined;
   if (update !== undefined) return { effort: update.reasoning.effort, isUnderstood: true };
   const content = textsIn(sent).join('\n');
-  const from = role === 'system' || role === 'developer' ? role : 'user';
+  const from = role === 'system' || role === 'developer' || role === 'assistant' ? role : 'user';
   return { item: content === '' ? undefined : { role: from, content }, isUnderstood: false };
 }

@@ -106,3 +106,17 @@ it.each([
   const options = { store, objects: memoryObjects(), at: NOW, keepMs: grid && grid * DAY };
   expect([await previewSweep(options), await sweep({ ...options, shouldContinue })]).toMatchObject([{ jobs }, { jobs }]);
 });
+
+it('one sweep deletes a whole chain of expired retries', async () => {
+  const { store, cluster } = memoryStoreWithCluster();
+  const epochs = await takePartitions(cluster, 'only');
+  for (let n = 0; n < 4; n++) {
+    const [id, epoch] = [jobId(n), epochs.get(partitionOf(jobId(n))) ?? 0];
+    await store.createJob(
+      { id, tenant: 'acme', submittedBy: 'ann', spec: { ...spec(), ...(n > 0 && { retryOf: jobId(n - 1) }) }, at: 0 },
+      epoch,
+    );
+    await store.moveJob(id, epoch, ['queued'], 'cancelled', null, 0);
+  }
+  expect(await sweep({ store, objects: memoryObjects(), at: NOW, keepMs: DAY, shouldContinue })).toMatchObject({ jobs: 4 });
+});

@@ -145,3 +145,11 @@ it.each([
   const { url } = await scriptedHttp({ '/v1/models': json({ data: [{ id: 'm', owned_by: 'vllm' }] }), '/openapi.json': json({ paths }) });
   expect((await upstreamModels(`${url}/v1`, undefined))[0]?.modelKind).toBe(kind);
 });
+
+it('one internal error of a server does not change the conversation', async () => {
+  const replies = [json({ error: 'overloaded' }, 500), DONE];
+  const { ask, bodies } = await serverOf({}, { [CHAT]: by(() => replies.shift() ?? DONE) });
+  expect(await ask({ messages: [{ role: 'system', content: 'S' }, ...HI] })).toBe('stop');
+  const [first, second] = bodies(CHAT);
+  expect(second).toEqual(first);
+});
