@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { rm } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { MikroORM } from '@mikro-orm/postgresql';
@@ -59,7 +59,16 @@ const BYTES_PER_LINE = 3 * 256 * 1024;
 /** Writes the whole grid into one file. A failed export leaves no file. */
 export async function exportGrid(options: ExportOptions): Promise<ExportReport> {
   const header = await headerOf(options);
+  await removeUnfinished(options.file);
   return withDumpConnection(options.orm, options.signal, (connection) => writeExport(connection, { ...options, header }));
+}
+
+/** A killed export leaves hidden files, one of which has the grid's private key. */
+async function removeUnfinished(file: string): Promise<void> {
+  const prefix = `.${path.basename(file)}.`;
+  for (const name of await readdir(path.dirname(file)).catch(() => []))
+    if (name.startsWith(prefix) && /^[\da-f-]{36}$/.test(name.slice(prefix.length)))
+      await rm(path.join(path.dirname(file), name), { force: true });
 }
 
 /** @throws GridError CONFLICT unless the database has the schema of this version */

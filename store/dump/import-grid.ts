@@ -12,9 +12,13 @@ import { GridError } from '#runtime/errors.ts';
 import { isSha256 } from '#runtime/objects/objects.ts';
 
 import { ClusterNode } from '../entities/cluster.ts';
+import { describeFaults } from '../object-inventory.ts';
+import { objectInventoryMethods } from '../postgres/object-inventory.ts';
+import { withDumpConnection } from './dump-connection.ts';
 import { type DumpHeader, readBatches } from './dump-file.ts';
-import { loadTables, type OnTable } from './dump-tables.ts';
+import { dumpObjectList, loadTables, type OnTable } from './dump-tables.ts';
 import { loadObjects, type ObjectTarget } from './load-objects.ts';
+import { inParallel, readObjectList } from './object-list.ts';
 
 export interface ImportOptions {
   readonly orm: MikroORM;
@@ -39,6 +43,8 @@ export interface ImportReport {
   readonly bytes: number;
   /** Objects that were left out because they are damaged in the export or the backup. */
   readonly damaged: readonly ObjectFault[];
+  /** Objects that the rows need, and that the grid had lost before the export. */
+  readonly missing: readonly ObjectFault[];
   /** The grid's private key. */
   readonly pem: string;
 }
@@ -66,12 +72,36 @@ export async function importGrid(options: ImportOptions): Promise<ImportReport> 
     await orm.em.fork().nativeUpdate(ClusterNode, {}, { status: 'gone' });
     objects = await options.openObjects();
     const taken = await loadObjects(objects, options, (hashes) => stored.appendFile(hashes.map((sha256) => `${sha256}\n`).join('')));
+    const missing = await findMissing(options, objects, taken.damaged);
     await orm.migrator.unlogMigration(UNFINISHED_IMPORT);
-    return { rows, ...taken };
+    return { rows, ...taken, missing };
   } catch (error) {
     // If the undo fails, the mark stays and keeps the database from being used. The import's own error is the one to report.
     await undo(orm, stored, objects).catch(() => {});
     throw error;
+  }
+}
+
+async function findMissing(
+  { orm, scratchFolder, signal }: ImportOptions,
+  objects: ObjectTarget,
+  damaged: readonly ObjectFault[],
+): Promise<readonly ObjectFault[]> {
+  const list = path.join(scratchFolder ?? tmpdir(), `.corpgrid-import-${randomUUID()}`);
+  const absent = new Map<string, 'missing'>();
+  try {
+    return await withDumpConnection(orm, signal, async (connection) => {
+      await connection.begin('read committed');
+      await dumpObjectList(connection, list, 'referenced');
+      for await (const page of readObjectList(list))
+        await inParallel(page, async ({ sha256, isRequired }) => {
+          if (isRequired && (await objects.head(sha256)) === null) absent.set(sha256, 'missing');
+        });
+      for (const { sha256 } of damaged) absent.delete(sha256);
+      return (await describeFaults(objectInventoryMethods(connection.db), absent)).missing;
+    });
+  } finally {
+    await rm(list, { force: true });
   }
 }
 

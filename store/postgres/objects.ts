@@ -124,7 +124,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         tx.send(USE_INDEXES);
         const { rows } = await sql<{ objects: number; bytes: number }>`
           select count(*)::int as objects, coalesce(sum(size), 0)::float8 as bytes
-          from ${unreferenced(sql`not is_held and ${isIdle(before, withReleased)}`)} o
+          from ${unreferenced(sql`not is_held and ${isIdle(before, withReleased)}`, true)} o
         `.execute(tx);
         return rows[0] ?? { objects: 0, bytes: 0 };
       }),

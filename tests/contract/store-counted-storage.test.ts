@@ -113,7 +113,9 @@ it.each(SEEDS)('totals equal a full count, and a sweep deletes just what is unus
     await counting;
     if (random() < 0.1) for (const each of scenes) await each.store.pruneInferenceRecords({ answers: 95 + n, usage: 0, batches: 0 }, false);
     if (random() < 0.3) {
+      const { objects: expected } = await store.unwantedObjects(NOW);
       const unused = await swept(memory.store);
+      expect(expected).toBe(unused.length);
       const isCounted = random() < 0.5;
       expect([await swept(isCounted ? store : { ...store, countStorage: control.countStorage }), await swept(control)]).toEqual([
         unused,

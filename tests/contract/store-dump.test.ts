@@ -1,8 +1,13 @@
+import { randomUUID } from 'node:crypto';
+import { readdir, rename } from 'node:fs/promises';
+import path from 'node:path';
+
 import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 import { describe, expect, it, vi } from 'vitest';
 
 import { checkDump } from '#store/dump/dump-file.ts';
+import { exportGrid } from '#store/dump/export-grid.ts';
 import { importGrid } from '#store/dump/import-grid.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
@@ -17,9 +22,9 @@ describe('an export', () => {
     const target = await opened('empty');
     const store = memoryObjects();
     const taken = await take(file, target, store);
-    const { missing, ...written } = report;
-    expect(taken).toEqual({ ...written, pem: KEY.pem });
-    expect(missing).toContainEqual({ sha256: 'f'.repeat(64), usedBy: ['file file-1'] });
+    const missing = expect.arrayContaining([{ sha256: 'f'.repeat(64), usedBy: ['file file-1'] }]);
+    expect(taken).toEqual({ ...report, missing, pem: KEY.pem });
+    expect(report.missing).toEqual(missing);
     expect(report.objects).toBe(2);
     const restored = await contents(target);
     expect(restored).toEqual(await contents(orm));
@@ -57,6 +62,14 @@ describe('an export', () => {
       union all select tgname || tgenabled::text from pg_trigger where not tgisinternal order by 1
     `;
     expect(await run(target, definitions)).toEqual(await run(orm, definitions));
+  });
+
+  it('removes what a killed export of the same name has left', async () => {
+    const { orm, objects, file } = await exported();
+    const folder = path.dirname(file);
+    await rename(file, path.join(folder, `.grid.export.${randomUUID()}`));
+    await exportGrid({ orm, objects, file, key: KEY, withObjects: true, at: 99, ...calm });
+    expect(await readdir(folder)).toEqual(['grid.export']);
   });
 
   it('is undone completely if a row cannot be inserted', async () => {

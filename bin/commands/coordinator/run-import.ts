@@ -74,6 +74,8 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     printFaults(faults);
     const cause = copiesFolder === undefined ? 'were damaged before the export' : 'are damaged or missing in the backup';
     if (hasFaults(faults)) print(`These objects ${cause}. Everything else was imported.`);
+    printFaults({ damaged: [], missing: report.missing });
+    if (report.missing.length > 0) print('The grid had lost these objects before this file was written. An earlier backup may have them.');
     const backup = copiesFolder === undefined ? '' : ` --backup ${shellWord(path.dirname(file))}`;
     const earlier = (start.args ?? []).flatMap((arg) => arg.split(/=(.*)/s, 2)).map((word) => ` ${shellWord(word)}`);
     if (start.args === undefined)

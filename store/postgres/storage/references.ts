@@ -83,13 +83,14 @@ export function anyJob(ids: RawBuilder<unknown>, condition = sql`true`): RawBuil
   return sql`exists (select from ${ids} r where (select ${condition} from jobs j where j.id = r.id) offset 0)`;
 }
 
-/** The rows of `objects` that meet the condition, as `o`, and to which nothing refers. */
-export function unreferenced(condition: RawBuilder<unknown>): RawBuilder<unknown> {
+/** The rows of `objects` that meet the condition, as `o`, and to which nothing refers. A preview ignores the rows of deleted jobs. */
+export function unreferenced(condition: RawBuilder<unknown>, isPreview = false): RawBuilder<unknown> {
+  const isOutput = isPreview ? anyJob(JOBS_WITH_OWN_OUTPUT) : sql`exists (select from ${JOBS_WITH_OWN_OUTPUT} r offset 0)`;
   return sql`(
     select sha256, (select size from objects where sha256 = o.sha256) as size from (
       select sha256 from objects o where ${condition} except (${specObjects(sql`j.counted is null`)} union all ${OTHER_OBJECTS}) offset 0
     ) o
-    where not exists (select from ${JOBS_WITH_OWN_OUTPUT} r offset 0) and not ${anyJob(JOBS_WITH_INPUT)}
+    where not ${isOutput} and not ${anyJob(JOBS_WITH_INPUT)}
       and not ${anyJob(JOBS_WITH_REUSED_OUTPUT)} and not exists (select from chunk_lists where list = o.sha256 offset 0)
   )`;
 }
