@@ -1,11 +1,12 @@
 import { execFile } from 'node:child_process';
-import { renameSync, statSync, writeFileSync } from 'node:fs';
+import { statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { totalSize } from '#runtime/chunks/object-batch.ts';
 import { objectFile } from '#runtime/objects/disk-reader.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import { renameSync } from '#runtime/programs/rename-sync.js';
 
 import type { ObjectTarget } from './load-objects.ts';
 

@@ -12,7 +12,7 @@ import { KEEPS_CHECKPOINTS, USE_INDEXES } from './storage/references.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
 /** A measurement is put off while so many rows should have been counted an hour ago, as after an upgrade. A job counts as ten shards. */
-const MAX_BACKLOG = { rows: 100_000, ageMs: 3_600_000 };
+const MAX_BACKLOG = { rows: 300_000, ageMs: 3_600_000 };
 const PUT_OFF_MS = 10_000;
 
 /** Deletes upload reservations. It skips locked rows to avoid a deadlock; their lock holder is deleting or renewing them. */

@@ -151,7 +151,7 @@ it.each(SEEDS)('totals equal a full count, and a sweep deletes just what is unus
 });
 
 it('in the middle of the first count, a quota uses the last complete measurement, and a sweep keeps every needed object', async () => {
-  const { scene, db } = await postgres();
+  const { scene } = await postgres();
   const { store } = scene;
   const module = object('module', 1_000_000);
   await store.setTenantPolicy('acme', { ...DEFAULT_POLICY, storageBytes: module.size }, 1);
@@ -159,17 +159,18 @@ it('in the middle of the first count, a quota uses the last complete measurement
   await scene.queuedJob({ module }, { id: jobId(1) });
   await scene.move(['queued'], 'cancelled', jobId(1));
   const before = await store.measureStorage('acme', NOW);
-  await sql`
-    insert into jobs (id, partition, tenant, submitted_by, spec, priority, state, epoch, submitted_at, finished_at)
-    select md5(n::text)::uuid, 0, 'acme', 'ann', '{}', 0, 'done', 1, 0, 1 from generate_series(1, 9500) n
-  `.execute(db);
+  let added = 0;
+  for (let n = 2; n < 8; n++) {
+    added += JSON.stringify((await scene.queuedJob({ shards: { count: 100_000 } }, { id: jobId(n) })).spec).length;
+    await scene.move(['queued'], 'cancelled', jobId(n));
+  }
   await store.countStorage(NOW);
   expect(await store.measureStorage('acme', NOW)).toMatchObject({ usedBytes: before.usedBytes, isCounting: true });
   expect(await store.reserveUpload('acme', [object('more')], NOW)).toBe(false);
   expect(await swept({ ...store, countStorage: async () => false })).toEqual([]);
   await countAll(store, NOW, shouldContinue);
   const after = await store.measureStorage('acme', NOW);
-  expect([after.usedBytes, after.isCounting]).toEqual([before.usedBytes + 9_500 * 2, undefined]);
+  expect([after.usedBytes, after.isCounting]).toEqual([before.usedBytes + added, undefined]);
 });
 
 it('previews the deletion of old jobs: not those that stay needed, and only the bytes that no other job has', async () => {
