@@ -55,8 +55,6 @@ export interface InferenceRecords {
 export interface RetentionMethods extends StorageCountMethods {
   /** Deletes jobs, orders machines to erase their data, and returns their ids. Skips locked jobs and those that another job needs. */
   deleteJobs(which: FinishedJobs, at: number): Promise<readonly string[]>;
-  /** The number of jobs that `deleteJobs` would delete for this time. */
-  finishedJobs(finishedBefore: number, scope?: TenantScope): Promise<number>;
   /** The number of these jobs that can be deleted, and about how many bytes only they have. */
   previewDeletion(which: OldJobs, signal?: AbortSignal): Promise<{ readonly jobs: number; readonly bytes: number }>;
   /** The id of a job that prevents this one's deletion: an unfinished one that needs it, or its retry. Null if there is none. */

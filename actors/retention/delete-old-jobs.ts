@@ -7,7 +7,7 @@ const SHARDS_PER_TRANSACTION = 1_000;
 export interface DeletionOptions {
   readonly store: Pick<
     Store,
-    'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments' | 'tenantPolicies'
+    'deleteJobs' | 'previewDeletion' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments' | 'tenantPolicies'
   >;
   /** Wall clock, ms. */
   readonly at: number;
@@ -77,7 +77,7 @@ export async function previewOldJobs({
 }: Omit<DeletionOptions, 'shouldContinue' | 'deleted'>): Promise<DeletedCounts> {
   const counts: Partial<DeletedCounts>[] = [];
   for (const [ms, scope] of await periodsOf(store, keepMs))
-    counts.push({ jobs: await store.finishedJobs(agedAt - ms, scope) }, await pruneRecords(store, agedAt, ms, scope, true));
+    counts.push(await store.previewDeletion({ ...scope, finishedBefore: agedAt - ms }), await pruneRecords(store, agedAt, ms, scope, true));
   return sumOf(counts);
 }
 

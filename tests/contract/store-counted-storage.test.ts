@@ -247,3 +247,15 @@ it('sums the usage of any period as the memory store does, after replacements an
     expect(sums[0]).toEqual(sums[1]);
   }
 });
+
+it('previews the saved files of a session', async () => {
+  const { scene } = await postgres();
+  const { id } = await scene.queuedJob();
+  const [list, part] = [object('list', 1_000), object('part', 5_000_000)];
+  await scene.move(['queued'], 'cancelled');
+  const { bytes } = await scene.store.previewDeletion({ finishedBefore: NOW });
+  await scene.store.recordObjects([list, part], 1);
+  const saved = { job: id, index: 0, device: 'a', fence: { epoch: 1, seq: 1 }, object: list, parts: [part], steps: 1, at: 1 };
+  await scene.store.saveCheckpoint(saved, scene.epoch());
+  expect(await scene.store.previewDeletion({ finishedBefore: NOW })).toEqual({ jobs: 1, bytes: bytes + list.size + part.size });
+});

@@ -148,13 +148,13 @@ export function storeRetentionContract(open: OpenStore): void {
       await done(scene, B);
       await scene.queuedJob({ needs: [A], shards: { outputsOf: B, count: 1 } }, { id: C });
       expect([await store.neededBy(A), await store.neededBy(B), await store.neededBy(C)]).toEqual([C, C, null]);
-      expect(await store.finishedJobs(ENDED + 1)).toBe(0);
+      expect(await store.previewDeletion({ finishedBefore: ENDED + 1 })).toMatchObject({ jobs: 0 });
       expect(await store.deleteJobs({ ids: [A, B] }, 0)).toEqual([]);
       expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 10 }, 0)).toEqual([]);
       await scene.move(['queued'], 'cancelled', C);
       expect(await store.neededBy(A)).toBeNull();
-      expect(await store.finishedJobs(ENDED)).toBe(0);
-      expect(await store.finishedJobs(ENDED + 1)).toBe(3);
+      expect(await store.previewDeletion({ finishedBefore: ENDED })).toMatchObject({ jobs: 0 });
+      expect(await store.previewDeletion({ finishedBefore: ENDED + 1 })).toMatchObject({ jobs: 3 });
       expect(await store.deleteJobs({ finishedBefore: ENDED, limit: 10 }, 0)).toEqual([]);
       expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 2 }, 0)).toHaveLength(2);
       expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 2 }, 0)).toHaveLength(1);

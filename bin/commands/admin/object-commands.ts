@@ -49,6 +49,7 @@ function printSwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...
   if (jobs + answers + usage + batches > 0)
     print(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
   print(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);
+  if (dryRun && jobs > 0) print('that leaves out the objects of the expired jobs; `delete --older-than DURATION --dry-run` has their size');
   if (old.sparedBytes !== undefined && old.sparedBytes >= MIB) {
     const rule = 'for two days after their last use; a sweep frees those of deleted jobs earlier when the disk is short';
     print(`${(old.sparedBytes / MIB).toFixed(1)} MiB of unused objects stay ${rule}`);

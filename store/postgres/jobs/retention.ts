@@ -22,13 +22,6 @@ const LOG_BYTES_PER_ROW = 64 * 1024;
 export function retentionMethods(db: Database): Omit<RetentionMethods, keyof StorageCountMethods> {
   return {
     deleteJobs: (which, at) => deleteJobs(db, which, at),
-    async finishedJobs(finishedBefore, scope) {
-      const { rows } = await sql<{ n: number }>`
-        with needs as materialized (${JOB_DEPENDENCIES})
-        select count(*)::int as n from jobs j where ${isOld({ ...scope, finishedBefore })} and ${HAS_NO_DEPENDENTS}
-      `.execute(db);
-      return rows[0]?.n ?? 0;
-    },
     previewDeletion: (which, signal) => previewDeletion(db, which, signal),
     async neededBy(job) {
       const { rows } = await sql<{ by: string }>`

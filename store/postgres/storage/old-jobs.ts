@@ -7,7 +7,7 @@ import type { OldJobs } from '../../retention.ts';
 import { cancelOnAbort } from '../cancel-on-abort.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 import { COUNT_OF_JOB, hashesIn, IS_NO_SERVER, PARTS_OF_JOB } from './job-parts.ts';
-import { anyJob, JOBS_WITH_INPUT, JOBS_WITH_OUTPUT, specObjects, USE_INDEXES } from './references.ts';
+import { anyJob, CHECKPOINT_OBJECTS, JOBS_WITH_INPUT, JOBS_WITH_OUTPUT, specObjects, USE_INDEXES } from './references.ts';
 import { tenantsIn } from './tenants-in.ts';
 
 /** Which finished jobs can be deleted, and what that frees. */
@@ -72,6 +72,10 @@ export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSign
         coalesce(sum((c ->> 'inputs')::bigint + (c ->> 'outputs')::bigint + (c ->> 'logs')::bigint), 0) + (
           select coalesce(sum((select max(coalesce(j.size, s.size)) from objects s, ${ofTenant('object_owners')} and j.sha256 = o.sha256 and s.sha256 = o.sha256)), 0) from files o
           where not ${anyJob(JOBS_WITH_INPUT, sql`${stays} and ${isSeen}`)} and not ${anyJob(JOBS_WITH_OUTPUT, sql`${stays} and ${isSeen}`)}
+        ) + (
+          select coalesce(sum((select size from objects where sha256 = saved.sha256)), 0) from (
+            select sha256 from ${CHECKPOINT_OBJECTS} c group by sha256 having bool_and(job_id in (select id from chosen))
+          ) saved
         )
       )::bigint as bytes
       from (select coalesce(counted, ${COUNT_OF_JOB}) as c from chosen join jobs j using (id) offset 0) counts

@@ -60,8 +60,6 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
         }
         return gone.map(({ row }) => row.id).sort();
       }),
-    finishedJobs: (finishedBefore, scope) =>
-      connection.read('finishedJobs', () => idle().filter((job) => isOld(job, { ...scope, finishedBefore })).length),
     // Unlike PostgreSQL, it leaves out the jobs that only an old retry needs, and counts only the specs' bytes.
     previewDeletion: (which) =>
       connection.read('previewDeletion', () => {
