@@ -22,12 +22,12 @@ warnings.showwarning = lambda message, *_: print("warning:", message)
 """
 
 
-def run(folder: Path, script: str, own: str = "") -> list[str]:
+def run(folder: Path, script: str, own: str = "", *arguments: str) -> list[str]:
     (folder / "main.py").write_text(START + textwrap.dedent(script))
     (folder / "own.py").write_text(textwrap.dedent(own))
     env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(Path(__file__).parent), str(Path(__file__).parent.parent / "src")])}
     env.pop("PYTHONHASHSEED", None)
-    return subprocess.check_output([sys.executable, "main.py"], cwd=folder, env=env, text=True).splitlines()
+    return subprocess.check_output([sys.executable, "main.py", *arguments], cwd=folder, env=env, text=True).splitlines()
 
 
 def test_generated_programs_equal_a_forked_pool(tmp_path: Path) -> None:
@@ -387,3 +387,117 @@ def test_a_write_to_shared_memory_is_named(tmp_path: Path) -> None:
     """
     (warning,) = run(tmp_path, script)
     assert "shared, but it had a copy" in warning
+
+
+def test_values_that_an_import_computes_are_the_clients_or_are_named(tmp_path: Path) -> None:
+    script = """
+        import own
+        with grid(2) as pool:
+            print({pool.submit(own.read).result()[0] for _ in range(4)})
+        own.RUN, own.LABELS, own.WEIGHTS = "mine", ["a"], None
+        with grid() as pool:
+            print(pool.submit(own.read).result()[:2])
+    """
+    own = """
+        import argparse, logging, numpy, pandas, threading, time, uuid
+        parser = argparse.ArgumentParser()
+        parser.add_argument("--rate", type=float, default=1)
+        OPTIONS, RUN, WEIGHTS, UNREAD = parser.parse_known_args()[0], uuid.uuid4(), numpy.random.rand(3), time.time()
+        NAMES = set("abcdefghijklmnopqrstuvwxyz")
+        LABELS = list(NAMES)
+        ALIKE = {"log": logging.getLogger(), "lock": threading.Lock(), "table": pandas.DataFrame({"a": [1.5], "b": ["x"]})}
+        def read(): return OPTIONS.rate, str(RUN), [LABELS, NAMES, WEIGHTS, ALIKE, parser] and None
+    """
+    *warnings, rates, assigned = run(tmp_path, script, own, "--rate", "0.5")
+    assert [each.split()[6] for each in warnings] == ["own.RUN", "own.WEIGHTS", "own.LABELS"]
+    assert (rates, assigned) == ("{0.5}", "(0.5, 'mine')")
+
+
+def test_arguments_with_a_secret_are_not_sent(tmp_path: Path) -> None:
+    script = "with grid() as pool: print('hunter2' in str(pool.submit(lambda: sys.argv).result()))"
+    assert run(tmp_path, script, "", "--name", "hunter2") == ["True"]
+    assert run(tmp_path, script, "", "--password", "hunter2") == ["False"]
+    assert run(tmp_path, script, "", "--api-key=hunter2") == ["False"]
+
+
+def test_changes_inside_a_modules_functions_arrive(tmp_path: Path) -> None:
+    script = """
+        import own
+        with grid() as pool:
+            print(pool.submit(own.read).result())
+            own.render.register(int, lambda _: "int")
+            print(pool.submit(own.read).result()[0])
+            own.add(1), own.collect(2)
+            own.read.scale = 3
+            print(*pool.map(lambda _: own.read(), [0]))
+    """
+    own = """
+        import functools
+        @functools.singledispatch
+        def render(_): return "any"
+        @render.register
+        def _(_: str): return "text"
+        def make(items): return lambda *more: items.extend(more) or items
+        add = make([])
+        def collect(*more, items=[]): return items.extend(more) or items
+        def read(): return render(1), render(""), add(), collect(), read.scale
+        read.scale = 1
+    """
+    assert run(tmp_path, script, own) == ["('any', 'text', [], [], 1)", "int", "('int', 'text', [1], [2], 3)"]
+
+
+def test_a_deleted_global_leaves_the_worker(tmp_path: Path) -> None:
+    script = """
+        def optional(): return globals().get("FLAG")
+        def required(): return FLAG
+        with grid() as pool:
+            for function in (optional, required, lambda: FLAG):
+                FLAG = 1
+                print(pool.submit(function).result(), end=" ")
+                del FLAG
+                call = pool.submit(function)
+                print(type(call.exception() or call.result()).__name__)
+    """
+    assert run(tmp_path, script) == ["1 NoneType", "1 NameError", "1 NameError"]
+
+
+def test_a_global_that_was_not_sent_is_not_taken_for_missing(tmp_path: Path) -> None:
+    script = """
+        def double(number): return 2 * number
+        def apply(name): return globals().get(name, abs)(3)
+        with grid() as pool:
+            print(pool.submit(apply, "double").exception(), pool.submit(apply, "other").result(), sep="\\n")
+            print(pool.submit(lambda: double and apply("double")).result())
+    """
+    error, *results = run(tmp_path, script)
+    assert error.startswith("the global double was not sent")
+    assert results == ["3", "6"]
+
+
+def test_functions_that_the_initializer_stores_see_changed_globals(tmp_path: Path) -> None:
+    script = """
+        def shifted(): return SHIFT
+        def start():
+            global first, second
+            first, second = (lambda: SCALE), shifted
+        SCALE = SHIFT = 0
+        with grid(initializer=start) as pool:
+            for SCALE, SHIFT in ((1, 2), (3, 4)):
+                print(pool.submit(lambda: (first(), second())).result())
+    """
+    assert run(tmp_path, script) == ["(1, 2)", "(3, 4)"]
+
+
+def test_sizes_do_not_hide_shared_objects_or_generators(tmp_path: Path) -> None:
+    script = """
+        inner = []
+        outer = [inner, *range(500_000)]
+        sources = [*(random.Random(n) for n in range(5000))]
+        with grid(2) as pool:
+            [pool.submit(lambda: outer[0].append(1)).result() for _ in range(2)]
+            print(pool.submit(lambda: inner).result())
+            [pool.submit(lambda: sources[-1].random()).result() for _ in range(2)]
+    """
+    shared, warning = run(tmp_path, script)
+    assert shared == "[1]"
+    assert "random generator sources" in warning

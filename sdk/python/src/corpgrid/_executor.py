@@ -28,7 +28,7 @@ from ._dispatcher import Dispatcher
 from ._errors import AuthenticationError, TooLargeError, UnpicklableError
 from ._futures import Future, Slot
 from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, output_patterns, paths_of, reservations, systems_of, uses_of
-from ._pickling import Packed, classes_used_by, pickle_whole
+from ._pickling import Packed, code_left_by, pickle_whole
 from ._script_globals import PlainFunction
 from ._worker.messages import Control
 
@@ -111,8 +111,8 @@ class Executor(concurrent.futures.Executor):
             raise TypeError("initializer must be a callable")
         what = "the initializer or its arguments"
         pickle_initializer = None if initializer is None else functools.partial(pickle_whole, (initializer, tuple(initargs)), what)
-        self._initial_classes = [] if initializer is None else classes_used_by(initializer, what)
-        """The initializer's objects may be of these, so every call brings the globals that their methods read."""
+        self._initial_code = [] if initializer is None else code_left_by(initializer, what)
+        """The initializer may have stored it in a global, so every call brings the globals that it reads."""
         self._options = Options(
             max_workers=max_workers,
             pip=_reusable(pip),
@@ -310,7 +310,7 @@ class Executor(concurrent.futures.Executor):
         last, plain = self._last_function
         if last is not None and plain is not None and plain.is_still(fn):
             return last, self._dispatcher.settings(is_thorough)
-        packed = session.packer.pack(fn, "the function", self._initial_classes, takes_futures=True)
+        packed = session.packer.pack(fn, "the function", self._initial_code, takes_futures=True)
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         if packed == last:
             packed = last

@@ -14,21 +14,20 @@ import re
 import sys
 import types
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, cast
+from typing import Any
 
 import cloudpickle
 
 from ._errors import UnpicklableError
-from ._program.fingerprint import namespace_of
 from ._worker.dask_tasks import store_chunk
 from ._worker.messages import IMPORTED, Key, Uses
+from ._worker.module_values import is_dispatcher, namespace_of
 from ._worker.objects import is_own_module
 from ._worker.paths import local_path, to_worker, translated
 from ._worker.remarks import SHARED_GENERATORS, is_generator, watched
 from ._worker.script_state import definition, make_class, make_function
 from ._worker.unpickling import CachedFunction, cached, dispatching, imported, result_of_future
 
-_DISPATCHER = cast(Any, functools.singledispatch(abs)).__code__
 _NAMED_OBJECTS = 8
 """Of the generators and mapped arrays in one value. Finding a name takes as long as pickling the value."""
 _HOLD_PATHS = ("dask", "dask_expr", "fsspec", "xarray", "pyarrow", "zarr", "joblib")
@@ -39,6 +38,9 @@ source_files: set[str] = set()
 
 variable_names: set[str] = set()
 """The strings in such functions that may name an environment variable. The executor removes those that it has examined."""
+
+sent_globals: set[Key] = set()
+"""Those that any call has needed. The program may have deleted them since."""
 
 _owners: tuple[int, dict[int, str]] = (0, {})
 
@@ -88,6 +90,10 @@ def may_look_up_globals(names: frozenset[str]) -> bool:
     return not names.isdisjoint(("globals", "modules", "eval", "exec", "query", "__subclasses__"))
 
 
+def _has_namespace(names: frozenset[str]) -> bool:
+    return "globals" in names or {"modules", "__name__"} <= names
+
+
 def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> dict[str, object]:
     """The globals that the function can reach without naming them in its code."""
 
@@ -95,7 +101,7 @@ def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> d
         texts = {each for each in code.co_consts if type(each) is str}
         return texts.union(*(texts_in(each) for each in code.co_consts if type(each) is types.CodeType))
 
-    has_namespace = "globals" in names or {"modules", "__name__"} <= names
+    has_namespace = _has_namespace(names)
     if not may_look_up_globals(names):
         return {}
     # pandas marks a variable in a query with @.
@@ -105,8 +111,8 @@ def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> d
     found: dict[str, object] = {}
     for name, value in list(function.__globals__.items()):
         is_constant = has_namespace and is_atom(value) and type(value) is not types.ModuleType and not name.startswith("_")
-        is_subclass = "__subclasses__" in names and isinstance(value, type) and is_definition(value) and value.__bases__ != (object,)
-        if name in words or name.startswith(prefixes) or is_constant or is_subclass:
+        is_subclass = isinstance(value, type) and is_definition(value) and value.__bases__ != (object,)
+        if name in words or name.startswith(prefixes) or is_constant or (is_subclass and (has_namespace or "__subclasses__" in names)):
             found[name] = value
     return found
 
@@ -164,11 +170,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         """The globals that its functions read, and whether they can store something in each."""
         self._assigns: set[Key] = set()
         self._uses_imported = False
+        self.searched: set[str] = set()
+        """The modules whose globals its functions can look up by computed names."""
+        self._names_globals = False
         self.futures: list[concurrent.futures.Future[Any]] | None = None
         """Set it to a list to allow futures."""
 
     def uses(self) -> Uses | None:
-        if not (self.references or self._reads or self._assigns or self._defined):
+        if not (self.references or self._reads or self._defined or self._names_globals):
             return None
         needs = (*{**self.references, **self._reads}, *([IMPORTED] if self._uses_imported else ()))
         return Uses(needs, tuple(key for key, holds in self._reads.items() if holds), tuple(sorted(self._assigns)))
@@ -222,7 +231,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value) is CachedFunction and (is_script(value.__module__) or "<locals>" in value.__qualname__):
             # It would be pickled by a name that the workers do not have.
             return cached, (value.__wrapped__, value.cache_parameters())
-        if getattr(value, "__code__", None) is _DISPATCHER and is_script(value.__module__):
+        if is_dispatcher(value) and is_script(value.__module__):
             return dispatching, (dict(value.registry),)
         if value.__module__ == "dask.array.core" and value.__qualname__ == "load_store_chunk":
             return imported, (store_chunk.__module__, store_chunk.__name__)
@@ -249,6 +258,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         used, reduced[2][1]["__globals__"] = reduced[2][1]["__globals__"], {}
         for name, value in {**used, **_found_at_run_time(function, names)}.items():
             self._reads[module, name] = self._reads.get((module, name), False) or _can_hold_state(value, names)
+        self._names_globals = self._names_globals or bool(assigned) or any((module, name) in sent_globals for name in names)
+        self.searched.update([module] if _has_namespace(names) else ())
         self._assigns.update((module, name) for name in assigned)
         return make_function, *reduced[1:]
 

@@ -12,14 +12,15 @@ import pickle
 import sys
 import threading
 import time
+import types
 import zlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
 from ._chunks import changed
-from ._pickler import Pickler, is_definition
-from ._script_globals import Dump, Global, Piece, gather, is_importable
+from ._pickler import Pickler, is_definition, is_script
+from ._script_globals import Dump, Global, Piece, deleted_globals, gather, is_importable, unsent_globals
 from ._worker.messages import Key, Part, Pickled, Script, Stream, Variable
 from ._worker.unpickling import load, shared_bytes
 
@@ -123,8 +124,10 @@ def _with_script(
         return Variable(each.key, hashlib.sha256("".join(own).encode()).digest()[:16], each.uses, each.origin)
 
     sent = tuple((tuple(map(variable_of, members)), stream_of(each)) for members, each in groups)
-    keys = [*uses.assigns, *(each.key for members, _ in groups for each in members)]
-    return stream, Script(uses, sent, tuple(filter(is_importable, sorted({module for module, _ in keys}))))
+    keys = {*uses.assigns, *(each.key for members, _ in groups for each in members)}
+    importable = tuple(filter(is_importable, sorted({module for module, _ in keys})))
+    unsent = unsent_globals([dump.pickler, *(each.pickler for _, each in groups)], keys)
+    return stream, Script(uses, sent, importable, deleted_globals(), unsent)
 
 
 class _Whole(NamedTuple):
@@ -142,12 +145,19 @@ def pickle_whole(value: object, what: str) -> bytes:
     return pickle.dumps(_Whole(_with_script(dump, what, (), lambda pieces: list(map(bytes, pieces)))), 5)
 
 
-def classes_used_by(value: object, what: str) -> list[type]:
-    """Of the script."""
-    uses = _dump([value], what, ()).pickler.uses()
+def code_left_by(initializer: object, what: str) -> list[Any]:
+    """The script's code that may outlive it: the classes and functions that it uses, and those that it creates."""
+    uses = _dump([initializer], what, ()).pickler.uses()
     groups = gather(uses.needs, lambda values, keys: _dump([values], what, (), keys)) if uses else []
     values = [vars(sys.modules[each.key[0]])[each.key[1]] for members, _ in groups for each in members]
-    return [each for each in values if isinstance(each, type) and is_definition(each)]
+    functions = [each for each in (initializer, *values) if type(each) is types.FunctionType and is_script(each.__module__)]
+    inner = [(code, each.__globals__) for each in functions for code in each.__code__.co_consts if type(code) is types.CodeType]
+    kept = [
+        types.FunctionType(code, namespace, None, None, tuple(types.CellType() for _ in code.co_freevars))
+        for code, namespace in inner
+        if code.co_name == "<lambda>" or code.co_name.isidentifier()
+    ]
+    return [*(each for each in values if is_definition(each) and each is not initializer), *kept]
 
 
 def _flat(write: Any) -> Piece:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
+
 from ._console import printable
 from ._decode import decode, malformed
+from ._decode.checks import exact
 from ._errors import StateWarning, warn
+from ._program.import_values import differing_values
 
 _MAX_WARNINGS = 20
 _MAX_STATES = 100_000
@@ -25,6 +29,8 @@ _TEXTS = {
     "variable of its own, or use a new executor.",
     "reloaded": "a worker has lost its changes to the global {}, because a later call uses another global that shares objects with it. "
     "Use both in an initializer.",
+    "imported": "a worker's import has given {} another value than yours. If calls need yours, compute it in your script, and "
+    "assign it to the module. If each machine should have its own, compute it in a function.",
     "copied": "the script has imported {} by its name, but on a worker the two differ, so calls use a copy. Use it through its module.",
 }
 
@@ -32,6 +38,7 @@ _TEXTS = {
 class Remarks:
     def __init__(self) -> None:
         self._warned: set[tuple[str, str]] = set()
+        self._compared: set[bytes] = set()
         self._states: dict[bytes, None] = {}
         """Those from which a call has drawn numbers."""
 
@@ -42,12 +49,22 @@ class Remarks:
             if type(remarks) is not list or any(type(each) is not tuple or [*map(type, each)] != [str, str, bytes] for each in remarks):
                 raise malformed("its remarks are invalid")
             # The generators of one call may start alike on purpose.
-            for kind, name, state in {(kind, state or name): (kind, name, state) for kind, name, state in remarks}.values():
-                if kind != "generator" or self._is_repeated(state[:16]):
+            for kind, name, state in {
+                (kind, state if kind == "generator" else name): (kind, name, state) for kind, name, state in remarks
+            }.values():
+                if kind == "imported":
+                    self._compare(name, state)
+                elif kind != "generator" or self._is_repeated(state[:16]):
                     self._warn(kind, printable(name[:200]))
         except Exception as error:  # Also a warning that the program has made an error.
             return raised or error.with_traceback(None)
         return raised
+
+    def _compare(self, module: str, digests: bytes) -> None:
+        if (mark := hashlib.sha256(module.encode() + digests).digest()) not in self._compared:
+            self._compared.add(mark)
+            for name in differing_values(module, exact(decode(digests), dict)):
+                self._warn("imported", name)
 
     def _is_repeated(self, state: bytes) -> bool:
         is_known = state in self._states

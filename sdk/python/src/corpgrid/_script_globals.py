@@ -13,17 +13,15 @@ import operator
 import sys
 import types
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from ._pickler import Pickler, is_atom, is_definition, is_script, may_look_up_globals, names_in, origin_of
+from ._pickler import Pickler, is_atom, is_definition, is_script, may_look_up_globals, names_in, origin_of, sent_globals
 from ._worker.messages import IMPORTED, Key, Script, Uses
 from ._worker.objects import is_own_module
 from ._worker.unpickling import CachedFunction
 
 Piece = bytes | memoryview
-
-_MAX_SEARCHED_BYTES = 2**20
 
 _first_sent: dict[Key, tuple[set[int], dict[Key, tuple[int | None, int | None]]]] = {}
 """The ids of a global's objects, and its partners with the ids of both values. An id that was reused only adds a needless partner."""
@@ -100,13 +98,24 @@ def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
 def _partners_of(key: Key, dump: Dump) -> list[Key]:
     """The globals that shared an object with this one when it was first sent. They travel with it, even if a call uses only one."""
     if key not in _first_sent and _can_share(_value_of(key)):
-        memo = dump.pickler.memo.copy() if sum(map(len, dump.stream)) < _MAX_SEARCHED_BYTES else {}
+        memo = dump.pickler.memo.copy()
         objects = {each for each, (_, value) in memo.items() if type(value) is not str and _has_identity(value)}
         partners = [(key[0], name) for name, value in list(vars(sys.modules[key[0]]).items()) if id(value) in objects and name[0] != "_"]
         partners += [other for other, (others, _) in list(_first_sent.items()) if not objects.isdisjoint(others) and _id_of(other)]
         _first_sent[key] = objects, {other: (_id_of(key), _id_of(other)) for other in partners if other != key}
     known = _first_sent.get(key)
     return [other for other, ids in known[1].items() if ids == (_id_of(key), _id_of(other))] if known else []
+
+
+def deleted_globals() -> tuple[Key, ...]:
+    return tuple(sorted(key for key in sent_globals.copy() if _id_of(key) is None))
+
+
+def unsent_globals(picklers: Iterable[Pickler], sent: Collection[Key]) -> tuple[Key, ...]:
+    modules = sorted({module for each in picklers for module in each.searched})
+    return tuple(
+        (module, name) for module in modules for name in list(vars(sys.modules[module])) if name[0] != "_" and (module, name) not in sent
+    )
 
 
 def _id_of(key: Key) -> int | None:
@@ -154,6 +163,7 @@ def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -
             is_object = not is_atom(value) and not isinstance(value, type | types.FunctionType | CachedFunction)
             found[key] = Global(key, uses, origin_of(value) if is_object else None, alone)
             waiting += (*uses.needs, *_partners_of(key, alone))
+    sent_globals.update(found)
     groups: dict[Key, list[Key]] = {key: [key] for key in found}
 
     def merge(keys: Sequence[Key]) -> None:

@@ -24,6 +24,7 @@ from ._options import Options
 from ._pickler import variable_names
 from ._pickling import Packed, Packer
 from ._program.changes import Changes
+from ._program.import_values import arguments_variable
 from ._remarks import Remarks
 from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Layout, Outcome, Settings
 from ._worker.objects import is_own_module
@@ -98,6 +99,7 @@ class Session:
                 bundles.append({"object": upload_file_set(self.connection, setup)})
             times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
             self.spec = {**options.spec(self.environment.spec, bundles), **times}
+            self.spec["env"] = {**self.spec.get("env", {}), **arguments_variable()}
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.

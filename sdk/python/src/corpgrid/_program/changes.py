@@ -21,10 +21,11 @@ import cloudpickle
 from .._errors import NotReproducibleWarning, UnpicklableError, warn
 from .._pickling import pickle_whole
 from .._worker.messages import Change, Settings, portable_filter
+from .._worker.module_values import Key, is_dispatcher, is_user_class, namespace_of
 from . import process
 from .earlier import autoreloader, catch_up
-from .fingerprint import Fingerprint, is_user_class, namespace_of
-from .imports import Imported, Key, record_of, records
+from .fingerprint import Fingerprint
+from .imports import Imported, record_of, records
 from .secrets import holds_secret, is_secret_file
 
 _MAX_VALUE_BYTES = 16 * 2**20
@@ -101,7 +102,7 @@ class Changes:
         variables = dict(record.variables())
         for key, value in variables.items():
             now = Fingerprint(value)
-            if not record.is_changed(key, now) or (len(key) == 2 and record.is_changed(key[:1], Fingerprint(variables[key[:1]]))):
+            if not record.is_changed(key, now) or (len(key) == 2 and not _is_as_imported(record, key[:1], variables)):
                 continue
             known = self._pickles.get((record.name, key))
             if known is None or not known[0].matches(now):
@@ -110,7 +111,11 @@ class Changes:
                 problems[f"your change of {'.'.join((record.name, *key))}"] = known[1]
             else:
                 yield Change(record.name, key, known[1], key in record.baseline and record.baseline[key].id == id(value))
-        yield from (Change(record.name, key, None, False) for key in record.baseline if key not in variables)
+        yield from (
+            Change(record.name, key, None, False)
+            for key in record.baseline
+            if key not in variables and (len(key) == 1 or _is_as_imported(record, key[:1], variables))
+        )
 
     def _watch(self, own: list[Imported]) -> None:
         """Keeps live views of the namespaces and of their small containers, whose items are then compared by identity."""
@@ -133,6 +138,10 @@ class Changes:
         return len(sys.modules), logs, [*warnings.filters], self._decimal_context(), reloads
 
 
+def _is_as_imported(record: Imported, key: Key, variables: Mapping[Key, object]) -> bool:
+    return key in variables and not record.is_changed(key, Fingerprint(variables[key]))
+
+
 def _lacking(variables: Iterable[str]) -> dict[str, str]:
     fix = 'pass it with Executor(env={{"{}": ...}}), or as a secret of the job'
     return {f"the environment variable {name}": fix.format(name) for name in variables}
@@ -142,7 +151,9 @@ def _view_of(value: Any) -> Collection[object] | None:
     kind = type(value)
     if issubclass(kind, type):
         return vars(value).values() if is_user_class(value) else None
-    if kind is types.SimpleNamespace or kind.__name__ == "Namespace" or is_user_class(kind):
+    if is_dispatcher(value):
+        return value.registry.values()  # type: ignore[no-any-return]
+    if kind in (types.SimpleNamespace, types.FunctionType) or kind.__name__ == "Namespace" or is_user_class(kind):
         value = namespace_of(value)
     view = dict.values(value) if issubclass(type(value), dict) else value if kind in (list, set) else None
     return view if view is not None and len(view) <= _WATCHED_ITEMS else None
@@ -160,6 +171,9 @@ def _pickled(module: str, key: Key, value: Any) -> bytes | str:
         copy.__kwdefaults__ = value.__kwdefaults__
         value = functools.update_wrapper(copy, value)
         del value.__wrapped__
+    if key[1:] == ("registry",) and is_dispatcher(namespace_of(sys.modules[module])[key[0]]):
+        # A worker gets the module's own implementations from its import.
+        value = {kind: each for kind, each in value.items() if getattr(each, "__module__", None) != module}
     try:
         data = pickle_whole(value, "it")
     except UnpicklableError as error:

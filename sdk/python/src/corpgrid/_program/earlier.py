@@ -14,8 +14,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from .._environment.own_code import main_sources
-from .fingerprint import Fingerprint, namespace_of
-from .imports import Imported, Key, is_plainly_loaded
+from .._worker.module_values import Key, namespace_of
+from .fingerprint import Fingerprint
+from .imports import Imported, is_plainly_loaded
 
 
 def autoreloader() -> Any:
@@ -32,7 +33,11 @@ def catch_up(record: Imported) -> bool:
     if reloaded > record.modified and reloader.failed.get(namespace_of(record.module)["__file__"]) != reloaded:
         # If only functions were edited, IPython patches them without an import.
         record.read_source()
-        record.baseline.update((key, Fingerprint(value)) for key, value in record.variables() if _is_function(value))
+        record.baseline.update(
+            (key, Fingerprint(value))
+            for key, value in record.variables()
+            if _is_function(namespace_of(record.module)[key[0]]) or _is_function(value)
+        )
         return bool(record.modified == reloaded)
     if record.is_checked:
         return True

@@ -4,41 +4,13 @@ from __future__ import annotations
 
 import functools
 import hashlib
-import os
 import pickle
-import sys
 import types
 import weakref
 from collections.abc import Callable
 from typing import Any
 
-_DATA_PACKAGES = frozenset(
-    {"collections", "datetime", "decimal", "fractions", "pathlib", "random", "argparse", "configparser", "array"}
-    | {"numpy", "pandas", "polars", "pyarrow", "scipy", "sklearn", "omegaconf", "ml_collections"}
-)
-"""Their objects are compared by content, like those of the user's classes. Pickling any other object may be slow or have effects."""
-_MAX_BYTES = 256 * 2**20
-"""A larger value counts by its identity. It may be a mapped file."""
-_LIBRARY = os.path.dirname(os.__file__) + os.sep
-_CLIENT = os.path.dirname(os.path.dirname(__file__)) + os.sep
-
-
-def is_user_file(file: object) -> bool:
-    is_source = type(file) is str and file.endswith(".py")
-    return is_source and not (str(file).startswith((_LIBRARY, _CLIENT)) or "site-packages" in str(file) or "dist-packages" in str(file))
-
-
-def namespace_of(module: object) -> dict[str, Any]:
-    try:
-        # Any ordinary access would load a lazy module.
-        return object.__getattribute__(module, "__dict__")  # type: ignore[no-any-return]
-    except AttributeError:
-        return {}
-
-
-def is_user_class(kind: type) -> bool:
-    module = vars(kind).get("__module__")
-    return module == "__main__" or (type(module) is str and is_user_file(namespace_of(sys.modules.get(module)).get("__file__")))
+from .._worker.module_values import MAX_COMPARED_BYTES, is_data
 
 
 class Fingerprint:
@@ -57,7 +29,7 @@ class Fingerprint:
     def write(self, data: Any) -> None:
         view = data if type(data) is bytes else pickle.PickleBuffer(data).raw()
         self._size += len(view)
-        if self._size > _MAX_BYTES:
+        if self._size > MAX_COMPARED_BYTES:
             raise OverflowError
         self._hash.update(view)
 
@@ -78,18 +50,8 @@ class _Pickler(pickle.Pickler):
         self._fingerprint = fingerprint
 
     def reducer_override(self, value: Any) -> Any:
-        kind = type(value)
-        is_data = str(kind.__module__).partition(".")[0] in _DATA_PACKAGES or kind.__name__ in (
-            "SimpleNamespace",
-            "complex",
-            "range",
-            "slice",
-            "partial",
-        )
-        if kind.__name__ in ("ndarray", "memmap") and is_data and value.nbytes > _MAX_BYTES:
-            raise OverflowError
-        if value is int or ((is_data or issubclass(kind, dict | list) or is_user_class(kind)) and not issubclass(kind, type)):
+        if value is int or is_data(value):
             return NotImplemented
-        if kind in (types.MethodType, types.BuiltinFunctionType):
+        if type(value) in (types.MethodType, types.BuiltinFunctionType):
             return int, (value.__qualname__, value.__self__)  # Each access to a method creates a new object.
         return int, (self._fingerprint.identify(value),)

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import enum
 import os
 import re
 import sys
 import types
-from collections.abc import Iterator, Sequence
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from collections.abc import Callable, Iterator
+from importlib.machinery import SourceFileLoader
 from typing import Any
 
-from .fingerprint import Fingerprint, is_user_file, namespace_of
-
-Key = tuple[str, ...]
-"""The name of a variable, or those of a class and its attribute."""
+from .._worker.module_values import ImportingLoader, Key, import_with, is_user_file, namespace_of, variables_of
+from .fingerprint import Fingerprint
 
 records: dict[str, Imported] = {}
 """By the name of the module."""
@@ -42,14 +39,11 @@ class Imported:
         self.words = frozenset(re.findall(r"\w+", self.source.decode(errors="replace")))
 
     def variables(self) -> Iterator[tuple[Key, Any]]:
-        for name, value in list(namespace_of(self.module).items()):
-            kind = type(value)
-            if name.startswith(("__", "@")) or (issubclass(kind, types.ModuleType) and (name,) not in self.baseline):
-                continue
-            yield (name,), value
-            if issubclass(kind, type) and not issubclass(kind, enum.EnumMeta) and vars(value).get("__module__") == self.name:
-                members = list(vars(value).items())
-                yield from (((name, each), item) for each, item in members if each[:2] != "__" or type(item) is types.FunctionType)
+        return (
+            (key, value)
+            for key, value in variables_of(self.module)
+            if not issubclass(type(value), types.ModuleType) or key in self.baseline
+        )
 
     def is_changed(self, key: Key, now: Fingerprint) -> bool:
         return key not in self.baseline or not self.baseline[key].matches(now)
@@ -80,31 +74,20 @@ def _finish(record: Imported) -> None:
             del record.baseline[key]
 
 
-class _Loader(SourceFileLoader):
-    def exec_module(self, module: types.ModuleType) -> None:
-        record = None
-        with contextlib.suppress(OSError, KeyError):
-            record = Imported(self.name, module, is_exact=True)
-        super().exec_module(module)
-        if record is not None:
-            # The import must not fail because of this. Without a record, the module is treated like one that was imported earlier.
-            with contextlib.suppress(Exception):
-                _finish(record)
-
-
-class _Finder:
-    def find_spec(self, name: str, path: Sequence[str] | None = None, target: types.ModuleType | None = None) -> ModuleSpec | None:
-        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
-            if hasattr(finder, "find_spec") and (spec := finder.find_spec(name, path, target)) is not None:
-                if type(spec.loader) is SourceFileLoader and is_user_file(spec.origin):
-                    spec.loader = _Loader(spec.loader.name, spec.loader.path)
-                return spec
-        return None
+def _import(module: types.ModuleType, run: Callable[[], None]) -> None:
+    record = None
+    with contextlib.suppress(OSError, KeyError):
+        record = Imported(module.__name__, module, is_exact=True)
+    run()
+    if record is not None:
+        # The import must not fail because of this. Without a record, the module is treated like one that was imported earlier.
+        with contextlib.suppress(Exception):
+            _finish(record)
 
 
 def is_plainly_loaded(record: Imported) -> bool:
     """Other loaders, such as that of pytest, change the code."""
-    return type(namespace_of(record.module).get("__loader__")) in (SourceFileLoader, _Loader)
+    return type(namespace_of(record.module).get("__loader__")) in (SourceFileLoader, ImportingLoader)
 
 
 def record_of(name: str) -> Imported | None:
@@ -129,8 +112,7 @@ def loaded_sources() -> dict[str, bytes]:
 def watch() -> None:
     for name in sys.modules.keys() - {"__main__", "__mp_main__"}:
         record_of(name)
-    finders: list[Any] = sys.meta_path
-    finders.insert(finders.index(PathFinder) if PathFinder in finders else len(finders), _Finder())
+    import_with(_import)
 
 
 initial_environment = dict(os.environ)

@@ -122,7 +122,7 @@ class Runner:
                 if any(parts := (outputs, *searches, bases, updated, take_may_differ())):
                     shard.add(Outcome.FILES, 0, encode(parts, 2 * self._limit + BATCH_BYTES))
             if remarks := take_remarks(ends_batch):
-                shard.add(Outcome.REMARKS, 0, encode(remarks, _ERROR_BYTES))
+                shard.add(Outcome.REMARKS, 0, encode(remarks, sys.maxsize))
             if is_last:
                 break
         return True

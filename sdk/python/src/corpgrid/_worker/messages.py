@@ -52,6 +52,10 @@ class Script(NamedTuple):
     """Variables that share objects, with the list of their values. A group refers only to the definitions of earlier ones."""
     importable: tuple[str, ...]
     """The user's modules among them, whose own globals the worker uses if it can import them."""
+    deleted: tuple[Key, ...] = ()
+    """The globals that the client has sent, and no longer has."""
+    unsent: tuple[Key, ...] = ()
+    """If its code can look up globals by computed names: the others that the client has."""
 
 
 Pickled = tuple[Stream, Script | None]
@@ -73,6 +77,8 @@ TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
 CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
+ARGUMENTS_VARIABLE = "GRID_SYS_ARGV"
+"""The client's `sys.argv`, as JSON."""
 RESTART_STATUS = 75
 """The exit status of a worker that cannot restart itself. Its calls must be sent again."""
 
@@ -176,4 +182,7 @@ class Outcome(enum.IntEnum):
 
 
 Remark = tuple[str, str, bytes]
-"""How a call has differed from a local one: a kind of `corpgrid._remarks`, the name of the object, and a digest for generators."""
+"""How a call has differed from a local one: a kind of `corpgrid._remarks`, the name of the object, and a digest for generators.
+
+The kind `imported` has the name of a module, and the encoded digests of its values.
+"""

@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 
 from .messages import Remark
 
-_MAX_WATCHED = 4096
+_MAX_GENERATOR_REMARKS = 4096
+"""Of one call. Calls that repeat their numbers repeat those of these generators too."""
 
 SHARED_GENERATORS = (("random", "_inst"), ("numpy.random.mtrand", "_rand"))
 _RESTARTS = ("seed", "setstate")
@@ -35,7 +36,7 @@ _owner: object = None
 
 
 def remark(kind: str, name: str, digest: bytes = b"") -> None:
-    if len(_remarks) < _MAX_WATCHED:
+    if kind != "generator" or len(_remarks) < _MAX_GENERATOR_REMARKS:
         _remarks.append((kind, name, digest))
 
 
@@ -64,7 +65,7 @@ def _state_of(value: Any) -> bytes:
 
 
 def watch(value: Any, name: str) -> None:
-    if id(value) in _watched or len(_watched) >= _MAX_WATCHED:
+    if id(value) in _watched:
         return
     # NumPy's generators contain each other, and the outermost is watched.
     for part in ("_bit_generator", "_seed_seq"):
@@ -109,9 +110,9 @@ def owned_by(owner: object) -> Iterator[None]:
 
 
 def take_remarks(ends_batch: bool) -> list[Remark]:
-    """Call it after each call. The array of a global is compared only once for each batch, because it may be large."""
+    """Call it after each call. The objects of globals are compared only once for each batch, because they may be large or many."""
     for value, name, state, owner in list(_watched.values()):
-        if owner is None or ends_batch or is_generator(value):
+        if owner is None or ends_batch:
             has_changed = _state_of(value) != state
             if has_changed:
                 remark("generator" if is_generator(value) else "memmap", name, hashlib.sha256(state).digest()[:16])
@@ -127,7 +128,7 @@ def watch_generators_of(module: Any) -> None:
     def parts_of(value: Any) -> Iterable[object]:
         with contextlib.suppress(Exception):
             if type(value) in (list, tuple, dict):
-                return [*(value.values() if type(value) is dict else value)][:_MAX_WATCHED]
+                return [*(value.values() if type(value) is dict else value)]
             if getattr(type(value), "__module__", None) == module.__name__ or vars(value).get("__module__") == module.__name__:
                 return [*vars(value).values()]
             if hasattr(value, "__self__"):

@@ -9,7 +9,7 @@ import sys
 import tempfile
 import types
 from importlib.machinery import ModuleSpec
-from typing import Any
+from typing import Any, NoReturn
 
 import cloudpickle
 
@@ -19,6 +19,25 @@ FILE_VARIABLE = "CORPGRID_SCRIPT_DEFINITIONS"
 _main = types.ModuleType("__main__")
 _definitions: dict[str, Any] = {}
 _is_saved = False
+
+
+class Unsent:
+    """Stands for a global of the client that no code names, so that a lookup by a computed name cannot take it for missing."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def _refuse(self, *_: object, **__: object) -> NoReturn:
+        raise NameError(
+            f"the global {self._name} was not sent to the worker, because no function names it; name it, or pass it as an argument"
+        )
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        self._refuse()
+
+    __call__ = __getitem__ = __iter__ = __len__ = __bool__ = __str__ = __eq__ = __reduce__ = _refuse
 
 
 def define(value: Any) -> None:

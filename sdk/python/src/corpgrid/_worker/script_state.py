@@ -29,10 +29,9 @@ from .messages import Key, Script, Stream, Uses, Variable
 from .objects import is_own_module, tracked_id
 from .paths import to_worker
 from .remarks import is_generator, owned_by, remark
-from .script import define
+from .script import Unsent, define
 
 _ABSENT = object()
-_MAX_NOTED_ITEMS = 10_000
 _IMMUTABLE = (type(None), bool, int, float, complex, str, bytes, types.ModuleType)
 
 
@@ -161,8 +160,15 @@ def receive(script: Script, load: Callable[[Stream], Any]) -> None:
     variables = [each for members, _ in groups for each in members]
     changed = {each.key for each in variables if each.key in _held and _held[each.key].variable.digest != each.digest}
     _callables.add(script.uses)
-    if changed:
+    if changed := changed | (_held.keys() & script.deleted):
         outdate(changed)
+    for module, name in script.deleted:
+        held = _held.pop((module, name), None)
+        if held and _namespace(module).get(name, _ABSENT) is held.value:
+            del _namespace(module)[name]
+    for module, name in script.unsent:
+        if module not in _imported:
+            _namespace(module).setdefault(name, Unsent(name))
     assigned = {key for uses in (script.uses, *(each.uses for each in variables)) for key in uses.assigns}
     for key in (assigned & _outdated_assignments) - _initialized.keys():
         _outdated_assignments.remove(key)
@@ -199,7 +205,9 @@ def _assign(variable: Variable, value: Any, load: object, is_outdated: bool) -> 
     key = module, name = variable.key
     namespace, held = _namespace(module), _held.get(key)
     present = namespace.get(name, _ABSENT)
-    is_assigned = present is not (held.value if held else _ABSENT) and not (held is None and name.startswith("__"))
+    is_assigned = (
+        present is not (held.value if held else _ABSENT) and type(present) is not Unsent and not (held is None and name.startswith("__"))
+    )
     if key in _initialized:
         if _initialized[key] and held and held.variable.digest != variable.digest:
             remark("initialized", name)
@@ -221,8 +229,8 @@ def note_import(module: types.ModuleType) -> None:
     """For one of the user's modules."""
     for name, value in list(vars(module).items()):
         _before_calls[module.__name__, name] = id(value)
-        is_small = isinstance(value, list | dict | set | deque) and len(value) <= _MAX_NOTED_ITEMS
-        if not name.startswith("__") and (is_small or is_generator(value) or type(value).__module__ == module.__name__):
+        is_container = isinstance(value, list | dict | set | deque)
+        if not name.startswith("__") and (is_container or is_generator(value) or type(value).__module__ == module.__name__):
             _as_imported[module.__name__, name] = _fingerprint(value)
 
 
