@@ -389,35 +389,48 @@ def test_a_write_to_shared_memory_is_named(tmp_path: Path) -> None:
     assert "shared, but it had a copy" in warning
 
 
-def test_values_that_an_import_computes_are_the_clients_or_are_named(tmp_path: Path) -> None:
+def test_values_that_differ_after_a_workers_import_are_named(tmp_path: Path) -> None:
     script = """
         import own
         with grid(2) as pool:
-            print({pool.submit(own.read).result()[0] for _ in range(4)})
-        own.RUN, own.LABELS, own.WEIGHTS = "mine", ["a"], None
-        with grid() as pool:
-            print(pool.submit(own.read).result()[:2])
+            [pool.submit(own.read).result() for _ in range(4)]
     """
     own = """
-        import argparse, logging, numpy, pandas, threading, time, uuid
+        import argparse, enum, logging, numpy, os, pandas, pathlib, re, threading, time, uuid
         parser = argparse.ArgumentParser()
         parser.add_argument("--rate", type=float, default=1)
-        OPTIONS, RUN, WEIGHTS, UNREAD = parser.parse_known_args()[0], uuid.uuid4(), numpy.random.rand(3), time.time()
+        OPTIONS, RUN, WEIGHTS, UNREAD = parser.parse_known_args()[0], os.getenv("UNSET") or uuid.uuid4(), numpy.random.rand(3), time.time()
         NAMES = set("abcdefghijklmnopqrstuvwxyz")
-        LABELS = list(NAMES)
-        ALIKE = {"log": logging.getLogger(), "lock": threading.Lock(), "table": pandas.DataFrame({"a": [1.5], "b": ["x"]})}
-        def read(): return OPTIONS.rate, str(RUN), [LABELS, NAMES, WEIGHTS, ALIKE, parser] and None
+        LABELS, PATTERN, Label = list(NAMES), re.compile("|".join(NAMES)), enum.IntEnum("Label", list(NAMES))
+        class Node: pass
+        nodes = [Node() for _ in range(20)]
+        for node in nodes: node.others = set(nodes)
+        here = pathlib.Path(__file__).parent
+        ALIKE = [logging.getLogger(), threading.Lock(), pandas.DataFrame({"a": [1.5], "b": ["x"]}), nodes, dict.fromkeys(NAMES), parser]
+        ALIKE += [here, here.parent, here / "data", f"sqlite:///{here}/data.db", "/usr/share"]
+        def read(): return [OPTIONS, RUN, LABELS, NAMES, PATTERN, WEIGHTS, ALIKE] and None
     """
-    *warnings, rates, assigned = run(tmp_path, script, own, "--rate", "0.5")
-    assert [each.split()[6] for each in warnings] == ["own.RUN", "own.WEIGHTS", "own.LABELS"]
-    assert (rates, assigned) == ("{0.5}", "(0.5, 'mine')")
+    arguments, *others = run(tmp_path, script, own, "--rate", "0.5")
+    assert "has read sys.argv" in arguments
+    assert [each.split()[6] for each in others] == [f"own.{each}" for each in ("OPTIONS", "RUN", "WEIGHTS", "LABELS", "PATTERN", "Label")]
 
 
-def test_arguments_with_a_secret_are_not_sent(tmp_path: Path) -> None:
-    script = "with grid() as pool: print('hunter2' in str(pool.submit(lambda: sys.argv).result()))"
-    assert run(tmp_path, script, "", "--name", "hunter2") == ["True"]
-    assert run(tmp_path, script, "", "--password", "hunter2") == ["False"]
-    assert run(tmp_path, script, "", "--api-key=hunter2") == ["False"]
+def test_a_call_that_reads_missing_arguments_is_named(tmp_path: Path) -> None:
+    script = "import argparse\nwith grid() as pool: pool.submit(lambda: vars(argparse.ArgumentParser().parse_args())).result()"
+    (warning,) = run(tmp_path, script, "", "--password", "secret")
+    assert "has read sys.argv" in warning
+    assert run(tmp_path, script) == []
+
+
+def test_default_arguments_keep_their_objects(tmp_path: Path) -> None:
+    script = """
+        import own
+        with grid() as pool:
+            for own.CONFIG["rate"] in (10, 20):
+                print(pool.submit(own.read).result())
+    """
+    own = "CONFIG, UNSET = {}, object()\ndef read(config=CONFIG, name=UNSET): return config['rate'], name is UNSET"
+    assert run(tmp_path, script, own) == ["(10, True)", "(20, True)"]
 
 
 def test_changes_inside_a_modules_functions_arrive(tmp_path: Path) -> None:
@@ -469,7 +482,8 @@ def test_a_global_that_was_not_sent_is_not_taken_for_missing(tmp_path: Path) -> 
             print(pool.submit(apply, "double").exception(), pool.submit(apply, "other").result(), sep="\\n")
             print(pool.submit(lambda: double and apply("double")).result())
     """
-    error, *results = run(tmp_path, script)
+    warning, error, *results = run(tmp_path, script)
+    assert "a call has examined globals()" in warning
     assert error.startswith("the global double was not sent")
     assert results == ["3", "6"]
 
@@ -501,3 +515,25 @@ def test_sizes_do_not_hide_shared_objects_or_generators(tmp_path: Path) -> None:
     shared, warning = run(tmp_path, script)
     assert shared == "[1]"
     assert "random generator sources" in warning
+
+
+def test_a_cached_value_that_differs_from_the_clients_is_named(tmp_path: Path) -> None:
+    script = """
+        import own, uuid
+        @functools.cache
+        def run_id(): return uuid.uuid4()
+        def read(): return [run_id(), own.seed(), own.table(), own.unused_here()] and None
+        run_id(), own.seed(), own.table()
+        with grid() as pool:
+            pool.submit(read).result()
+    """
+    own = """
+        import functools, os
+        @functools.cache
+        def seed(): return os.urandom(8)
+        @functools.cache
+        def table(): return {"a": [1.5]}
+        @functools.cache
+        def unused_here(): return os.getpid()
+    """
+    assert sorted(each.split()[1] for each in run(tmp_path, script, own)) == ["__main__.run_id()", "own.seed()"]

@@ -25,7 +25,6 @@ from ._open_job import OpenJob
 from ._options import Options
 from ._outcomes import ending_of, read_records
 from ._remarks import Remarks
-from ._worker.messages import ARGUMENTS_VARIABLE
 
 _MARK = "DETACHED_CALLS"
 _FORMAT = 1
@@ -51,17 +50,12 @@ def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, 
     return None
 
 
-def _without_arguments(spec: Mapping[str, Any]) -> Mapping[str, Any]:
-    """A script may collect its results with other arguments, so the calls must not depend on them."""
-    return {**spec, "env": {name: value for name, value in spec["env"].items() if name != ARGUMENTS_VARIABLE}}
-
-
 def start(connection: Connection, spec_of: Callable[[bool], Mapping[str, Any]], name: str, calls: list[Call]) -> None:
     """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results.
 
     `spec_of(True)` has bundles without parts, as a map has that was detached with version 0.3.0.
     """
-    spec = _without_arguments(spec_of(False))
+    spec = spec_of(False)
     size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
     shards = [shard_of(calls[at : at + size], is_whole=True) for at in range(0, len(calls), size)]
 
@@ -79,9 +73,7 @@ def start(connection: Connection, spec_of: Callable[[bool], Mapping[str, Any]], 
         state = earlier["state"]
         is_usable = is_own and earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
         has_parts = any("parts" in bundle for bundle in spec["bundles"])
-        if is_usable and (
-            stored["env"][_MARK] == mark or (has_parts and stored["env"][_MARK] == mark_of(_without_arguments(spec_of(True))))
-        ):
+        if is_usable and (stored["env"][_MARK] == mark or (has_parts and stored["env"][_MARK] == mark_of(spec_of(True)))):
             return
         if is_usable:
             fix = f"Get their results with Executor().collect({name!r}). To run these calls, choose another name, or first use "
@@ -123,7 +115,7 @@ class Collection:
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
         self._options = options
         self._outputs = Outputs(connection, options)
-        self._remarks = Remarks()
+        self._remarks = Remarks(options.variables)
         self._missed = MissedFiles(self._job.record, origin, self._outputs, options)
         self._missed.sent_at = job["submittedAt"] / 1000
         self._finished: dict[int, Mapping[str, Any]] = {}

@@ -310,7 +310,12 @@ class Executor(concurrent.futures.Executor):
         last, plain = self._last_function
         if last is not None and plain is not None and plain.is_still(fn):
             return last, self._dispatcher.settings(is_thorough)
-        packed = session.packer.pack(fn, "the function", self._initial_code, takes_futures=True)
+        try:
+            packed = session.packer.pack(fn, "the function", self._initial_code, takes_futures=True)
+        except UnpicklableError:
+            # A global that only the initializer's code reads, such as a connection, stays as the worker has it.
+            classes = [each for each in self._initial_code if isinstance(each, type)]
+            packed = session.packer.pack(fn, "the function", classes, takes_futures=True)
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         if packed == last:
             packed = last

@@ -133,6 +133,11 @@ class Options:
             raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
 
     @property
+    def variables(self) -> set[str]:
+        """The environment variables that the workers get."""
+        return {*self.env, *(self.job or {}).get("env", ()), *(self.job or {}).get("secrets", ())}
+
+    @property
     def takes_default_system(self) -> bool:
         """Only Linux offers a network, secrets and shared folders."""
         job = self.job or {}

@@ -6,6 +6,7 @@ value that has changed is uploaded again, and a bad cut can cost only time.
 
 from __future__ import annotations
 
+import dis
 import hashlib
 import itertools
 import pickle
@@ -157,7 +158,10 @@ def code_left_by(initializer: object, what: str) -> list[Any]:
         for code, namespace in inner
         if code.co_name == "<lambda>" or code.co_name.isidentifier()
     ]
-    return [*(each for each in values if is_definition(each) and each is not initializer), *kept]
+    # Since Python 3.11, the lowest bit of the argument marks a global that is called.
+    loads = [each for function in functions for each in dis.get_instructions(function) if each.opname == "LOAD_GLOBAL"]
+    stored = {each.argval for each in loads if sys.version_info < (3, 11) or not (each.arg or 0) & 1}
+    return [*(each for each in values if is_definition(each) and (isinstance(each, type) or each.__name__ in stored)), *kept]
 
 
 def _flat(write: Any) -> Piece:

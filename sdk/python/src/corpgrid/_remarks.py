@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import hashlib
+import sys
+from collections.abc import Collection
 
 from ._console import printable
 from ._decode import decode, malformed
 from ._decode.checks import exact
 from ._errors import StateWarning, warn
-from ._program.import_values import differing_values
+from ._program.import_values import differing_values, has_cached_other
 
 _MAX_WARNINGS = 20
 _MAX_STATES = 100_000
@@ -29,14 +31,19 @@ _TEXTS = {
     "variable of its own, or use a new executor.",
     "reloaded": "a worker has lost its changes to the global {}, because a later call uses another global that shares objects with it. "
     "Use both in an initializer.",
-    "imported": "a worker's import has given {} another value than yours. If calls need yours, compute it in your script, and "
-    "assign it to the module. If each machine should have its own, compute it in a function.",
+    "imported": "a worker's import has given {} another value than yours. If calls need yours, pass it as an argument, or "
+    "assign it in an initializer. If each machine should have its own, compute it in a function.",
+    "cached": "{}() has cached another value on a worker than in your program. If calls need yours, pass it as an argument.",
+    "arguments": "code on a worker has read {}, which lacks your script's arguments there. Parse them in your script, and pass the values.",
+    "unsent": "a call has examined {}, but a worker has only the globals that some function names. Put what it looks for into a list or a "
+    "dict, and use that.",
     "copied": "the script has imported {} by its name, but on a worker the two differ, so calls use a copy. Use it through its module.",
 }
 
 
 class Remarks:
-    def __init__(self) -> None:
+    def __init__(self, variables: Collection[str]) -> None:
+        self._variables = variables
         self._warned: set[tuple[str, str]] = set()
         self._compared: set[bytes] = set()
         self._states: dict[bytes, None] = {}
@@ -54,16 +61,23 @@ class Remarks:
             }.values():
                 if kind == "imported":
                     self._compare(name, state)
-                elif kind != "generator" or self._is_repeated(state[:16]):
+                elif self._has_effect(kind, name, state):
                     self._warn(kind, printable(name[:200]))
         except Exception as error:  # Also a warning that the program has made an error.
             return raised or error.with_traceback(None)
         return raised
 
+    def _has_effect(self, kind: str, name: str, state: bytes) -> bool:
+        if kind == "arguments":
+            return len(sys.argv) > 1 and "ipykernel" not in sys.modules
+        if kind == "cached":
+            return has_cached_other(name, state)
+        return kind != "generator" or self._is_repeated(state[:16])
+
     def _compare(self, module: str, digests: bytes) -> None:
         if (mark := hashlib.sha256(module.encode() + digests).digest()) not in self._compared:
             self._compared.add(mark)
-            for name in differing_values(module, exact(decode(digests), dict)):
+            for name in differing_values(module, exact(decode(digests), dict), self._variables):
                 self._warn("imported", name)
 
     def _is_repeated(self, state: bytes) -> bool:

@@ -24,7 +24,6 @@ from ._options import Options
 from ._pickler import variable_names
 from ._pickling import Packed, Packer
 from ._program.changes import Changes
-from ._program.import_values import arguments_variable
 from ._remarks import Remarks
 from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Layout, Outcome, Settings
 from ._worker.objects import is_own_module
@@ -42,10 +41,10 @@ class Session:
         self._options = options
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
-        self.remarks = Remarks()
+        self.remarks = Remarks(options.variables)
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
-        self._changes = Changes({"PYTHONHASHSEED", *options.env, *job.get("env", ()), *job.get("secrets", ())})
+        self._changes = Changes({"PYTHONHASHSEED", *options.variables})
         self._lock = threading.RLock()
         self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
@@ -99,7 +98,6 @@ class Session:
                 bundles.append({"object": upload_file_set(self.connection, setup)})
             times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
             self.spec = {**options.spec(self.environment.spec, bundles), **times}
-            self.spec["env"] = {**self.spec.get("env", {}), **arguments_variable()}
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.

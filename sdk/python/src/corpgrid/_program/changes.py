@@ -102,7 +102,7 @@ class Changes:
         variables = dict(record.variables())
         for key, value in variables.items():
             now = Fingerprint(value)
-            if not record.is_changed(key, now) or (len(key) == 2 and not _is_as_imported(record, key[:1], variables)):
+            if not record.is_changed(key, now) or (len(key) > 1 and not _is_as_imported(record, key[:1], variables)):
                 continue
             known = self._pickles.get((record.name, key))
             if known is None or not known[0].matches(now):
@@ -171,9 +171,6 @@ def _pickled(module: str, key: Key, value: Any) -> bytes | str:
         copy.__kwdefaults__ = value.__kwdefaults__
         value = functools.update_wrapper(copy, value)
         del value.__wrapped__
-    if key[1:] == ("registry",) and is_dispatcher(namespace_of(sys.modules[module])[key[0]]):
-        # A worker gets the module's own implementations from its import.
-        value = {kind: each for kind, each in value.items() if getattr(each, "__module__", None) != module}
     try:
         data = pickle_whole(value, "it")
     except UnpicklableError as error:

@@ -3,60 +3,68 @@
 from __future__ import annotations
 
 import ast
-import json
-import pickle
+import os
 import re
 import sys
-from collections.abc import Iterator, Mapping
+import types
+import warnings
+from collections.abc import Collection, Iterator, Mapping
 
 from .._environment.own_code import main_sources
-from .._worker.messages import ARGUMENTS_VARIABLE
-from .._worker.module_values import namespace_of, portable_digest
+from .._pickler import names_in
+from .._worker.module_values import is_singleton, namespace_of
+from .._worker.portable_digest import PortableDigests
 from .fingerprint import Fingerprint
-from .imports import Imported, record_of, records
-from .secrets import holds_secret
-
-_MAX_ARGUMENTS_CHARACTERS = 8192
+from .imports import record_of, records
 
 
-def arguments_variable() -> dict[str, str]:
-    """The environment variable with `sys.argv`, if the program may read that on a worker."""
-    is_read = any("argv" in source for source in main_sources())
-    is_read = is_read or any(not record.words.isdisjoint(("argv", "argparse")) for record in list(records.values()))
-    text = json.dumps(sys.argv, default=str)
-    parts = [part for each in json.loads(text) for part in str(each).lstrip("-").split("=", 1)]
-    is_sent = is_read and len(text) <= _MAX_ARGUMENTS_CHARACTERS and not holds_secret("argv", pickle.dumps(parts))
-    return {ARGUMENTS_VARIABLE: text} if is_sent else {}
-
-
-def differing_values(module: str, digests: Mapping[str, bytes]) -> list[str]:
-    """The names of those that a call can read. A value that the program has changed since is sent, so it cannot differ."""
+def differing_values(module: str, theirs: Mapping[str, bytes], variables: Collection[str]) -> list[str]:
+    """The names of those that a call can read. `variables` are the environment variables that the workers get."""
     if (record := record_of(module)) is None:
         return []
-    differing = [
-        key
-        for key, value in record.variables()
-        if (digest := digests.get(".".join(key))) and digest != portable_digest(value) and not record.is_changed(key, Fingerprint(value))
-    ]
-    if not differing:
+    digests = PortableDigests(record.file)
+    differing = [(key, value) for key, value in record.variables() if theirs.get(".".join(key)) not in (None, digests.of((value,)))]
+    # A value that the program has changed is sent.
+    keys = {key[0]: None for key, value in differing if not record.is_changed(key, Fingerprint(value))}
+    if not keys:
         return []
-    # Environment variables have a warning of their own, and those of the job differ on purpose.
-    configured = set(_assigned_from_environment(record))
-    is_script = "__file__" in namespace_of(sys.modules.get("__main__"))
-    read = {word for source in main_sources() for word in re.findall(r"""(?<=[."'])\w+""", source)}
-    read.update(name for each in list(records.values()) for name in _names_in_functions(each))
-    return [
-        ".".join((module, *key)) for key in differing if key[-1] not in configured and (len(key) > 1 or key[0] in read or not is_script)
-    ]
+    values = namespace_of(record.module)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        # The job's variables differ on purpose, and the client's have a warning of their own.
+        configured = set(_assigned_from(ast.parse(record.source), {*variables, *os.environ}))
+        read = _read_names()
+    return [f"{module}.{name}" for name in keys if name not in configured and (read is None or name in read or callable(values[name]))]
 
 
-def _assigned_from_environment(record: Imported) -> Iterator[str]:
-    for node in ast.walk(ast.parse(record.source)):
-        if isinstance(node, ast.Assign | ast.AnnAssign) and re.search(r"\b(?:environ|getenv)\b", ast.unparse(node)):
-            yield from (each.id for each in ast.walk(node) if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store))
+def has_cached_other(function: str, digest: bytes) -> bool:
+    module, _, name = function.rpartition(".")
+    own = namespace_of(sys.modules.get(module)).get(name)
+    if own is None or not is_singleton(own) or not own.cache_info().currsize:
+        return False
+    return PortableDigests(own.__wrapped__.__code__.co_filename).of((own(),)) != digest
 
 
-def _names_in_functions(record: Imported) -> Iterator[str]:
-    for node in ast.walk(ast.parse(record.source)):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
-            yield from re.findall(r"\w+", ast.unparse(node))
+def _assigned_from(tree: ast.Module, variables: set[str]) -> Iterator[str]:
+    for node in ast.walk(tree):
+        parts = list(ast.walk(node)) if isinstance(node, ast.Assign | ast.AnnAssign) else []
+        if any(isinstance(each, ast.Constant) and each.value in variables for each in parts):
+            yield from (each.id for each in parts if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store))
+
+
+def _read_names() -> set[str] | None:
+    """The names that the script or a function may read of a module. None in a notebook, whose later cells may read any."""
+    if "__file__" not in namespace_of(sys.modules.get("__main__")):
+        return None
+    read: set[str] = set()
+    for source in main_sources():
+        tree = ast.parse(source)
+        # What the script imports at its top is pickled with it.
+        imported = [
+            each.name for top in tree.body if not isinstance(top, ast.ImportFrom) for each in ast.walk(top) if isinstance(each, ast.alias)
+        ]
+        read.update(imported, re.findall(r"""(?<=[."'])\w+""", source))
+    for record in list(records.values()):
+        code = compile(record.source, record.file, "exec", dont_inherit=True)
+        read.update(*(names_in(each)[0] for each in code.co_consts if type(each) is types.CodeType))
+    return read

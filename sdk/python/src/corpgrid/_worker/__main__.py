@@ -16,13 +16,11 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from . import script
+from . import client_process, script
 from .calls import Runner, Shard
 from .files import WorkFolder
-from .messages import ARGUMENTS_VARIABLE, CALLS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
-from .module_values import import_with
+from .messages import CALLS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
 from .restart import restart, take_handover
-from .settings import report_import
 from .system import c_library
 from .times import set_times
 
@@ -73,8 +71,7 @@ def main(result_limit: str, results: str) -> None:
         set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
     os.environ["STUB_WORKER_PID"] = str(os.getpid())
     script.install()
-    import_with(report_import)
-    sys.argv = json.loads(os.environ.get(ARGUMENTS_VARIABLE, "null")) or sys.argv
+    client_process.observe()
     runner = Runner(int(result_limit), results == "pickle", WorkFolder(layout), int(os.environ.get(CALLS_VARIABLE, 0)))
     if initializer:
         runner.initialize(initializer, settings)

@@ -16,6 +16,7 @@ from typing import Any
 import cloudpickle
 
 from . import kept, script_state
+from .client_process import report_singletons
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
@@ -121,6 +122,7 @@ class Runner:
                 searches = self._folder.take_remarks() if ends_batch else ([], [])
                 if any(parts := (outputs, *searches, bases, updated, take_may_differ())):
                     shard.add(Outcome.FILES, 0, encode(parts, 2 * self._limit + BATCH_BYTES))
+            report_singletons()
             if remarks := take_remarks(ends_batch):
                 shard.add(Outcome.REMARKS, 0, encode(remarks, sys.maxsize))
             if is_last:

@@ -77,8 +77,6 @@ TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
 CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
-ARGUMENTS_VARIABLE = "GRID_SYS_ARGV"
-"""The client's `sys.argv`, as JSON."""
 RESTART_STATUS = 75
 """The exit status of a worker that cannot restart itself. Its calls must be sent again."""
 

@@ -1,30 +1,27 @@
-"""What the client and the workers both do with the user's modules: observe the end of an import, and list and compare the values."""
+"""What the client and the workers both do with the user's modules: observe their import, and list and assign their variables."""
 
 from __future__ import annotations
 
+import contextlib
 import enum
 import functools
-import hashlib
 import os
-import pathlib
-import pickle
 import sys
 import types
 from collections.abc import Callable, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from typing import Any
 
-from .paths import client_path
-from .remarks import is_generator
-
 Key = tuple[str, ...]
-"""The name of a variable, or those of a class or a function and its part."""
+"""The name of a variable, followed by that of an attribute if it is a class or a function.
+
+Other parts of a function have names of the forms `default 0`, `keyword NAME`, `cell NAME` and `registered TYPE`.
+"""
 
 Importer = Callable[[types.ModuleType, Callable[[], None]], None]
 """Gets a module, and the function that runs its code."""
 
-CELL = "<{}>"
-"""The key of a variable in a closure."""
+ABSENT = object()
 MAX_COMPARED_BYTES = 256 * 2**20
 """A larger value may be a mapped file."""
 _DATA_PACKAGES = frozenset(
@@ -34,7 +31,10 @@ _DATA_PACKAGES = frozenset(
 _DATA_TYPES = ("SimpleNamespace", "complex", "range", "slice", "partial")
 _LIBRARY = os.path.dirname(os.__file__) + os.sep
 _CLIENT = os.path.dirname(os.path.dirname(__file__)) + os.sep
-_ATOMS = (type(None), bool, int, float, complex, str, bytes)
+ATOMS = (type(None), bool, int, float, complex, str, bytes)
+_CACHED = functools.cache(abs)
+_VARIADIC = 0x0C
+"""CO_VARARGS and CO_VARKEYWORDS."""
 _DISPATCHER: Any = functools.singledispatch(abs)
 
 
@@ -70,57 +70,68 @@ def is_dispatcher(value: object) -> bool:
     return type(value) is types.FunctionType and value.__code__ is _DISPATCHER.__code__
 
 
-def _parts_of_function(function: Any) -> Iterator[tuple[str, object]]:
+def parts_of_function(function: Any) -> dict[str, object]:
     if is_dispatcher(function):
-        yield "registry", dict(function.registry)
-        return
-    yield from ((name, value) for name, value in list(vars(function).items()) if name[:2] != "__")
-    yield from ((name, value) for name in ("__defaults__", "__kwdefaults__") if (value := getattr(function, name)))
-    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-        if cell != types.CellType() and is_user_file(function.__code__.co_filename):
-            yield CELL.format(name), cell.cell_contents
+        return {f"registered {kind.__module__}.{kind.__qualname__}": (kind, each) for kind, each in function.registry.items()}
+    cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
+    is_own = is_user_file(function.__code__.co_filename)
+    return {
+        **{name: value for name, value in vars(function).items() if name[:2] != "__"},
+        **{f"default {index}": value for index, value in enumerate(function.__defaults__ or ())},
+        **{f"keyword {name}": value for name, value in (function.__kwdefaults__ or {}).items()},
+        **{f"cell {name}": cell.cell_contents for name, cell in cells if is_own and cell != types.CellType()},
+    }
+
+
+def part_of(owner: Any, name: str) -> object:
+    """`ABSENT` if the module, class or function has none."""
+    return (parts_of_function(owner) if " " in name and type(owner) is types.FunctionType else vars(owner)).get(name, ABSENT)
+
+
+def assign_part(owner: Any, name: str, value: Any) -> None:
+    kind, _, rest = name.rpartition(" ")
+    if value is ABSENT:
+        with contextlib.suppress(AttributeError):
+            delattr(owner, name)
+    elif kind == "registered":
+        owner.register(*value)
+    elif kind == "default":
+        owner.__defaults__ = (*(owner.__defaults__ or ())[: int(rest)], value, *(owner.__defaults__ or ())[int(rest) + 1 :])
+    elif kind == "keyword":
+        owner.__kwdefaults__ = {**(owner.__kwdefaults__ or {}), rest: value}
+    elif kind == "cell":
+        owner.__closure__[owner.__code__.co_freevars.index(rest)].cell_contents = value
+    else:
+        setattr(owner, name, value)
 
 
 def variables_of(module: object) -> Iterator[tuple[Key, Any]]:
     """Its globals, and the parts of its classes and functions."""
     namespace = namespace_of(module)
+    in_globals = set(map(id, list(namespace.values())))
     for name, value in list(namespace.items()):
         kind = type(value)
         if name.startswith(("__", "@")):
             continue
         yield (name,), value
+        functions: dict[Key, Any]
         if issubclass(kind, type) and not issubclass(kind, enum.EnumMeta) and vars(value).get("__module__") == namespace.get("__name__"):
             members = list(vars(value).items())
             yield from (((name, each), item) for each, item in members if each[:2] != "__" or type(item) is types.FunctionType)
-        elif kind is types.FunctionType and value.__module__ == namespace.get("__name__"):
-            yield from (((name, each), item) for each, item in _parts_of_function(value))
+            functions = {(name, each): item.dispatcher if type(item) is functools.singledispatchmethod else item for each, item in members}
+        else:
+            functions = {(name,): value}
+        for key, function in functions.items():
+            if type(function) is types.FunctionType and function.__module__ == namespace.get("__name__"):
+                parts = parts_of_function(function).items()
+                # A part that is also a global changes with that one.
+                yield from (((*key, each), part) for each, part in parts if type(part) in ATOMS or id(part) not in in_globals)
 
 
-class _Digest(pickle.Pickler):
-    def __init__(self) -> None:
-        self.hash = hashlib.sha256()
-        super().__init__(types.SimpleNamespace(write=self.hash.update), 5)
-        self.fast = True  # Otherwise the bytes would tell which equal objects are the same.
-
-    def persistent_id(self, value: Any) -> object:
-        kind = type(value)
-        if kind is str or issubclass(kind, pathlib.PurePath):
-            return client_path(str(value)).encode(errors="replace")
-        if kind in (set, frozenset):
-            return sorted(map(portable_digest, value))
-        if kind in _ATOMS or kind in (tuple, bytearray, pickle.PickleBuffer) or (is_data(value) and not is_generator(value)):
-            return None
-        return 0
-
-
-def portable_digest(value: object) -> bytes:
-    """Equal data has the same digest in every process. Other objects, such as functions, locks and generators, do not count."""
-    digest = _Digest()
-    try:
-        digest.dump(value)
-    except Exception:
-        return bytes(8)
-    return digest.hash.digest()[:8]
+def is_singleton(value: Any) -> bool:
+    """Whether it is a function without parameters behind a cache of `functools`."""
+    code = getattr(value.__wrapped__, "__code__", None) if type(value) is type(_CACHED) else None
+    return code is not None and code.co_argcount + code.co_kwonlyargcount == 0 and not code.co_flags & _VARIADIC
 
 
 class ImportingLoader(SourceFileLoader):

@@ -30,10 +30,6 @@ def _to_client(text: str) -> str:
     return text
 
 
-def client_path(text: str) -> str:
-    return _to_client(text)
-
-
 def local_path(text: str) -> pathlib.Path:
     """Unpickles a `Path` of the client."""
     return pathlib.Path(_to_worker(text))

@@ -13,6 +13,7 @@ from typing import Any, NoReturn
 
 import cloudpickle
 
+from .remarks import remark
 from .rename import replace
 
 FILE_VARIABLE = "CORPGRID_SCRIPT_DEFINITIONS"
@@ -25,19 +26,16 @@ class Unsent:
     """Stands for a global of the client that no code names, so that a lookup by a computed name cannot take it for missing."""
 
     def __init__(self, name: str) -> None:
-        self._name = name
+        self.name = name
 
-    def _refuse(self, *_: object, **__: object) -> NoReturn:
-        raise NameError(
-            f"the global {self._name} was not sent to the worker, because no function names it; name it, or pass it as an argument"
-        )
+    def __getattribute__(self, name: str) -> Any:
+        remark("unsent", "globals()")
+        return super().__getattribute__(name)
 
-    def __getattr__(self, name: str) -> NoReturn:
-        if name.startswith("_"):
-            raise AttributeError(name)
-        self._refuse()
+    def __call__(self, *_: object, **__: object) -> NoReturn:
+        raise NameError(f"the global {self.name} was not sent to the worker, because no function names it")
 
-    __call__ = __getitem__ = __iter__ = __len__ = __bool__ = __str__ = __eq__ = __reduce__ = _refuse
+    __getitem__ = __iter__ = __len__ = __bool__ = __call__
 
 
 def define(value: Any) -> None:

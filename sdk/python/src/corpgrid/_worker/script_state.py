@@ -282,7 +282,7 @@ def _fingerprint(value: object) -> bytes | None:
 def _places() -> Iterator[tuple[tuple[Any, str], object, bytes | None]]:
     for module, namespace in _namespaces.items():
         for name, value in list(namespace.items()) if module not in _imported else ():
-            owners: list[tuple[Any, str, Any]] = [(module, name, value)]
+            owners: list[tuple[Any, str, Any]] = [] if type(value) is Unsent else [(module, name, value)]
             if (module, name) in _held and isinstance(value, type):
                 owners += [(value, attribute, each) for attribute, each in vars(value).items() if not attribute.startswith("__")]
             for owner, each_name, each in owners:

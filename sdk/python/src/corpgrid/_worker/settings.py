@@ -10,21 +10,18 @@ import functools
 import importlib
 import logging
 import sys
-import types
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from . import script_state
 from .caches import clear_caches
-from .encode import encode
 from .messages import IMPORTED, Change, LoggerSetting, OutputSetting, Settings, portable_filter
-from .module_values import CELL, is_dispatcher, portable_digest, variables_of
+from .module_values import ABSENT, assign_part, part_of
 from .objects import is_own_module
-from .remarks import remark, watch_generators_of
+from .remarks import watch_generators_of
 from .unpickling import load_bytes
 
-_ABSENT = object()
 _IGNORE = ("ignore", None, Warning, None, 0)
 
 
@@ -69,7 +66,7 @@ class AppliedSettings:
         for change in before.changes:
             if change[:2] not in current and change[:2] in self._originals:
                 original, content = self._originals.pop(change[:2])
-                _assign(_owner_of(change), change.key[-1], original)
+                assign_part(_owner_of(change), change.key[-1], original)
                 _refill(original, content)
         for change in settings.changes:
             if change not in before.changes:
@@ -125,14 +122,14 @@ class AppliedSettings:
         except (Exception, SystemExit):
             return
         try:
-            value = _ABSENT if change.value is None else load_bytes(change.value)
-            original = _present(owner, change.key[-1])
+            value = ABSENT if change.value is None else load_bytes(change.value)
+            original = part_of(owner, change.key[-1])
             is_refilled = change.is_in_place and type(original) is type(value) and _can_be_refilled(value)
             self._originals.setdefault(change[:2], (original, copy.copy(original) if is_refilled else None))
             if is_refilled:
                 _refill(original, value)
             else:
-                _assign(owner, change.key[-1], value)
+                assign_part(owner, change.key[-1], value)
         except Exception as error:
             print(f"corpgrid: this worker lacks your change of {'.'.join((change.module, *change.key))}: {error!r}", file=sys.stderr)
 
@@ -151,43 +148,12 @@ class AppliedSettings:
             logger.handlers = [*others, *(_Output(logger, output) for output in each.outputs)]
 
 
-def report_import(module: types.ModuleType, run: Callable[[], None]) -> None:
-    """A forked worker would have the values of the client's import, so the client compares them with these."""
-    run()
-    digests = {".".join(key): portable_digest(value) for key, value in variables_of(module)}
-    remark("imported", module.__name__, bytes(encode(digests, sys.maxsize)))
-
-
 def _category(module: str, name: str) -> Any:
     return getattr(builtins, name) if module == "builtins" else _ByName(name, (Warning,), {"__module__": module})
 
 
 def _owner_of(change: Change) -> Any:
     return functools.reduce(getattr, change.key[:-1], importlib.import_module(change.module))
-
-
-def _cell_of(owner: Any, name: str) -> Any:
-    names = [CELL.format(each) for each in owner.__code__.co_freevars] if type(owner) is types.FunctionType else []
-    return owner.__closure__[names.index(name)] if name in names else None
-
-
-def _present(owner: Any, name: str) -> object:
-    if (cell := _cell_of(owner, name)) is not None:
-        return _ABSENT if cell == types.CellType() else cell.cell_contents
-    return getattr(owner, name) if name in ("__defaults__", "__kwdefaults__") else vars(owner).get(name, _ABSENT)
-
-
-def _assign(owner: Any, name: str, value: Any) -> None:
-    if (cell := _cell_of(owner, name)) is not None:
-        owner, name = cell, "cell_contents"
-    if name == "registry" and is_dispatcher(owner):
-        for kind, implementation in dict(value).items():
-            owner.register(kind, implementation)
-    elif value is not _ABSENT:
-        setattr(owner, name, value)
-    else:
-        with contextlib.suppress(AttributeError):
-            delattr(owner, name)
 
 
 def _can_be_refilled(value: object) -> bool:

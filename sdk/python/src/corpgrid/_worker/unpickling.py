@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from . import script_state
+from .client_process import watch_singleton
 from .messages import Part, Pickled, Stream
 from .paths import to_worker
 
@@ -21,7 +22,8 @@ _results: Sequence[object] = ()
 
 
 def cached(function: Callable[..., object], parameters: dict[str, Any]) -> object:
-    return functools.lru_cache(**parameters)(function)
+    watch_singleton(wrapper := functools.lru_cache(**parameters)(function))
+    return wrapper
 
 
 def dispatching(registry: dict[type, Callable[..., object]]) -> object:
