@@ -72,5 +72,5 @@ export async function measureCorpgrid(grid: Grid, args: readonly string[], optio
     npm_lifecycle_script: '',
   };
   await (bundled ??= measure(process.execPath, [LAUNCHER, '--version'], { cwd: options.cwd, env }));
-  return measure(process.execPath, [LAUNCHER, ...args], { ...options, env });
+  return measure(process.execPath, [LAUNCHER, ...args], { ...options, env: { ...env, ...options.env } });
 }

@@ -1,11 +1,13 @@
 import { subtle } from 'node:crypto';
-import { open } from 'node:fs/promises';
-import { createServer, type IncomingMessage } from 'node:http';
+import { open, readFile } from 'node:fs/promises';
+import http, { type IncomingMessage, type RequestListener } from 'node:http';
+import https from 'node:https';
 import type { AddressInfo } from 'node:net';
 
 /** The least that a durable store does: it hashes each upload on the thread pool, appends it to the file of its argument, and flushes. */
 
-const file = await open(process.argv[2] ?? '', 'wx+');
+const [path = '', certFile, keyFile] = process.argv.slice(2);
+const file = await open(path, 'wx+');
 const stored = new Map<string, { readonly position: number; readonly size: number }>();
 let end = 0;
 
@@ -28,6 +30,11 @@ async function get({ url = '' }: IncomingMessage): Promise<Buffer> {
   return (await file.read(Buffer.allocUnsafe(object.size), 0, object.size, object.position)).buffer;
 }
 
-const server = createServer((request, response) => void (request.method === 'PUT' ? put : get)(request).then((body) => response.end(body)));
+const answer: RequestListener = (request, response) =>
+  void (request.method === 'PUT' ? put : get)(request).then((body) => response.end(body));
+const server =
+  certFile && keyFile
+    ? https.createServer({ cert: await readFile(certFile), key: await readFile(keyFile) }, answer)
+    : http.createServer(answer);
 server.listen(0, '127.0.0.1', () => process.send?.((server.address() as AddressInfo).port));
 process.once('disconnect', () => process.exit(0));

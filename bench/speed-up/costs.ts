@@ -6,10 +6,12 @@ import { peakMiB } from '../commands/measure.ts';
 import { cpuMsOf, treeCpuMs } from '../support/process-usage.ts';
 import { absentTools } from '../support/tools.ts';
 import { type Inputs, openGrid, runFileJob, warmUp, type Workload, writeInputs } from './file-job.ts';
-import { bareServerCosts, parallelSecondsPerFile, PEER_SLOTS, rsyncSeconds } from './peers.ts';
+import { bareCosts, parallelSecondsPerFile, PEER_SLOTS, rsyncSeconds } from './peers.ts';
 
 const MANY_SLOTS = 64;
 const MAX_PARALLEL_FILES = 30;
+/** For files of a megabyte or more. */
+export const NEAR_BARE = { clientToBare: { atMost: 1.5 }, coordinatorToBare: { atMost: 1.5 }, agentToBare: { atMost: 1.75 } };
 
 function cpuOf({ coordinator, agents }: Grid) {
   const { mainThread, threads } = cpuMsOf(coordinator.pid);
@@ -43,18 +45,29 @@ export async function measureJob(grid: Grid, inputs: Inputs, sleepSeconds = 0) {
   };
 }
 
-/** Runs a tenth of the workload, all of it, and then rsync and the bare server. */
+/** Runs a tenth of the workload, all of it, and then rsync and the bare programs. */
 async function compare(grid: Grid, workload: Workload, slots: number) {
   await grid.startAgent('bench', { slots });
   await warmUp(grid);
-  const tenth = await measureJob(grid, writeInputs(grid.folder, { ...workload, count: workload.count / 10 }));
+  const tenth = await measureJob(grid, writeInputs(grid.folder, { ...workload, count: Math.ceil(workload.count / 10) }));
   const inputs = writeInputs(grid.folder, workload);
   const whole = await measureJob(grid, inputs);
   const { figures } = whole;
-  const bare = await bareServerCosts(inputs);
+  const bare = await bareCosts(inputs, grid.pin !== undefined);
   const costs = {
-    figures: { ...figures, bareMainThreadMs: bare.mainMs, bareServerMs: bare.wholeMs },
-    ratios: { mainThreadToBare: figures.mainThreadMs / bare.mainMs, coordinatorToBare: figures.coordinatorMs / bare.wholeMs },
+    figures: {
+      ...figures,
+      bareMainThreadMs: bare.mainThread,
+      bareServerMs: bare.server,
+      bareClientMs: bare.client,
+      bareAgentMs: bare.agent,
+    },
+    ratios: {
+      mainThreadToBare: figures.mainThreadMs / bare.mainThread,
+      coordinatorToBare: figures.coordinatorMs / bare.server,
+      clientToBare: figures.clientMs / bare.client,
+      agentToBare: figures.agentMs / bare.agent,
+    },
   };
   return { inputs, tenth, whole, findings: merged([costs, await besideRsync(inputs, figures.seconds)]) };
 }
@@ -87,17 +100,20 @@ export async function onTwoSlots(workload: Workload, maxToRsync: number): Promis
   return merged([findings, await besideParallel(inputs, whole.figures.seconds), { ratios, targets }, ...memory]);
 }
 
-async function compareOnManySlots(workload: Workload, options?: GridOptions): Promise<Part> {
+export async function compareCosts(workload: Workload, slots: number, options?: GridOptions): Promise<Part> {
   await using grid = await openGrid(options);
-  return (await compare(grid, workload, MANY_SLOTS)).findings;
+  return (await compare(grid, workload, slots)).findings;
 }
 
 export async function onManySlots(workload: Workload): Promise<Part> {
-  return { ...(await compareOnManySlots(workload)), targets: { mainThreadToBare: { atMost: 1.5 }, coordinatorToBare: { atMost: 2 } } };
+  return {
+    ...(await compareCosts(workload, MANY_SLOTS)),
+    targets: { mainThreadToBare: { atMost: 1.5 }, coordinatorToBare: { atMost: 2 } },
+  };
 }
 
 export function withTls(workload: Workload): Promise<Part> {
-  return compareOnManySlots(workload, { more: ['--tls', 'auto'] });
+  return compareCosts(workload, MANY_SLOTS, { more: ['--tls', 'auto'] });
 }
 
 export async function withGarage(workload: Workload): Promise<Part> {
@@ -108,7 +124,7 @@ export async function withGarage(workload: Workload): Promise<Part> {
   const keys = { S3_ACCESS_KEY_ID: accessKeyId, S3_SECRET_ACCESS_KEY: secretAccessKey };
   const environment = { S3_ENDPOINT: endpoint, S3_BUCKET: bucket, S3_REGION: region, ...keys };
   try {
-    return await compareOnManySlots(workload, { environment });
+    return await compareCosts(workload, MANY_SLOTS, { environment });
   } finally {
     await garage.end();
   }

@@ -13,6 +13,8 @@ export interface Workload {
 }
 
 export const PHOTOS: Workload = { count: 500, bytes: 1e6 };
+export const CLIPS: Workload = { count: 100, bytes: 6e6 };
+export const VIDEOS: Workload = { count: 4, bytes: 200e6 };
 export const DOCUMENTS: Workload = { count: 3_000, bytes: 50e3 };
 
 /** A folder with a file `STEM.in` for each shard. */
@@ -50,11 +52,16 @@ export function checkOutputs({ folder, stems }: Inputs, results: string): number
 }
 
 /** Runs SCRIPT for each input, from the start of the CLI to the files on disk, and checks them. */
-export async function runFileJob(grid: Grid, inputs: Inputs, sleepSeconds = 0): Promise<Measured & { firstShardSeconds: number }> {
+export async function runFileJob(
+  grid: Grid,
+  inputs: Inputs,
+  sleepSeconds = 0,
+  env: Record<string, string> = {},
+): Promise<Measured & { firstShardSeconds: number }> {
   const script = sleepSeconds === 0 ? SCRIPT : `${SCRIPT}; sleep ${sleepSeconds}`;
   const files = ['--no-workdir', '--each', '*.in', '--output', '{stem}.out', '--output', '{stem}.t'];
   const args = ['run', '--no-environment', '--memory', '64M', ...files, '--', 'sh', '-c', script];
-  const measured = await measureCorpgrid(grid, args, { cwd: inputs.folder });
+  const measured = await measureCorpgrid(grid, args, { cwd: inputs.folder, env });
   const startedAt = Date.now() - 1_000 * measured.seconds;
   const starts = checkOutputs(inputs, path.join(inputs.folder, 'results'));
   return { ...measured, firstShardSeconds: (Math.min(...starts) - startedAt) / 1_000 };

@@ -1,9 +1,9 @@
 import { fork, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
-import { type IncomingMessage, request } from 'node:http';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { writeCompanyCertificate } from '#tests/support/company-certificate.ts';
 import { pidOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -13,7 +13,6 @@ import { startSshd } from '../support/sshd.ts';
 import { checkOutputs, type Inputs, SCRIPT } from './file-job.ts';
 
 export const PEER_SLOTS = 2;
-const BARE_CONNECTIONS = 8;
 
 /** Copies the inputs to another folder, runs the commands there, and copies the outputs back. */
 export async function rsyncSeconds(inputs: Inputs): Promise<number> {
@@ -52,29 +51,34 @@ export async function parallelSecondsPerFile({ folder, stems }: Inputs, count: n
   return ((await secondsFor(rest)) - start) / (rest.length - PEER_SLOTS);
 }
 
-/** The bare server's CPU time for a shard, which is two uploads and two downloads. */
-export async function bareServerCosts({ folder, stems }: Inputs): Promise<{ mainMs: number; wholeMs: number }> {
-  using server = fork(path.join(import.meta.dirname, 'bare-server.main.ts'), [`${folder}-bare`]);
+/** The CPU time of each bare program for a shard. A client's includes the start of Node, as that of the CLI does. */
+export async function bareCosts(
+  { folder, stems }: Inputs,
+  withTls: boolean,
+): Promise<Record<'mainThread' | 'server' | 'client' | 'agent', number>> {
+  const scratch = mkdtempSync(`${folder}-bare-`);
+  const tls = withTls ? await writeCompanyCertificate(scratch) : undefined;
+  const program = (name: string): string => path.join(import.meta.dirname, `bare-${name}.main.ts`);
+  using server = fork(program('server'), [path.join(scratch, 'store'), ...(tls ? [tls.certFile, tls.keyFile] : [])]);
   const [port] = (await once(server, 'message')) as [number];
 
-  async function send(method: string, name: string, body?: Buffer): Promise<Buffer> {
-    const [response] = (await once(request({ host: '127.0.0.1', port, method, path: name }).end(body), 'response')) as [IncomingMessage];
-    return Buffer.concat(await response.toArray());
-  }
-  async function transfer(some: readonly string[]): Promise<void> {
-    const queue = [...some, ...some].values();
-    const connections = Array.from({ length: BARE_CONNECTIONS }, async () => {
-      for (const stem of queue) {
-        const bytes = readFileSync(path.join(folder, `${stem}.in`));
-        const name = String(await send('PUT', '/', bytes));
-        if (!bytes.equals(await send('GET', name))) throw new Error(`the bare server returned wrong bytes for ${stem}`);
-      }
-    });
-    await Promise.all(connections);
+  async function transfer(some: readonly string[]): Promise<{ whole: number; working: number }> {
+    const url = `${tls ? 'https' : 'http'}://127.0.0.1:${port}`;
+    const args = [program('client'), url, folder, mkdtempSync(path.join(scratch, 'results-')), ...some.map((stem) => `${stem}.in`)];
+    const before = cpuMsOf(process.pid).endedChildren;
+    const { stdout } = await measure(process.execPath, args, { cwd: scratch, env: tls ? { NODE_EXTRA_CA_CERTS: tls.caFile } : {} });
+    return { whole: cpuMsOf(process.pid).endedChildren - before, working: Number(stdout) };
   }
   await transfer(stems.slice(0, stems.length / 10));
   const before = cpuMsOf(pidOf(server));
-  await transfer(stems);
+  const client = await transfer(stems);
+  const agent = await transfer(stems);
   const after = cpuMsOf(pidOf(server));
-  return { mainMs: (after.mainThread - before.mainThread) / stems.length, wholeMs: (after.threads - before.threads) / stems.length };
+  rmSync(scratch, { recursive: true });
+  return {
+    mainThread: (after.mainThread - before.mainThread) / stems.length,
+    server: (after.threads - before.threads) / stems.length,
+    client: client.whole / stems.length,
+    agent: agent.working / stems.length,
+  };
 }

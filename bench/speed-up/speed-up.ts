@@ -4,9 +4,11 @@ import { type Benchmark, type BenchmarkOptions, type Findings, median, merged, t
 import { measureCorpgrid } from '../commands/measure.ts';
 import { type Contender, CORES, startOnGrid, startPeer } from '../functions/contender.ts';
 import { FLEET_JOB, LINK_JOB } from '../support/charted-jobs.ts';
-import { measureJob, onManySlots, onTwoSlots, withGarage, withTls } from './costs.ts';
+import { compareCosts, measureJob, NEAR_BARE, onManySlots, onTwoSlots, withGarage, withTls } from './costs.ts';
 import { daskGraphs } from './dask-graphs.ts';
-import { DOCUMENTS, openGrid, PHOTOS, warmUp, type Workload, writeInputs } from './file-job.ts';
+import { CLIPS, DOCUMENTS, openGrid, PHOTOS, VIDEOS, warmUp, type Workload, writeInputs } from './file-job.ts';
+import { hashedBytes } from './hashed-bytes.ts';
+import { PEER_SLOTS } from './peers.ts';
 import { photosOnLink, textOnLink } from './slow-link.ts';
 
 const FLEET_AGENTS = 4;
@@ -62,15 +64,15 @@ async function pythonArrays(divisor: number): Promise<Part> {
   return {
     figures: { largeSeconds: ours.large, smallSeconds: ours.small, daskLargeSeconds: dask.large, daskSmallSeconds: dask.small },
     ratios: { largeToDask: ours.large / dask.large, smallToDask: ours.small / dask.small },
-    targets: { largeToDask: { atMost: 4 }, smallToDask: { atMost: 1 } },
+    targets: { largeToDask: { atMost: 3.5 }, smallToDask: { atMost: 1 } },
   };
 }
 
 /** The parts in the order of `--part`, by the prefix of their figures. `divisor` reduces the number of shards. */
 function partsOf(divisor: number): Record<string, () => Promise<Part>> {
-  const sized = (workload: Workload, count = workload.count): Workload => ({ ...workload, count: count / divisor });
+  const sized = (workload: Workload, count = workload.count): Workload => ({ ...workload, count: Math.ceil(count / divisor) });
   return {
-    photos: () => onTwoSlots(sized(PHOTOS), 4),
+    photos: async () => merged([await onTwoSlots(sized(PHOTOS), 4), { targets: NEAR_BARE }]),
     documents: () => onTwoSlots(sized(DOCUMENTS), 3),
     photos64: () => onManySlots(sized(PHOTOS)),
     documents64: () => onManySlots(sized(DOCUMENTS)),
@@ -84,6 +86,17 @@ function partsOf(divisor: number): Record<string, () => Promise<Part>> {
     outputs: () => outputSizes(800 / divisor),
     python: () => pythonArrays(divisor),
     dask: daskGraphs,
+    clips: async () => ({ ...(await compareCosts(sized(CLIPS), PEER_SLOTS)), targets: NEAR_BARE }),
+    clipsTls: () => withTls(sized(CLIPS, 50)),
+    videos: () => compareCosts(sized(VIDEOS), PEER_SLOTS),
+    // An output has two hashes: that of the file, and that of its file set. So has a small input, with its pack.
+    hashed: () =>
+      hashedBytes({
+        documents: { ...sized(DOCUMENTS, 200), allowed: { client: 4, coordinator: 2, agent: 3 } },
+        photos: { ...sized(PHOTOS, 20), allowed: { client: 3, coordinator: 2, agent: 3 } },
+        clips: { ...sized(CLIPS, 10), allowed: { client: 3, coordinator: 2, agent: 3 } },
+        videos: { ...sized(VIDEOS, 1), allowed: { client: 4, coordinator: 2, agent: 4 } },
+      }),
   };
 }
 
@@ -100,7 +113,7 @@ async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> 
 }
 
 export const speedUp: Benchmark = {
-  about: 'jobs with files, from the start of the CLI to the files on disk, beside rsync with xargs, GNU parallel, Dask and a bare server',
+  about: 'jobs with files, from the start of the CLI to the files on disk, beside rsync with xargs, GNU parallel, Dask and bare programs',
   inParts: true,
   run,
 };
