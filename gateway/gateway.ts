@@ -68,8 +68,8 @@ import { openAgentSocket } from './sockets/agent-socket.ts';
 import { openJobSocket } from './sockets/job-socket.ts';
 import { Transcriber } from './transcription/transcriber.ts';
 import { batchRoutes } from './uploads/batch-routes.ts';
-import { wholeUploadRoute } from './uploads/legacy/whole-upload.ts';
 import { uploadRoutes } from './uploads/upload-routes.ts';
+import { wholeRoutes } from './uploads/whole-routes.ts';
 
 export interface Gateway {
   readonly port: number;
@@ -141,7 +141,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   objectRoutes(serve, args);
   uploadRoutes(app, serve, args);
   batchRoutes(serve, args);
-  wholeUploadRoute(serve, args);
+  wholeRoutes(serve, args);
   const jobUpdates = new JobUpdates(args);
   jobRoutes(serve, args, jobUpdates);
   jobOutputRoutes(serve, args);

@@ -1,13 +1,14 @@
-import { batchUploadUrl } from '#actors/services/chunks/upload-token.ts';
+import { batchUploadUrl, outputUploadUrl } from '#actors/services/chunks/upload-token.ts';
 import { missingObjects } from '#actors/services/ownership/claim-objects.ts';
 import { claimUploads, claimVotedUploads, presignUpload, uploaderOf } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
+import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { totalSize } from '#runtime/chunks/object-batch.ts';
+import { MAX_BATCH_BYTES, totalSize } from '#runtime/chunks/object-batch.ts';
 import type { VoteRow } from '#store/rows.ts';
 
 import { fileSetProblem } from './check-file-set.ts';
@@ -23,6 +24,8 @@ export interface MeasuredOutputs {
   /** Why an output is not a valid set of declared files. */
   readonly problems?: ReadonlyMap<string, string | null>;
 }
+
+const headers = { 'content-type': 'application/octet-stream' };
 
 export const NOTHING_MEASURED: MeasuredOutputs = { stored: new Map(), values: null };
 
@@ -101,7 +104,6 @@ export function createOutputs(
     async permitBatch(outputs) {
       const missing = await retrying(() => missingObjects({ store, objects }, uploader, outputs, now()));
       if ((await objects.hasRoom?.(totalSize(missing)).catch(() => true)) === false) return null;
-      const headers = { 'content-type': 'application/octet-stream' };
       return { missing, put: { method: 'PUT', url: batchUploadUrl(key, scope, missing, now()), headers } };
     },
     async permitUpload(output, takesChunks) {
@@ -109,7 +111,11 @@ export function createOutputs(
       // The upload itself reports a store that cannot be read.
       const hasRoom = await objects.hasRoom?.(output.size).catch(() => true);
       if (hasRoom === false && output.size > ((await objects.capacity?.()) ?? Infinity)) return { hasRoom: 'never' };
-      return { put: await presignUpload({ objects, key }, scope, output, takesChunks, now()), hasRoom: hasRoom ?? true };
+      const isWhole = takesChunks && output.size > MAX_BATCH_BYTES && output.size <= MAX_WHOLE_BYTES;
+      const put: SignedRequest = isWhole
+        ? { method: 'PUT', url: outputUploadUrl(key, scope, output, now()), headers }
+        : await presignUpload({ objects, key }, scope, output, takesChunks, now());
+      return { put, hasRoom: hasRoom ?? true };
     },
   };
 }

@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 
-import { OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
@@ -17,7 +17,7 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
  */
 
 /** The smallest file that becomes a part. An output that is too small for a chunked upload therefore has no parts. */
-export const MIN_PART_BYTES = OUTPUTS_CHUNKED_ABOVE_BYTES;
+export const MIN_PART_BYTES = MAX_WHOLE_BYTES;
 
 export const partPath = (file: string, offset: number): string => `${file}+${offset}`;
 

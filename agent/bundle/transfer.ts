@@ -6,7 +6,7 @@ import { stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { BODY_LIMIT_FIX, bodyLimitText, messageOf } from '#runtime/errors.ts';
-import { pinnedFetch } from '#runtime/net/pinned.ts';
+import { nodeRequest, type Reply } from '#runtime/net/node-request.ts';
 import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
 import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 
@@ -48,6 +48,7 @@ export class ExpiredCredentialsError extends AddressError {}
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
+const MAX_REDIRECTS = 5;
 const BACKOFF = { minMs: 200, maxMs: 5_000, jitter: 0.5 };
 
 /** Retries after network and server errors, so that a brief outage wastes no work. It gives up with a TransferError or an OutageError. */
@@ -64,15 +65,17 @@ export function retryPolicy(transfer: Transfer): RetryPolicy {
   };
 }
 
-/** The coordinator may redirect to S3. `fetch` cannot follow that by itself, because it would stay on the pinned connection. */
-async function fetchSigned({ method, url, headers }: SignedRequest, gridUrl: string, signal: AbortSignal): Promise<Response> {
-  const target = new URL(url, gridUrl);
-  if (!url.startsWith('/')) return pinnedFetch(target, { method, headers, signal });
-  const response = await pinnedFetch(target, { method, headers: { ...headers, [FOLLOWS_REDIRECTS]: '1' }, signal, redirect: 'manual' });
-  const location = response.status >= 300 && response.status < 400 ? response.headers.get('location') : null;
-  if (location === null) return response;
-  await response.body?.cancel();
-  return pinnedFetch(new URL(location, target), { method, headers, signal });
+/** The coordinator may redirect to S3, and S3 to another of its hosts. */
+async function fetchSigned({ method, url, headers }: SignedRequest, gridUrl: string, signal: AbortSignal): Promise<Reply> {
+  let target = new URL(url, gridUrl);
+  for (let redirects = 0; ; redirects++) {
+    const own = redirects === 0 && url.startsWith('/') && { [FOLLOWS_REDIRECTS]: '1' };
+    const response = await nodeRequest(target, { method, headers: { ...headers, ...own }, signal });
+    const location = response.status >= 300 && response.status < 400 ? response.headers.get('location') : null;
+    if (location === null || redirects === MAX_REDIRECTS) return response;
+    await response.text();
+    target = new URL(location, target);
+  }
 }
 
 /** Downloads a span of a stored object; see `download`. `what` names the object in errors. */
@@ -82,7 +85,7 @@ export function storedBytes(
   what: string,
   transfer: Transfer,
 ): AsyncGenerator<Uint8Array> {
-  async function request(range: string, signal: AbortSignal, from: number, more: Readonly<Record<string, string>>): Promise<Response> {
+  async function request(range: string, signal: AbortSignal, from: number, more: Readonly<Record<string, string>>): Promise<Reply> {
     const response = await fetchSigned({ method, url, headers: { ...headers, ...more, range } }, transfer.gridUrl, signal);
     if (response.status !== 416 || from === span.start) await expectOk(response, what);
     return response;
@@ -99,10 +102,10 @@ export function storedBytes(
 }
 
 /** Throws for a failed response: a plain Error if it is worth retrying, and otherwise a TransferError. */
-export async function expectOk(response: Response, what: string): Promise<void> {
+export async function expectOk(response: Reply, what: string): Promise<void> {
   if (response.ok) return;
   const body = response.status === 400 || response.status === 413 ? await response.text() : '';
-  if (!response.bodyUsed) await response.body?.cancel();
+  if (body === '') await response.body?.cancel().catch(() => {});
   const message = storeAnswered(what, response.status);
   if (response.status >= 500 || response.status === 429) throw new Error(message);
   const options = { failure: { code: 'transfer' } } as const;

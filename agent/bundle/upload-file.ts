@@ -1,9 +1,8 @@
 import { statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
-import { ReadableStream } from 'node:stream/web';
 
 import { evictionOf, interruptible, throttled, throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
-import { isChunkedUpload, OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import { isChunkedUpload, MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
@@ -13,9 +12,8 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import { fileChunks } from '#runtime/files/file-set-disk.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { measuredUpload } from '#runtime/net/measured-transfer.ts';
-import { pinnedFetch } from '#runtime/net/pinned.ts';
+import { nodeRequest, type NodeRequestInit } from '#runtime/net/node-request.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
-import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
@@ -30,8 +28,8 @@ import { AddressError, expectOk, OutageError, retryPolicy, type Transfer } from 
  */
 const RESPONSE_TIMEOUT_MS = { least: 10_000, most: 120_000 };
 const SLOW_DISK_BYTES_PER_MS = 10_000;
-/** The size of each piece of a request's body. A slow link must be able to send one before the upload counts as stalled. */
-const SEND_BYTES = 64 * 1024;
+/** A slow link must be able to send a piece of a body before the upload counts as stalled. After one that was quick, the next is larger. */
+const PIECE = { minBytes: 64 * 1024, maxBytes: 1024 ** 2, quickMs: 20 };
 const MAX_CACHED_CHUNK_LISTS = 16;
 /** The limit for all batches in memory. A further batch fails, and its outputs are then streamed from the disk. */
 const MAX_HELD_BYTES = 128 * 1024 ** 2;
@@ -54,7 +52,7 @@ async function splitIntoChunks(
 /** Hashes a file that will be uploaded. The same pass makes the chunk list of a large one. */
 export async function describeUpload(file: string | ByteFile, paced?: Paced): Promise<ObjectRef> {
   const { size } = typeof file === 'string' ? statSync(file) : file;
-  if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES)
+  if (size <= MAX_WHOLE_BYTES)
     return { sha256: typeof file === 'string' ? await hashFile(file, paced) : sha256Hex(await joinChunks(file.read(0, size))), size };
   const { ref, list } = await splitIntoChunks(file, paced);
   evictOldest(lists.set(ref.sha256, list), MAX_CACHED_CHUNK_LISTS);
@@ -125,18 +123,17 @@ async function send(
 ): Promise<string> {
   const { method, url, body, headers = { 'content-type': 'application/octet-stream' } } = request;
   const { pace, takesBlocks, gridUrl } = transfer;
-  async function exchange(init: RequestInit): Promise<string> {
-    const response = await pinnedFetch(new URL(url, gridUrl), { method, signal: currentTry.signal, ...init });
+  async function exchange(init: NodeRequestInit): Promise<string> {
+    const response = await nodeRequest(new URL(url, gridUrl), { method, signal: currentTry.signal, ...init });
     await expectOk(response, 'upload of the output');
     return response.text();
   }
   if (body === undefined) return exchange({});
   const link = takesBlocks === true && url.startsWith('/') ? pace?.bulk.linkFor(pace, 'upload') : undefined;
   const since = pace?.bulk.host.clock.now() ?? 0;
-  const { reply, sentBytes } = await measuredUpload(link, body, (bytes, framing) => {
-    const pieces = ReadableStream.from(piecesOf({ size: body.size, bytes }, currentTry, pace));
-    return exchange({ headers: { ...headers, ...framing }, body: pieces, ...STREAMED_BODY });
-  });
+  const { reply, sentBytes } = await measuredUpload(link, body, (bytes, framing) =>
+    exchange({ headers: { ...headers, ...framing }, body: piecesOf({ size: body.size, bytes }, currentTry, pace) }),
+  );
   pace?.bulk.recordUpload(sentBytes, pace.bulk.host.clock.now() - since);
   return reply;
 }
@@ -172,12 +169,15 @@ async function upload(file: string | ByteFile, put: SignedRequest, transfer: Tra
 }
 
 async function* piecesOf({ size, bytes }: RequestBody, currentTry: Try, pace: Paced['pace']): AsyncGenerator<Uint8Array> {
+  let pieceBytes = PIECE.minBytes;
   // Waiting for the bandwidth limit must not count as a stall.
   currentTry.suspend();
   for await (const chunk of throttled({ pace, signal: currentTry.signal }, 'upload', bytes)) {
-    for (let at = 0; at < chunk.length; at += SEND_BYTES) {
+    for (let at = 0; at < chunk.length;) {
+      const since = performance.now();
       currentTry.progressed();
-      yield chunk.subarray(at, at + SEND_BYTES);
+      yield chunk.subarray(at, (at += pieceBytes));
+      pieceBytes = performance.now() - since < PIECE.quickMs ? Math.min(2 * pieceBytes, PIECE.maxBytes) : PIECE.minBytes;
     }
     currentTry.suspend();
   }

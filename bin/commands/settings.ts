@@ -3,7 +3,7 @@ import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
 import { connectionOf } from '#sdk/client/credentials.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
-import { nodeRequest } from '#sdk/client/node-request.ts';
+import { nodeRequest } from '#runtime/net/node-request.ts';
 import { collectBuffersEarly } from '../launcher/heap-flags.ts';
 
 export { DATA_FOLDER, ROOT, STATE_FOLDER, version } from '#runtime/programs/locations.js';

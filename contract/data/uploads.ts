@@ -6,11 +6,14 @@ import { MIB, type SignedRequest } from '../primitives.ts';
 
 /** A larger object has a chunk list, and clients upload it in chunks. */
 export const CHUNKED_ABOVE_BYTES = 4 * MIB;
-/** An agent uploads a larger output in chunks. One that is too large for a batch goes to S3 without passing the coordinator. */
-export const OUTPUTS_CHUNKED_ABOVE_BYTES = 32 * MIB;
+/** A larger input or output of a shard is uploaded in chunks. So is a smaller input on a slow link. */
+export const MAX_WHOLE_BYTES = 32 * MIB;
 
 /** The start of the signed URL of a chunked upload, which is always one of the coordinator. */
 export const CHUNKED_UPLOADS = '/uploads/';
+
+/** The start of the signed URL to which an agent sends an output that is too large for a batch, and too small for chunks. */
+export const WHOLE_OUTPUTS = '/objects/outputs/';
 
 /** Whether an agent's permission to upload names a chunked upload. Only agents with the feature `chunks` get one. */
 export function isChunkedUpload({ url }: SignedRequest): boolean {

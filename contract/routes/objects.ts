@@ -44,7 +44,7 @@ export const OBJECT_ROUTES = {
     upload: { [BINARY]: {} },
     response: ObjectRef,
     streamed: true,
-    description: 'For browsers, which cannot use a signed request to S3.',
+    description: 'Unlike a signed request, it works in a browser, and writes to S3 only once.',
     audit: ['jobs', 'upload/uploaded the file {hash}', 'step'],
   },
   'POST /api/objects/missing': {
@@ -69,6 +69,17 @@ export const OBJECT_ROUTES = {
     params: ByHash,
     query: UploadQuery.pick({ token: true }),
     ...BATCH,
+    audit: false,
+  },
+  'PUT /objects/outputs/:sha256': {
+    id: 'putOutput',
+    summary: 'Upload an agent’s output to a signed URL',
+    roles: NO_KEY,
+    params: ByHash,
+    query: UploadQuery.pick({ token: true }),
+    upload: { [BINARY]: {} },
+    response: ObjectRef,
+    streamed: true,
     audit: false,
   },
   'POST /uploads/:sha256': {

@@ -6,7 +6,7 @@ import { decodedBody, ENCODING_HEADER } from '#runtime/net/deflate-blocks.ts';
 import { drainRefusedBody } from '../http/read-on.ts';
 
 /** A request that sends nothing for this long is closed, because it counts against its owner's limit. */
-const STALL_MS = 60_000;
+export const STALL_MS = 60_000;
 
 export const DRAINS_REFUSED_BODY: RouteShorthandOptions = {
   onError(request, reply, _error, done) {

@@ -4,6 +4,7 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
 import { decodedBody } from '#runtime/net/deflate-blocks.ts';
+import { inLargePieces } from '#runtime/net/large-pieces.ts';
 
 import type { Uploader } from './receive-object.ts';
 
@@ -151,7 +152,7 @@ export class UploadSession {
       if (part === null) return;
       body = part.body;
       try {
-        for await (const piece of decodedBody(body.iterator({ destroyOnReturn: false }), part.encoding, end - at)) {
+        for await (const piece of decodedBody(inLargePieces(body), part.encoding, end - at)) {
           this.#activeAt = this.#host.clock.now();
           const wanted = piece.subarray(0, end - at);
           at += wanted.length;

@@ -15,7 +15,7 @@ function waitedMs(): number {
 
 /** `send` gets the body and its headers, and resolves when the server has answered. */
 export async function measuredUpload<T>(
-  link: LinkSpeed | undefined,
+  link: Pick<LinkSpeed, 'shouldCompress' | 'record'> | undefined,
   { size, bytes }: { readonly size: number; readonly bytes: Bytes },
   send: (body: AsyncIterable<Uint8Array>, headers: Record<string, string>) => Promise<T>,
 ): Promise<{ readonly reply: T; readonly sentBytes: number }> {

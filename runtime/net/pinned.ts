@@ -18,8 +18,12 @@ interface PinnedOrigin {
   readonly origin: URL;
   readonly trust: Trust;
   agent?: Agent;
+  pool?: Agent;
   dispatcher?: Promise<Dispatcher>;
 }
+
+/** The options of an agent that reuses connections. Node's servers close an idle one after five seconds. */
+export const POOL = { keepAlive: true, timeout: 4_000 } as const;
 
 const pinned = new Map<string, PinnedOrigin>();
 
@@ -48,15 +52,15 @@ function entryOf({ protocol, host }: URL): PinnedOrigin | undefined {
 }
 
 /** The `agent` for `https.request`, `ws` and socket.io; undefined if the URL's origin is not pinned. */
-export function pinnedAgent(url: URL): Agent | undefined {
+export function pinnedAgent(url: URL, kind: 'agent' | 'pool' = 'agent'): Agent | undefined {
   const entry = entryOf(url);
   if (entry === undefined) return undefined;
-  entry.agent ??= Object.assign(new (process.getBuiltinModule('node:https').Agent)(), {
+  entry[kind] ??= Object.assign(new (process.getBuiltinModule('node:https').Agent)(kind === 'pool' ? POOL : {}), {
     createConnection(_options: unknown, done: (error: unknown, socket?: unknown) => void): undefined {
       openPinnedSocket(entry.origin, entry.trust).then((socket) => done(null, socket), done);
     },
   });
-  return entry.agent;
+  return entry[kind];
 }
 
 /** The dispatcher for undici; undefined if the URL's origin is not pinned. */

@@ -3,6 +3,7 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 import { BLOCK_BYTES } from './deflate-blocks.ts';
 import type { LinkSpeed } from './link-speed.ts';
 import { MeasuredDownload } from './measured-transfer.ts';
+import type { Reply } from './node-request.ts';
 
 /** Requests that are repeated after a failure, and the download that resumes after the last byte received. */
 
@@ -70,12 +71,7 @@ export interface Span {
 }
 
 /** Sends a GET with this `Range` header, which starts at the byte `from`, and with `headers`. It rejects unless the status is 200, 206 or 416. */
-export type RangeRequest = (
-  range: string,
-  signal: AbortSignal,
-  from: number,
-  headers: Readonly<Record<string, string>>,
-) => Promise<Response>;
+export type RangeRequest = (range: string, signal: AbortSignal, from: number, headers: Readonly<Record<string, string>>) => Promise<Reply>;
 
 /**
  * Yields each byte of the span once. After a failure it requests the rest; if the server ignores the range, it skips what it has yielded.
@@ -96,7 +92,7 @@ export async function* download(
   for (let next = start, failures = 0; next < end;) {
     const from = next;
     const currentTry = new Try(policy);
-    let response: Response | undefined;
+    let response: Reply | undefined;
     try {
       const measured = new MeasuredDownload(link, end - from);
       response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, currentTry.signal, from, measured.headers);
@@ -129,7 +125,7 @@ export async function* download(
   }
 }
 
-function firstByteOf({ status, headers }: Response, wanted: number): number {
+function firstByteOf({ status, headers }: Reply, wanted: number): number {
   if (status !== 206) return 0;
   if (headers.get('content-range')?.startsWith(`bytes ${wanted}-`) === true) return wanted;
   throw new Error('the server sends another range of the file than the requested one');

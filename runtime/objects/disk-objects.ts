@@ -88,6 +88,7 @@ export async function openDiskObjects({
     refOf: hashStream,
     read: async ({ sha256, size }) => readExactly(fileOf(sha256), size),
     put: async (source, expected) => (await store(source instanceof Uint8Array ? source : copied(source), expected)).ref,
+    receive: store,
     resume: (owner, ref) => resumeOnDisk({ folder: partial, hasRoom: room.hasRoom, storeThrough }, owner, ref),
 
     verify: async (sha256) => hasHash(fileOf(sha256), sha256),

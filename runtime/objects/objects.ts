@@ -12,6 +12,8 @@ export interface Objects {
    * hash differs; BAD_REQUEST if `expected` is malformed
    */
   put(source: AsyncIterable<Uint8Array> | Uint8Array, expected?: Partial<ObjectRef>): Promise<ObjectRef>;
+  /** `put` for an upload whose sender repeats it after a failure. It holds less in memory, and `source` must not reuse its buffers. */
+  receive?(source: AsyncIterable<Uint8Array>, ref: ObjectRef): Promise<unknown>;
   /**
    * Stores small objects durably, and takes as long whether they were stored before or not. After a failure some may be stored.
    *

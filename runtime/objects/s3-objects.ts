@@ -8,6 +8,7 @@ import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { StreamHash, hashStream } from './stream-hash.ts';
 import { joinChunks } from '../chunks/fixed-parts.ts';
+import { MAX_BATCH_BYTES } from '../chunks/object-batch.ts';
 import { boundsOf, checkedName, checkExpectation, checkHashes, checkReceived, checkRef, checkTtl, tooLarge } from './validation.ts';
 import { isSha256, objectKey, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
 import { type PartUpload, type S3Bucket, s3Bucket } from './s3-bucket.ts';
@@ -56,6 +57,8 @@ const FOUR_GIB = 4 * 1024 ** 3;
 const EIGHT_MIB = 8 * 1024 ** 2;
 /** S3's limit for the parts of one object. */
 const MAX_PARTS = 10_000;
+/** An upload of up to this many parts is written only once. */
+const WHOLE_PARTS = 4;
 const MAX_PARALLEL_REQUESTS = 32;
 
 const keyOf = (sha256: string): string => objectKey(checkedName(sha256));
@@ -92,6 +95,10 @@ export async function openS3Objects({
 
   return {
     put: (source, expected = {}) => put(bucket, sizes, source, expected),
+    async receive(source, ref) {
+      if (ref.size <= MAX_BATCH_BYTES || ref.size > WHOLE_PARTS * partSize) return put(bucket, sizes, source, ref);
+      return signer.send(keyOf(ref.sha256), ref, untilVerified(source, ref), silenceMs);
+    },
     refOf: hashStream,
     async putAll(all) {
       for (const { ref } of all) checkExpectation(ref, maxSize);
@@ -105,7 +112,8 @@ export async function openS3Objects({
       return null;
     },
     resume(owner, ref) {
-      const pieceBytes = Math.max(partSize, ref.size / MAX_PARTS);
+      // The bytes of a small upload are written as a piece only if it is interrupted.
+      const pieceBytes = ref.size <= WHOLE_PARTS * partSize ? Infinity : Math.max(partSize, ref.size / MAX_PARTS);
       return resumeInBucket({ bucket, pieceBytes, put: (source) => put(bucket, sizes, source, ref) }, owner, ref);
     },
 
@@ -244,6 +252,22 @@ async function put(
     await upload?.abort().catch(() => undefined);
     throw error;
   }
+}
+
+/** Withholds the last bytes until the hash matches, because a server that does not check it would replace the object. */
+async function* untilVerified(source: AsyncIterable<Uint8Array>, ref: ObjectRef): AsyncGenerator<Uint8Array> {
+  using hash = new StreamHash();
+  let size = 0;
+  let withheld: Uint8Array | undefined;
+  for await (const piece of source) {
+    if ((size += piece.length) > ref.size) throw tooLarge(ref.size);
+    if (piece.length === 0) continue;
+    await hash.update(piece);
+    if (size === ref.size) withheld = piece;
+    else yield piece;
+  }
+  checkReceived({ sha256: await hash.digest(), size }, ref);
+  if (withheld !== undefined) yield withheld;
 }
 
 function* piecesOf(bytes: Uint8Array, size: number): Generator<Uint8Array> {

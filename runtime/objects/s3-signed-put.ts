@@ -5,6 +5,7 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { nodeRequest } from '#runtime/net/node-request.ts';
 
 import type { ObjectRef, SignedRequest } from './objects.ts';
 import { unreachable } from './s3-errors.ts';
@@ -27,6 +28,12 @@ const PROBE_MS = 15_000;
 
 export interface PutSigner {
   sign(key: string, ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
+  /**
+   * Streams an object to its key. It has a connection of its own, because a slow source would hold one of the client's few.
+   *
+   * @throws a GridError of `source`; GridError UNREACHABLE
+   */
+  send(key: string, ref: ObjectRef, source: AsyncIterable<Uint8Array>, silenceMs: number): Promise<void>;
   /** Finds the right header with test uploads, once. `sign` does so too. @throws GridError UNREACHABLE if no signed upload works */
   check(): Promise<void>;
 }
@@ -109,6 +116,27 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
 
   return {
     sign: async (key, ref, ttlSeconds) => sign(await supportedHeader(), key, ref, ttlSeconds),
+    async send(key, ref, source, silenceMs) {
+      const { url, method, headers } = await sign(await supportedHeader(), key, ref, PROBE_TTL_SECONDS);
+      const silent = new AbortController();
+      const timer = setTimeout(() => silent.abort(new Error(`nothing moved for ${silenceMs} ms`)), silenceMs);
+      async function* body(): AsyncGenerator<Uint8Array> {
+        for await (const piece of source) {
+          timer.refresh();
+          yield piece;
+        }
+      }
+      try {
+        const all = { ...headers, 'content-length': String(ref.size) };
+        const reply = await nodeRequest(new URL(url), { method, headers: all, body: body(), signal: silent.signal });
+        const text = await reply.text();
+        if (!reply.ok) throw new Error(`HTTP ${reply.status} ${/<Code>(\w+)</.exec(text)?.[1] ?? ''}`);
+      } catch (error) {
+        throw error instanceof Error && error.cause instanceof GridError ? error.cause : unreachable(error, settings);
+      } finally {
+        clearTimeout(timer);
+      }
+    },
     check: async () => void (await supportedHeader()),
   };
 }

@@ -1,6 +1,6 @@
 import type { Host } from '#runtime/actor/host.ts';
 
-import { nodeRequest } from './node-request.ts';
+import { nodeRequest, type Reply } from '#runtime/net/node-request.ts';
 
 /** A request that waits longer has its coordinator checked, and again at this interval. */
 const WATCH_MS = 2_000;
@@ -81,6 +81,28 @@ export class Coordinators {
     // Without reading ahead, so that a body which is never read leaves no timer.
     const body = new ReadableStream({ pull, cancel: (reason) => reader.cancel(reason) }, { highWaterMark: 0 });
     return Object.defineProperty(new Response(body, response), 'url', { value: response.url });
+  }
+
+  /** Like `withWatchedBody`, for a reply of the current coordinator that is read as bytes. */
+  withWatchedBytes(reply: Reply): Reply {
+    const { body, ok, status, headers } = reply;
+    if (this.urls.length === 1 || !body) return reply;
+    const watch = this.watch.bind(this, this.current, false);
+    const stopped = new Error(`the grid at ${this.current} has stopped answering`);
+    const pieces = body[Symbol.asyncIterator]();
+    const next = (): Promise<IteratorResult<Uint8Array>> =>
+      new Promise((resolve, reject) => {
+        const watching = watch(() => {
+          reject(stopped);
+          body.cancel().catch(() => {});
+        });
+        void pieces
+          .next()
+          .then(resolve, reject)
+          .finally(() => watching.cancel());
+      });
+    const iterator = { next, return: async () => (await pieces.return?.()) ?? { done: true as const, value: undefined } };
+    return { ok, status, headers, text: () => reply.text(), body: { [Symbol.asyncIterator]: () => iterator, cancel: () => body.cancel() } };
   }
 
   #probe(url: string): Promise<Health> {

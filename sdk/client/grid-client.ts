@@ -5,18 +5,17 @@ import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { keepFetchAlive } from '#runtime/net/keep-alive.ts';
 import { LinkSpeed } from '#runtime/net/link-speed.ts';
+import { isStreamed, nodeRequest, type NodeRequestInit, type Reply } from '#runtime/net/node-request.ts';
 import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
-import { BATCH_UPLOADS } from './api/data.ts';
 import { signInRoutes } from './api/sign-in.ts';
 import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { Coordinators } from './coordinators.ts';
 import { directRequest } from './direct-request.ts';
 import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
-import { nodeRequest, type Reply } from './node-request.ts';
 import type { NodeUploader } from './node-uploader.ts';
 import { problemOf, textAt } from './problem.ts';
 
@@ -51,7 +50,15 @@ export interface GridClient extends GridApi, NodeUploader {
   open(path: string, signal?: AbortSignal): Promise<Response>;
 }
 
-type Fetch<R extends Reply> = (url: URL, init: RequestInit) => Promise<R>;
+type Fetch<R extends Reply> = (url: URL, init: NodeRequestInit) => Promise<R>;
+
+/** A form or a stream may have gigabytes. */
+export const withFetch: Fetch<Response> = (url, { body, ...init }) =>
+  pinnedFetch(url, {
+    ...init,
+    ...(body !== undefined && { body: isStreamed(body) ? ReadableStream.from(body) : body }),
+    ...(typeof body === 'object' && STREAMED_BODY),
+  });
 
 export const TIMERS: Pick<Host['scheduler'], 'after'> = {
   after(ms, run) {
@@ -100,7 +107,7 @@ export function interruptedResponseError(cause: unknown): GridError {
 }
 
 /** Yields a response's body as it arrives. @throws GridError UNREACHABLE if it ends early */
-export async function* bytesOf(response: Response, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
+export async function* bytesOf(response: Reply, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of response.body ?? []) {
       if (signal?.aborted === true) break;
@@ -130,7 +137,7 @@ interface Attempt {
   readonly url: string;
   /** A path, or a whole signed URL. */
   readonly at: string;
-  readonly init: RequestInit;
+  readonly init: NodeRequestInit;
   readonly timeoutMs: number;
   readonly isRepeatable: boolean;
   readonly isText: boolean;
@@ -142,12 +149,12 @@ export interface GridClientOptions {
   readonly key: string | undefined;
   /** Pins the grid's TLS certificate, for every connection of this process to these URLs: `sha256//…`, as `corpgrid up` prints it. */
   readonly pin?: string | undefined;
-  /** Sends the ordinary requests for JSON. The default, `fetch`, follows the settings of the SDK's user. */
+  /** Sends the requests for JSON and for files. The default, `fetch`, follows the settings of the SDK's user. */
   readonly jsonWith?: Fetch<Reply>;
   readonly scheduler?: Pick<Host['scheduler'], 'after'>;
 }
 
-export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch, scheduler = TIMERS }: GridClientOptions): GridClient {
+export function createGridClient({ url: given, key, pin, jsonWith = withFetch, scheduler = TIMERS }: GridClientOptions): GridClient {
   const urls = checkGridUrls(given);
   pinOrigins(urls, pin);
   const coordinators = new Coordinators(urls, scheduler);
@@ -171,7 +178,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   }
 
   /** Sends a request to the current coordinator, and to the others in turn while that is safe. */
-  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, sendOptions: SendOptions): Promise<R> {
+  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: NodeRequestInit, sendOptions: SendOptions): Promise<R> {
     const { isSlow, failoverMs, isText = false } = sendOptions;
     const isRepeatable = failoverMs !== undefined || (init.method ?? 'GET') === 'GET';
     const timeoutMs = failoverMs ?? (isSlow === true ? LONG_TIMEOUT_MS : TIMEOUT_MS);
@@ -187,7 +194,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       let mayRepeat = isBroken ? isRepeatable || wasNotDelivered(answer.cause) : answer.headers.get(STANDBY_HEADER) !== null;
       if (!mayRepeat && (isBroken || answer.status >= 502)) mayRepeat = (await coordinators.leaveIfUnready(url)) !== null && isRepeatable;
       const next = [coordinators.current, ...urls].find((one) => untried.has(one));
-      if (!mayRepeat || next === undefined || init.body instanceof ReadableStream) throw error;
+      if (!mayRepeat || next === undefined || isStreamed(init.body)) throw error;
       url = next;
     }
   }
@@ -231,29 +238,26 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   async function json(request: ApiRequest): Promise<unknown> {
     const init = requestInit(request, checkedKey());
     // `fetch` waits only five minutes for a response, and `nodeRequest` cannot send a form.
-    const slowFetch = typeof init.body === 'object' ? pinnedFetch : nodeRequest;
-    const fetch = request.isCall === true && jsonWith === pinnedFetch ? directRequest : jsonWith;
+    const slowFetch = typeof init.body === 'object' ? withFetch : nodeRequest;
+    const fetch = request.isCall === true && jsonWith === withFetch ? directRequest : jsonWith;
     return jsonOf(await send<Reply>(request.isSlow === true ? slowFetch : fetch, request.path, init, { ...request, isText: true }));
   }
-  const open = async (request: ApiRequest): Promise<Response> => {
-    const init = requestInit(request, checkedKey());
-    // A form may have a file of gigabytes.
-    const response = await send(pinnedFetch, request.path, typeof init.body === 'object' ? { ...init, ...STREAMED_BODY } : init, request);
-    return coordinators.withWatchedBody(response);
-  };
+  const open = async (request: ApiRequest): Promise<Response> =>
+    coordinators.withWatchedBody(await send(withFetch, request.path, requestInit(request, checkedKey()), request));
+  const download = async (request: ApiRequest): Promise<Reply> =>
+    coordinators.withWatchedBytes(await send(jsonWith, request.path, requestInit(request, checkedKey()), request));
 
-  const api = createGridApi({ json, open });
+  const api = createGridApi({ json, open, download });
   const { get, post, put, remove } = verbsOf({ json, open });
   const restarts = { probe: () => api.whoami(), hasAnswered: () => hasAnswered, signal: undefined, onUnreachable: undefined };
 
   let uploader: Promise<NodeUploader> | undefined;
   /** Loaded on demand, because most commands upload nothing. */
   function loadUploader(): Promise<NodeUploader> {
-    async function request(at: string, init: RequestInit): Promise<Reply> {
+    async function request(at: string, init: NodeRequestInit): Promise<Reply> {
       // Signed URLs need no key, and may be those of S3.
-      const headers = { ...(init.headers as object), ...(at === BATCH_UPLOADS && { authorization: `Bearer ${checkedKey()}` }) };
-      const fetch = init.body instanceof Uint8Array ? jsonWith : pinnedFetch;
-      return send<Reply>(fetch, at, { ...init, headers }, { isSlow: init.body !== undefined, isText: true });
+      const headers = { ...(init.headers as object), ...(at.startsWith('/api/') && { authorization: `Bearer ${checkedKey()}` }) };
+      return send<Reply>(jsonWith, at, { ...init, headers }, { isSlow: init.body !== undefined, isText: true });
     }
     return (uploader ??= import('./node-uploader.ts').then(({ createNodeUploader }) =>
       createNodeUploader({ api, request, jsonOf, restarts }),

@@ -1,26 +1,26 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { UploadRequest, UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { LinkSpeed } from '#runtime/net/link-speed.ts';
 import { measuredUpload } from '#runtime/net/measured-transfer.ts';
-import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
+import type { NodeRequestInit, Reply } from '#runtime/net/node-request.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 
 import { BATCH_UPLOADS } from './api/data.ts';
 import { awaitRestart, type RestartOptions } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
-import type { Reply } from './node-request.ts';
 import { objectIn, type PackedObject } from './pack/packed-object.ts';
-import { type BatchTransport, findMissing, uploadBatch } from './upload-batch.ts';
+import { type BatchTransport, findMissing, sendChecked, uploadBatch } from './upload-batch.ts';
 import { uploadObject, type UploadTransport } from './upload-object.ts';
 
 /** The pause of an upload while the grid has too many others. */
 const BUSY_MS = 1_000;
-/** A body up to this size is sent from memory, so that a short command need not load `fetch`. */
+/** A body up to this size is sent from memory, so that it can go to another coordinator. */
 const SMALL_BYTES = 256 * 1024;
 
 /** The bytes of an object, which are read when they are needed, and again when an upload is repeated. */
@@ -43,7 +43,7 @@ export interface NodeUploader {
 interface Connection {
   readonly api: Pick<GridApi, 'offerObject' | 'missingObjects'>;
   /** Sends to a path of the API or to a signed URL. It rejects unless the status is 2xx. */
-  readonly request: (at: string, init: RequestInit) => Promise<Reply>;
+  readonly request: (at: string, init: NodeRequestInit) => Promise<Reply>;
   readonly jsonOf: (reply: Reply) => Promise<unknown>;
   readonly restarts: RestartOptions;
 }
@@ -52,18 +52,19 @@ const BINARY = { 'content-type': 'application/octet-stream' };
 
 export function createNodeUploader({ api, request, jsonOf, restarts }: Connection): NodeUploader {
   const uplink = new LinkSpeed();
+  /** Up to version 0.4.0, a coordinator takes no compressed object in one request. */
+  const uncompressed = { shouldCompress: (): boolean => false, record: uplink.record.bind(uplink) };
 
   async function send(
     given: UploadRequest & { headers?: object },
-    link: LinkSpeed | undefined,
+    link: Parameters<typeof measuredUpload>[0],
     signal: AbortSignal | null = null,
   ): Promise<Reply> {
     const { method, url, body, headers = BINARY } = given;
     if (body === undefined) return request(url, { method, signal });
     const { reply } = await measuredUpload(link, body, async (bytes, framing) => {
       const init = { method, signal, headers: { ...headers, ...framing } };
-      if (body.size <= SMALL_BYTES) return request(url, { ...init, body: await joinChunks(bytes) });
-      return request(url, { ...init, body: (await import('node:stream/web')).ReadableStream.from(bytes), ...STREAMED_BODY });
+      return request(url, { ...init, body: body.size <= SMALL_BYTES ? await joinChunks(bytes) : bytes });
     });
     return reply;
   }
@@ -87,6 +88,15 @@ export function createNodeUploader({ api, request, jsonOf, restarts }: Connectio
       const missing = ref.size <= MAX_BATCH_BYTES ? await findMissing(batches, [ref]) : null;
       if (missing?.size === 0) return 0;
       if (missing !== null) return uploadBatch(batches, [object], onProgress).then(() => ref.size);
+      // On a fast link, resuming it or sending only its changes would save less time than its chunks cost.
+      if (object.isOfOneShard === true && ref.size > MAX_BATCH_BYTES && ref.size <= MAX_WHOLE_BYTES && !uplink.isSlow) {
+        const url = `/api/objects/${ref.sha256}?size=${ref.size}`;
+        await sendChecked(batches, [object], () =>
+          send({ method: 'PUT', url, body: { size: ref.size, bytes: object.open() } }, uncompressed, signal),
+        );
+        onProgress?.(ref.size);
+        return ref.size;
+      }
       let link: LinkSpeed | undefined;
       const transport: UploadTransport = {
         async offer() {

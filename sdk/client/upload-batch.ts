@@ -62,8 +62,17 @@ export async function uploadBatch(
     }
   }
   const size = batchLength(objects.map(({ ref }) => ref));
+  await sendChecked(transport, objects, () => transport.sendBatch({ size, bytes: encoded() }));
+}
+
+/** Repeats the request with these objects' bytes through outages. @throws as `uploadBatch` */
+export async function sendChecked(
+  transport: BatchTransport,
+  objects: readonly PackedObject[],
+  send: () => Promise<unknown>,
+): Promise<void> {
   try {
-    await throughOutages(transport, () => transport.sendBatch({ size, bytes: encoded() }));
+    await throughOutages(transport, send);
   } catch (error) {
     throw error instanceof GridError && error.code === 'HASH_MISMATCH' ? changedDuringUpload(objects, error) : error;
   }

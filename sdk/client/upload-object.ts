@@ -1,4 +1,4 @@
-import type { ObjectOffer } from '#contract/data/uploads.ts';
+import { MAX_WHOLE_BYTES, type ObjectOffer } from '#contract/data/uploads.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { type ChunkedUpload, uploadChunks } from '#runtime/chunks/upload-chunks.ts';
@@ -87,6 +87,12 @@ export async function uploadObject(
 }
 
 async function listOf(object: PackedObject): Promise<ChunkList> {
+  // For so few bytes, the grid's check of the hash comes early enough.
+  if (object.ref.size <= MAX_WHOLE_BYTES) {
+    const cutter = new (await import('#runtime/chunks/cut-chunks.ts')).ChunkCutter();
+    for await (const bytes of object.open()) await cutter.add(bytes);
+    return cutter.finish();
+  }
   const { ref, list } = await hashedObject({ size: object.ref.size, read: () => object.open() });
   if (list === undefined || ref.sha256 !== object.ref.sha256) throw changedDuringUpload([object]);
   return list;

@@ -1,4 +1,4 @@
-import { CHUNKED_UPLOADS } from '#contract/data/uploads.ts';
+import { CHUNKED_UPLOADS, WHOLE_OUTPUTS } from '#contract/data/uploads.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -34,6 +34,14 @@ export function batchRef(refs: readonly ObjectRef[]): ObjectRef {
 /** The URL to which a device sends these outputs in one batch. */
 export function batchUploadUrl(key: KeyPair, { tenant, pools, needsTrust }: JobScope, refs: readonly ObjectRef[], at: number): string {
   return chunkedUploadUrl(key, { object: batchRef(refs), tenant, work: { pools, needsTrust } }, at).replace('?', '/batch?');
+}
+
+/** The URL to which a device sends this output in one request. */
+export function outputUploadUrl(key: KeyPair, { tenant, pools, needsTrust }: JobScope, { sha256, size }: ObjectRef, at: number): string {
+  return chunkedUploadUrl(key, { object: { sha256, size }, tenant, work: { pools, needsTrust } }, at).replace(
+    CHUNKED_UPLOADS,
+    WHOLE_OUTPUTS,
+  );
 }
 
 /** @throws GridError FORBIDDEN if an upload with this grant may no longer start */

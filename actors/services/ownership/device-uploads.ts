@@ -1,4 +1,4 @@
-import { OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { WorkScope } from '#contract/pools/pool-rules.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -65,7 +65,7 @@ export async function presignUpload(
   takesChunks: boolean,
   at: number,
 ): Promise<SignedRequest> {
-  if (!takesChunks || ref.size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return objects.presignPut(ref, UPLOAD_TTL_SECONDS, uploaderOf(scope));
+  if (!takesChunks || ref.size <= MAX_WHOLE_BYTES) return objects.presignPut(ref, UPLOAD_TTL_SECONDS, uploaderOf(scope));
   const { tenant, pools, needsTrust } = scope;
   const object = { sha256: ref.sha256, size: ref.size };
   return { method: 'PUT', url: chunkedUploadUrl(key, { object, tenant, work: { pools, needsTrust } }, at), headers: {} };

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { attachProcess, terminalSize } from '#bin/terminal/attach-process.ts';
 import { note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
-import { pinnedFetch } from '#runtime/net/pinned.ts';
+import { withFetch } from '#sdk/client/grid-client.ts';
 import { openExec } from '#sdk/client/exec-session.ts';
 import { CHOOSER_BY_ACTION, findJob, newest } from '#sdk/client/find-one.ts';
 
@@ -37,7 +37,7 @@ export function execCommand(program: Command): void {
 async function exec(given: string, words: string[], options: ExecOptions): Promise<void> {
   const shard = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, MAX_SHARDS);
   // `fetch` keeps its connection between keystrokes.
-  const client = clientOf(options, pinnedFetch);
+  const client = clientOf(options, withFetch);
   const job = await findJob(client, given, (jobs) => CHOOSER_BY_ACTION.cancel(jobs) ?? newest(jobs), note);
   if (options.publish !== undefined) return (await import('./exec-publish.ts')).execPublish(client, job, options.publish, shard, options);
   const terminal = options.json === true ? undefined : terminalSize();

@@ -7,7 +7,7 @@ import type { ApiRequest, RouteCalls } from './transport.ts';
 export const BATCH_UPLOADS = '/api/objects/batch';
 
 /** Uploads, chunk lists, buckets and storage. */
-export function dataRoutes({ call, open }: RouteCalls) {
+export function dataRoutes({ call, open, download }: RouteCalls) {
   return {
     /** Says whether the key's tenant has the object, and otherwise how to upload it. */
     offerObject: (ref: ObjectRef, signal?: AbortSignal) => call('POST /api/objects', { body: ref, signal }),
@@ -16,7 +16,13 @@ export function dataRoutes({ call, open }: RouteCalls) {
       call('POST /api/objects/missing', { body: { objects }, signal }),
     /** A batch with the outputs of these shards. The caller checks their hashes. */
     outputBatch: (id: string, shards: readonly number[], options: Pick<ApiRequest, 'signal' | 'headers'>) =>
-      open('GET /api/jobs/:id/output-batch', { params: { id }, query: { shards: shards.join() }, ...options }),
+      download('GET /api/jobs/:id/output-batch', { params: { id }, query: { shards: shards.join() }, ...options }),
+    /** Like `output`, for a caller that reads the bytes. */
+    downloadOutput: (
+      id: string,
+      index: number,
+      options: Pick<ApiRequest, 'signal' | 'range' | 'headers'> & { query?: { checked: false } },
+    ) => download('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, ...options }),
     /** The chunk list of a shard's output. The grid answers NOT_FOUND if it has none. */
     outputChunks: (id: string, index: number, signal?: AbortSignal) =>
       open('GET /api/jobs/:id/shards/:index/chunks', { params: { id, index }, signal }),

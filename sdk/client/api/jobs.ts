@@ -87,13 +87,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
     shardReports: (id: string, from: number, limit?: number, more?: { saved: boolean }) =>
       call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit, ...more } }),
     /** A coordinator up to data format 2 ignores `range`, and sends the whole output. */
-    output: (
-      id: string,
-      index: number,
-      signal?: AbortSignal,
-      range?: string,
-      more?: Pick<ApiRequest, 'headers'> & { query?: { checked: false } },
-    ) => open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range, ...more }),
+    output: (id: string, index: number, signal?: AbortSignal, range?: string, more?: Pick<ApiRequest, 'headers'>) =>
+      open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range, ...more }),
     /** The file set of the declared outputs that a failed shard left. */
     failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string, headers: ApiRequest['headers'] = {}) =>
       open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range, headers }),

@@ -2,6 +2,7 @@ import type { z } from 'zod';
 
 import type { GRID_ROUTES } from '#contract/routes/grid-routes.ts';
 import type { Merged, ParamsIn, ResponseOf, Sendable } from '#contract/routes/route.ts';
+import type { Reply } from '#runtime/net/node-request.ts';
 
 /** One request to the REST API. */
 export interface ApiRequest {
@@ -28,6 +29,8 @@ export interface Transport {
   readonly json: (request: ApiRequest) => Promise<unknown>;
   /** Returns before the body has arrived; the caller reads it. */
   readonly open: (request: ApiRequest) => Promise<Response>;
+  /** A cheaper `open`, for files. */
+  readonly download?: (request: ApiRequest) => Promise<Reply>;
 }
 
 /** The request as the options of `fetch`. */
@@ -80,6 +83,7 @@ export interface RouteCalls {
   readonly call: <Name extends RouteName>(name: Name, ...parts: NoInfer<Arguments<Name>>) => Promise<ResponseOf<Declared[Name]>>;
   /** Returns before the body has arrived; the caller reads it. */
   readonly open: <Name extends RouteName>(name: Name, ...parts: NoInfer<Arguments<Name>>) => Promise<Response>;
+  readonly download: <Name extends RouteName>(name: Name, ...parts: NoInfer<Arguments<Name>>) => Promise<Reply>;
 }
 
 function requestOf(name: string, { params = {}, query = {}, ...rest }: { params?: Query; query?: Query } = {}): ApiRequest {
@@ -92,6 +96,10 @@ export function callWith(json: Transport['json']): RouteCalls['call'] {
   return ((name: string, parts?: object) => json(requestOf(name, parts))) as RouteCalls['call'];
 }
 
-export function routeCalls({ json, open }: Transport): RouteCalls {
-  return { call: callWith(json), open: (name: string, parts?: object) => open(requestOf(name, parts)) };
+export function routeCalls({ json, open, download = open }: Transport): RouteCalls {
+  return {
+    call: callWith(json),
+    open: (name: string, parts?: object) => open(requestOf(name, parts)),
+    download: (name: string, parts?: object) => download(requestOf(name, parts)),
+  };
 }

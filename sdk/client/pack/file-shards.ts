@@ -1,4 +1,4 @@
-import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { MAX_INLINE_SHARDS, MAX_SHARDS, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
@@ -226,7 +226,7 @@ export async function packFileTable(
   /** Adds the file to the hash and the chunk list of its pack, and returns its own hash. */
   async function hashInto(pack: Pack, file: FoundFile): Promise<string> {
     const isAlone = pack.members.length === 1;
-    const isLarge = pack.size === 0 && pack.members.reduce((sum, { size }) => sum + size, 0) > CHUNKED_ABOVE_BYTES;
+    const isLarge = pack.size === 0 && pack.members.reduce((sum, { size }) => sum + size, 0) > MAX_WHOLE_BYTES;
     if (isLarge) pack.cutter = new (await import('#runtime/chunks/cut-chunks.ts')).ChunkCutter();
     let own: Hash | undefined;
     let whole: string | undefined;
@@ -269,7 +269,7 @@ export async function packFileTable(
   for (const { hash, hashes, size, members, list } of packs) {
     const ref = { sha256: await hashes.next(() => hash.digest('hex')), size };
     hashes.save();
-    objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, onChanged: group.forget });
+    objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, isOfOneShard: true, onChanged: group.forget });
   }
   group.save();
   return {

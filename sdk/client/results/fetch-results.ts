@@ -57,7 +57,10 @@ export function outputOpener(client: GridClient, job: string, signal?: AbortSign
   const requestList = (shard: number): Promise<Response> => client.outputChunks(job, shard, signal);
   const options = { untilOver, requestList, signal, link: client.downlink };
   const opener = (more: { query?: { checked: false } }): OpenOutput =>
-    resumingOpener((shard, ended, range, headers) => client.output(job, shard, ended, range, { headers, ...more }), options);
+    resumingOpener(
+      (shard, ended, range, headers) => client.downloadOutput(job, shard, { signal: ended, range, headers, ...more }),
+      options,
+    );
   return Object.assign(opener({}), { unchecked: opener({ query: { checked: false } }), batch: batchOpener(client, job, signal) });
 }
 

@@ -2,6 +2,7 @@ import { buffer } from 'node:stream/consumers';
 
 import { GridError } from '#runtime/errors.ts';
 import type { LinkSpeed } from '#runtime/net/link-speed.ts';
+import type { Reply } from '#runtime/net/node-request.ts';
 import { download, type RangeRequest } from '#runtime/net/resumable.ts';
 
 import { retrying } from '../follow.ts';
@@ -23,7 +24,7 @@ export interface ResumeOptions {
 
 /** Opens outputs whose download resumes after its last byte after an outage of the grid. The reader checks the hash of the whole. */
 export function resumingOpener(
-  request: (shard: number, signal: AbortSignal, range: string, headers: Readonly<Record<string, string>>) => Promise<Response>,
+  request: (shard: number, signal: AbortSignal, range: string, headers: Readonly<Record<string, string>>) => Promise<Reply>,
   { untilOver, requestList, link, signal = new AbortController().signal }: ResumeOptions,
 ): OpenOutput {
   return async (shard, size, earlier = []) => {

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
@@ -207,7 +207,7 @@ export class Staging {
     const folder = await this.folder();
     const { size } = report.output;
     const write = (from: OpenOutput): Promise<StagedOutput> =>
-      size > OUTPUTS_CHUNKED_ABOVE_BYTES ? this.#writeLarge(report, from) : this.#write(report, from, folder);
+      size > MAX_WHOLE_BYTES ? this.#writeLarge(report, from) : this.#write(report, from, folder);
     const first = size > MAX_BATCH_BYTES ? (open.unchecked ?? open) : open;
     const output = await write(first).catch((error: unknown) => {
       if (first === open || !(error instanceof GridError) || !['HASH_MISMATCH', 'BAD_BUNDLE'].includes(error.code)) throw error;

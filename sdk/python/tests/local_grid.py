@@ -121,7 +121,7 @@ class LocalGrid:
         self._objects[name := hashlib.sha256(data).hexdigest()] = data
         return name
 
-    def upload_parts(self, parts: Any) -> str:
+    def upload_parts(self, parts: Any, **_: object) -> str:
         self.uploaded += len(data := b"".join(parts))
         return self._store(data)
 

@@ -99,6 +99,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/objects': { access: 'anyKey', body: ({ job: { spec } }) => spec.module },
   'PUT /api/objects/:sha256': { access: 'anyKey', of: () => createHash('sha256').update('{}').digest('hex'), query: { size: '2' }, body: {} },
   'PUT /uploads/:sha256/batch': chunked,
+  'PUT /objects/outputs/:sha256': chunked,
   'POST /api/objects/missing': { access: 'anyKey', body: ({ job: { spec } }) => ({ objects: [spec.module] }) },
   'POST /api/objects/batch': { access: 'anyKey', body: BATCH },
   'POST /api/objects/sweep': { access: 'admin', body: { dryRun: true } },

@@ -20,7 +20,7 @@ const KIB = 1024;
 export const COMPARED: readonly Compared[] = [
   ['contract/primitives.ts', 'INLINE_LIMIT', 'an output is an object, and not part of its vote', 'sizes'],
   ['contract/data/uploads.ts', 'CHUNKED_ABOVE_BYTES', 'an input travels in chunks', 'sizes', 768 * KIB],
-  ['contract/data/uploads.ts', 'OUTPUTS_CHUNKED_ABOVE_BYTES', 'an output is not copied, and travels in chunks', 'sizes', 768 * KIB],
+  ['contract/data/uploads.ts', 'MAX_WHOLE_BYTES', 'an output is not copied, and travels in chunks', 'sizes', 768 * KIB],
   ['runtime/chunks/cut-chunks.ts', 'MIN_BYTES', 'an object may have several chunks', 'sizes'],
   ['runtime/chunks/upload-chunks.ts', 'MAX_PART_BYTES', 'an upload takes several requests', 'sizes', 768 * KIB],
   ['actors/job/sources/receive-sources.ts', 'MAX_WRITABLE_BYTES', 'the outputs of a step are marked `readOnly`', 'total', 768 * KIB],

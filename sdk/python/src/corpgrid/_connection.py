@@ -37,6 +37,7 @@ OUTAGE_SECONDS = 60.0
 _IDLE_SECONDS = 30
 """Less than the time after which the coordinator closes an idle connection, so that no request meets that moment."""
 _PIECE_BYTES = 2**20
+_MAX_WHOLE_BYTES = 32 * 2**20
 _BINARY = {"content-type": "application/octet-stream"}
 
 
@@ -100,12 +101,16 @@ class Connection:
         headers = {**self._authorization, **({} if body is None else {"content-type": content_type})}
         return self._send(method, path, headers, body, timeout)
 
-    def upload_parts(self, parts: Sequence[Part]) -> str:
-        """Stores these parts end to end as one object, and returns its SHA-256 in hex."""
+    def upload_parts(self, parts: Sequence[Part], is_of_call: bool = False) -> str:
+        """Stores these parts end to end as one object, and returns its SHA-256 in hex. `is_of_call`: no later object will share chunks with it."""
         if (size := sum(map(size_of, parts))) > OBJECT_LIMIT:
             raise TooLargeError("TOO_LARGE", f"{size:,} bytes exceed the limit of 1 TiB for one object", fix="send the data in parts")
         content = Content(parts)
-        self.upload_all([content])
+        # On a fast link, resuming it would save less time than its chunks cost.
+        if is_of_call and MAX_BATCH_BYTES < size <= _MAX_WHOLE_BYTES and not self._uplink.is_slow_for(size):
+            self._when_free(functools.partial(self._upload_whole, content))
+        else:
+            self.upload_all([content])
         return content.sha256
 
     def upload_all(self, contents: Sequence[Content]) -> None:
@@ -136,6 +141,11 @@ class Connection:
         if missing := self.request("POST", "/api/objects/missing", {"objects": [each.reference for each in batch]})["missing"]:
             body = join_batch(each for each in batch if each.sha256 in missing)
             self._send_measured("POST", "/api/objects/batch", {**self._authorization, **_BINARY}, body)
+
+    def _upload_whole(self, content: Content) -> None:
+        if self.find_missing([content.reference]) != set():
+            target = f"/api/objects/{content.sha256}?size={content.size}"
+            self._send_measured("PUT", target, {**self._authorization, **_BINARY}, content.read(0, content.size), may_compress=False)
 
     def _upload_alone(self, content: Content) -> None:
         def begin() -> Any:
@@ -174,9 +184,9 @@ class Connection:
                 if self._closed.wait(1):
                     raise
 
-    def _send_measured(self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview) -> bytes:
+    def _send_measured(self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview, may_compress: bool = True) -> bytes:
         """Compresses the body if the link has been slow."""
-        if self._uplink.is_slow_for(len(body)) and (blocks := to_blocks(body)):
+        if may_compress and self._uplink.is_slow_for(len(body)) and (blocks := to_blocks(body)):
             headers, body = {**headers, **IS_IN_BLOCKS}, blocks
         started = time.perf_counter()
         answer = self._send(method, target, headers, body, TRANSFER_TIMEOUT_SECONDS)

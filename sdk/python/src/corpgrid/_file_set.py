@@ -51,7 +51,7 @@ def upload_file_set(
     entries.sort(key=lambda entry: entry["path"])
     listing = json.dumps(entries, separators=(",", ":"), ensure_ascii=False)
     parts = [f"corpgrid.files.v1\n{listing}\n".encode(), *contents.values()]
-    return {"sha256": connection.upload_parts(parts), "size": sum(map(size_of, parts))}
+    return {"sha256": connection.upload_parts(parts, is_of_call=is_named_by_hash), "size": sum(map(size_of, parts))}
 
 
 def upload_times(connection: Connection, versions: Mapping[str, tuple[int, ...]]) -> dict[str, Any]:

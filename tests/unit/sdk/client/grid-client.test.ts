@@ -9,7 +9,7 @@ import { pinOrigins } from '#runtime/net/pinned.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { directRequest } from '#sdk/client/direct-request.ts';
 import { bytesOf, createGridClient, type GridClient, TIMERS } from '#sdk/client/grid-client.ts';
-import { nodeRequest } from '#sdk/client/node-request.ts';
+import { nodeRequest } from '#runtime/net/node-request.ts';
 import { followCall } from '#sdk/deployments/call-events.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it } from 'vitest';
 
-import { nodeRequest } from '#sdk/client/node-request.ts';
+import { nodeRequest } from '#runtime/net/node-request.ts';
 import { scriptedHttp } from '#tests/support/scripted-http.ts';
 
 it('a connection reset in the middle of a response does not crash the process', async () => {

@@ -1,0 +1,40 @@
+import type { Readable } from 'node:stream';
+
+const PIECE_BYTES = 1024 ** 2;
+
+/**
+ * Reads a body. A socket delivers at most 64 KiB at once, and each piece costs every later stage more than copying it does. So what has
+ * arrived in one turn of the event loop becomes one piece. Leaving early pauses the stream, and does not destroy it.
+ */
+export async function* inLargePieces(stream: Readable): AsyncGenerator<Buffer> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  let wake = (): void => {};
+  let ending: { readonly error: unknown } | undefined;
+  const later = (): void => void setImmediate(wake);
+  function onData(chunk: Buffer): void {
+    if (chunks.push(chunk) === 1) later();
+    if ((size += chunk.length) >= PIECE_BYTES) stream.pause();
+  }
+  const stopWatching = process.getBuiltinModule('node:stream').finished(stream, { writable: false }, (error) => {
+    ending = { error };
+    wake();
+  });
+  stream.on('data', onData);
+  try {
+    while (chunks.length > 0 || ending === undefined) {
+      if (chunks.length === 0) {
+        stream.resume();
+        await new Promise<void>((resolve) => (wake = resolve));
+        continue;
+      }
+      const piece = (chunks.length === 1 && chunks[0]) || Buffer.concat(chunks, size);
+      chunks.length = size = 0;
+      yield piece;
+    }
+    if (ending.error) throw ending.error;
+  } finally {
+    stream.off('data', onData).pause();
+    stopWatching();
+  }
+}
