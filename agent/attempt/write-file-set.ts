@@ -6,9 +6,9 @@ import { hashFile } from '#agent/bundle/fetch-object.ts';
 import { partPath } from '#agent/bundle/output-parts.ts';
 import { hashedContents } from '#runtime/files/file-set-disk.ts';
 import { encodeListing, type FileEntry } from '#runtime/files/file-set.ts';
-import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { rename } from '#runtime/os/rename.ts';
 
@@ -40,7 +40,8 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
   if (files.every(({ moveFrom }) => moveFrom === undefined) && files.reduce((sum, { size }) => sum + size, offset) <= MAX_BATCH_BYTES) {
     const bytes = await joinChunks(throttledDiskWork(paced, bytesUntilNextMovedFile(), []));
     bytes.set(encodeListing(hashed));
-    return bytes.length <= SMALL_FILE_BYTES ? writeFileSync(target, bytes) : writeFile(target, bytes);
+    writeFileSync(target, bytes);
+    return freeBytes(bytes);
   }
   do {
     await using file = await open(target, hashed.length === 0 ? 'w' : 'a');

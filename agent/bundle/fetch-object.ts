@@ -6,7 +6,7 @@ import { throttledDiskWork, type Paced, withPageEviction } from '#agent/bulk/pac
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body } from '#contract/primitives.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
-import { shareEventLoop, SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
+import { MEDIUM_FILE_BYTES, shareEventLoop, SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { writeChunks, writeNewFile } from '#runtime/files/write-chunks.ts';
 
 import { offsetInPack, packedBytes } from './packed-inputs.ts';
@@ -57,8 +57,11 @@ function throwNamingObject({ sha256 }: Body, cause: unknown): never {
 
 /** Downloads an object into a new file. After a failure the caller removes the file. */
 export async function downloadTo(file: string, body: Body, transfer: Transfer, mode = 0o600): Promise<void> {
-  if (body.size <= SMALL_FILE_BYTES)
-    return writeNewFile(file, objectBytes(body, transfer), mode, body.size).catch((cause: unknown) => throwNamingObject(body, cause));
+  if (body.size <= MEDIUM_FILE_BYTES) {
+    const bytes = objectBytes(body, transfer);
+    const paced = body.size <= SMALL_FILE_BYTES ? bytes : withPageEviction(transfer, bytes, [file]);
+    return writeNewFile(file, paced, mode, body.size).catch((cause: unknown) => throwNamingObject(body, cause));
+  }
   const handle = await open(file, 'wx', mode);
   try {
     await appendObject(body, handle, transfer);
@@ -71,7 +74,7 @@ export async function hashFile(file: string, paced?: Paced): Promise<string> {
   const { size } = statSync(file);
   const hash = createHash('sha256');
   await shareEventLoop();
-  const chunks = size > 0 && size <= SMALL_FILE_BYTES ? [readFileSync(file)] : diskFile(file, size).read(0, size);
+  const chunks = size > 0 && size <= MEDIUM_FILE_BYTES ? [readFileSync(file)] : diskFile(file, size).read(0, size);
   for await (const chunk of throttledDiskWork(paced, chunks, [file])) hash.update(chunk);
   return hash.digest('hex');
 }

@@ -2,8 +2,8 @@ import { existsSync, readdirSync } from 'node:fs';
 import { rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 
-import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
+import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
@@ -16,8 +16,8 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
  * The outputs of agents of version 0.1.0 have no parts.
  */
 
-/** The smallest file that becomes a part. An output that is too small for a chunked upload therefore has no parts. */
-export const MIN_PART_BYTES = MAX_WHOLE_BYTES;
+/** The smallest file that becomes a part. An output that is small enough for a batch therefore has no parts. */
+export const MIN_PART_BYTES = MAX_BATCH_BYTES;
 
 export const partPath = (file: string, offset: number): string => `${file}+${offset}`;
 

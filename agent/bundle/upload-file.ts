@@ -6,11 +6,11 @@ import { isChunkedUpload, MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
-import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { uploadChunks, type UploadRequest, type UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
+import { createSha256 } from '#runtime/files/file-platform.ts';
 import { fileChunks } from '#runtime/files/file-set-disk.ts';
-import { sha256Hex } from '#runtime/identity/digest.ts';
 import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { nodeRequest, type NodeRequestInit } from '#runtime/net/node-request.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
@@ -19,7 +19,7 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { hashFile } from './fetch-object.ts';
 import { DamagedFileError } from './file-snapshot.ts';
-import { openOutput } from './output-parts.ts';
+import { MIN_PART_BYTES, openOutput } from './output-parts.ts';
 import { AddressError, expectOk, OutageError, retryPolicy, type Transfer } from './transfer.ts';
 
 /**
@@ -52,8 +52,13 @@ async function splitIntoChunks(
 /** Hashes a file that will be uploaded. The same pass makes the chunk list of a large one. */
 export async function describeUpload(file: string | ByteFile, paced?: Paced): Promise<ObjectRef> {
   const { size } = typeof file === 'string' ? statSync(file) : file;
-  if (size <= MAX_WHOLE_BYTES)
-    return { sha256: typeof file === 'string' ? await hashFile(file, paced) : sha256Hex(await joinChunks(file.read(0, size))), size };
+  if (size <= MIN_PART_BYTES && typeof file === 'string') return { sha256: await hashFile(file, paced), size };
+  if (size <= MAX_WHOLE_BYTES) {
+    const content = await openOutput(file);
+    const hash = createSha256();
+    for await (const piece of throttledDiskWork(paced, content.read(0, size), content.openedFiles)) hash.update(piece);
+    return { sha256: hash.digest('hex'), size };
+  }
   const { ref, list } = await splitIntoChunks(file, paced);
   evictOldest(lists.set(ref.sha256, list), MAX_CACHED_CHUNK_LISTS);
   return ref;
@@ -101,7 +106,9 @@ async function readBatch(outputs: readonly WaitingOutput[]): Promise<Uint8Array>
     parts.push(batchHead(output));
     for await (const chunk of fileChunks(file, output.size)) parts.push(chunk);
   }
-  return Buffer.concat(parts);
+  const batch = Buffer.concat(parts);
+  for (const part of parts) freeBytes(part);
+  return batch;
 }
 
 async function whileAllowed(transfer: Transfer, run: (transfer: Transfer) => Promise<void>): Promise<void> {

@@ -18,7 +18,7 @@ const AGENT = ['--max-semi-space-size=16', '--heap-growing-percent=100'];
 
 /**
  * For both ends of a link. Socket buffers lie outside V8's heap, and every 32 MiB of them would trigger a full collection, which delays
- * control messages. With these flags, collections of the young generation free them first. The last flag starts one after every 16 MiB of
+ * control messages. With these flags, collections of the young generation free them first, and at once. The last flag starts one after every 16 MiB of
  * buffers instead of 128; it does not change a young generation whose size is given.
  *
  * @param {number} oldSpaceMiB the old generation is not collected below this size, so a process keeps growing until it reaches it
@@ -26,6 +26,7 @@ const AGENT = ['--max-semi-space-size=16', '--heap-growing-percent=100'];
 const linkFlags = (oldSpaceMiB) => [
   '--external-memory-accounted-in-global-limit',
   `--initial-old-space-size=${oldSpaceMiB}`,
+  '--no-concurrent-array-buffer-sweeping',
   '--scavenger-max-new-space-capacity-mb=4',
 ];
 

@@ -8,6 +8,7 @@ import { missingObjects } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { MAX_BATCH_LENGTH, splitBatch } from '#runtime/chunks/object-batch.ts';
 import type { HeldObject } from '#runtime/objects/objects.ts';
 
@@ -28,7 +29,8 @@ export function batchRoutes(serve: Serve, { services, host, diskFull }: GatewayA
     request: FastifyRequest,
     owners: readonly [string, ...string[]],
     admit: (refs: ObjectRef[]) => Promise<void>,
-  ): Promise<HeldObject[]> {
+    onStored?: (object: HeldObject) => Promise<void>,
+  ): Promise<{ objects: number }> {
     const [owner] = owners;
     let own = 0;
     function hold(bytes: number): void {
@@ -39,14 +41,17 @@ export function batchRoutes(serve: Serve, { services, host, diskFull }: GatewayA
       else heldBytes.set(owner, total);
     }
     try {
-      const batch = splitBatch(await readBody(request, MAX_BATCH_LENGTH, hold));
+      const body = await readBody(request, MAX_BATCH_LENGTH, hold);
+      const batch = splitBatch(body);
       const refs = batch.map(({ ref }) => ref);
       await admit(refs);
       // The rows come first, so that a sweep cannot delete the new copies. Only verified and durable bytes get an owner.
       await store.recordObjects(refs, host.clock.wall());
       await objects.putAll(batch);
       await store.grantObjects(owners, refs, host.clock.wall());
-      return batch;
+      for (const object of batch) await onStored?.(object);
+      freeBytes(body);
+      return { objects: batch.length };
     } finally {
       hold(-own);
     }
@@ -62,8 +67,7 @@ export function batchRoutes(serve: Serve, { services, host, diskFull }: GatewayA
     async ({ request, by: { tenant } }) => {
       const full = await diskFull();
       if (full !== null) throw full;
-      const batch = await receive(request, [tenant], (refs) => admitBytes(services, tenant, refs, host.clock.wall()));
-      return { objects: batch.length };
+      return receive(request, [tenant], (refs) => admitBytes(services, tenant, refs, host.clock.wall()));
     },
     DRAINS_REFUSED_BODY,
   );
@@ -75,13 +79,13 @@ export function batchRoutes(serve: Serve, { services, host, diskFull }: GatewayA
       checkUnexpired(grant, host.clock.wall());
       // Unlike new inputs, finished results may use the reserve of the database's disk.
       const { owner } = ownersOf(grant);
-      const batch = await receive(request, [owner, grant.tenant], async (refs) => {
+      async function admit(refs: ObjectRef[]): Promise<void> {
         if (grant.work !== undefined && isDeepStrictEqual(batchRef(refs), grant.object)) return;
         throw new GridError('FORBIDDEN', 'this URL is signed for other objects', { fix: 'Request a new one from the grid.' });
-      });
-      for (const { ref, bytes } of batch)
-        receivedOutputs?.add(owner, ref, { problem: await fileSetProblem(objects, ref, bytes), at: host.clock.wall() });
-      return { objects: batch.length };
+      }
+      return receive(request, [owner, grant.tenant], admit, async ({ ref, bytes }) =>
+        receivedOutputs?.add(owner, ref, { problem: await fileSetProblem(objects, ref, bytes), at: host.clock.wall() }),
+      );
     },
     DRAINS_REFUSED_BODY,
   );

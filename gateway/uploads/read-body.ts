@@ -1,5 +1,8 @@
+import { IncomingMessage } from 'node:http';
+
 import type { FastifyRequest, RouteShorthandOptions } from 'fastify';
 
+import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { GridError } from '#runtime/errors.ts';
 import { decodedBody, ENCODING_HEADER } from '#runtime/net/deflate-blocks.ts';
 
@@ -42,5 +45,7 @@ export async function readBody(request: FastifyRequest, limit: number, onBytes?:
   } finally {
     socket.setTimeout(0);
   }
-  return Buffer.concat(pieces);
+  const body = Buffer.concat(pieces);
+  if (raw instanceof IncomingMessage) for (const piece of pieces) freeBytes(piece);
+  return body;
 }

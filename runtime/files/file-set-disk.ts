@@ -1,7 +1,7 @@
 import { isExecutable } from './executable.ts';
 import { checkReadable, createSha256, lstatSync, open } from './file-platform.ts';
 import { encodeListing, type Entry, type FileEntry, FileSetError } from './file-set.ts';
-import { readSmallFile, shareEventLoop, SMALL_FILE_BYTES } from './small-files.ts';
+import { MEDIUM_FILE_BYTES, readSmallFile, shareEventLoop } from './small-files.ts';
 
 /** Makes file sets from files on disk. Memory use does not depend on the size of the files. */
 
@@ -9,7 +9,7 @@ const CHUNK_BYTES = 1024 * 1024;
 
 /** The first `size` bytes of a regular file, or all of a shorter one. */
 export async function* fileChunks(location: string, size: number): AsyncGenerator<Uint8Array> {
-  if (size <= SMALL_FILE_BYTES) return yield await readSmallFile(location, size);
+  if (size <= MEDIUM_FILE_BYTES) return yield await readSmallFile(location, size);
   const handle = await open(location, 'regular');
   try {
     for (let at = 0; at < size;) {

@@ -5,6 +5,8 @@ import { openSync, yieldToEventLoop } from './file-platform.ts';
  * several times as much as such a call itself.
  */
 export const SMALL_FILE_BYTES = 256 * 1024;
+/** A file up to this size is too, where few are handled at once. */
+export const MEDIUM_FILE_BYTES = 4 * 1024 ** 2;
 const SLICE_MS = 10;
 
 let yieldedAt = 0;

@@ -1,8 +1,7 @@
-import { writeFileSync } from 'node:fs';
+import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 
-import { joinChunks } from '../chunks/fixed-parts.ts';
-import { shareEventLoop, SMALL_FILE_BYTES } from './small-files.ts';
+import { MEDIUM_FILE_BYTES, shareEventLoop } from './small-files.ts';
 
 /** A chunk from a socket has at most 64 KiB, and one write for each takes longer than hashing it. */
 const BATCH_BYTES = 1024 * 1024;
@@ -53,9 +52,17 @@ export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEar
 
 /** `writeChunks` for a file of at most `size` bytes that does not exist yet. After a failure the caller removes it. */
 export async function writeNewFile(path: string, chunks: Chunks, mode = 0o666, size = Infinity): Promise<void> {
-  if (size <= SMALL_FILE_BYTES) {
-    await shareEventLoop();
-    return writeFileSync(path, await joinChunks(chunks), { flag: 'wx', mode });
+  if (size <= MEDIUM_FILE_BYTES) {
+    const descriptor = openSync(path, 'wx', mode);
+    try {
+      for await (const chunk of chunks) {
+        await shareEventLoop();
+        writeFileSync(descriptor, chunk);
+      }
+      return;
+    } finally {
+      closeSync(descriptor);
+    }
   }
   const file = await open(path, 'wx', mode);
   try {

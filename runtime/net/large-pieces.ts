@@ -1,5 +1,7 @@
 import type { Readable } from 'node:stream';
 
+import { freeBytes } from '../chunks/free-bytes.ts';
+
 const PIECE_BYTES = 1024 ** 2;
 
 /**
@@ -8,6 +10,7 @@ const PIECE_BYTES = 1024 ** 2;
  */
 export async function* inLargePieces(stream: Readable): AsyncGenerator<Buffer> {
   const chunks: Buffer[] = [];
+  const isFromSocket = stream instanceof process.getBuiltinModule('node:http').IncomingMessage;
   let size = 0;
   let wake = (): void => {};
   let ending: { readonly error: unknown } | undefined;
@@ -29,6 +32,7 @@ export async function* inLargePieces(stream: Readable): AsyncGenerator<Buffer> {
         continue;
       }
       const piece = (chunks.length === 1 && chunks[0]) || Buffer.concat(chunks, size);
+      if (chunks.length > 1 && isFromSocket) for (const chunk of chunks) freeBytes(chunk);
       chunks.length = size = 0;
       yield piece;
     }
