@@ -106,7 +106,7 @@ function addUserBlock(group: Extract<MessageGroup, { role: 'user' }>, block: Use
 function addAssistantBlock(group: Extract<MessageGroup, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
   if ('ignoredType' in block) {
     ignored.push(`messages[].content[].type=${block.ignoredType}`);
-    group.texts.push(...textsIn(block.sent).map((text) => `\n${text}\n`));
+    for (const text of textsIn(block.sent)) group.texts.push(`\n${text}\n`);
   } else if (block.type === 'text') group.texts.push(block.text);
   else if (block.type === 'thinking') group.thoughts.push(block.thinking || (decodeReasoning(block.signature ?? '') ?? ''));
   else group.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input ?? {}) });

@@ -13,6 +13,7 @@ import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
 import { BadChatRequest, refuse } from './bad-request.ts';
 import { checkFinal, MAX_BYTES } from './final-check.ts';
 import { paramOf } from './schema-errors.ts';
+import { piecesOf } from './unknown-text.ts';
 
 /** Translates the tools and the output format of a chat request, in any dialect, into the contract's fields. */
 
@@ -145,9 +146,21 @@ export function withSchemaInstruction(messages: readonly ChatMessage[], schema: 
   return messages.map((message, at) => (at === firstInput ? { ...message, content: withInstruction(message.content) } : message));
 }
 
+/** A message that was joined from several parts may be too long. It continues in further messages, of which the last makes the calls. */
+function splitIfLong(message: ChatMessage): ChatMessage[] {
+  const { role, content, images } = message;
+  const pieces = piecesOf(content);
+  if (pieces.length <= 1 || images !== undefined) return [message];
+  const own = role === 'assistant' ? pieces.length - 1 : 0;
+  return pieces.map((piece, at) =>
+    at === own ? { ...message, content: piece } : { role: role === 'tool' ? 'user' : role, content: piece },
+  );
+}
+
 /** Validates a translated request against the contract, naming the client's own fields. @throws as `checkFinal` */
 export function checkedChatRequest(request: GenerationRequest, { tools, format }: RequestedOutput): GenerationRequest {
-  return checkFinal(GenerationRequest, request, (path) => {
+  const messages = request.messages?.flatMap(splitIfLong);
+  return checkFinal(GenerationRequest, { ...request, ...(messages && { messages }) }, (path) => {
     const [field, , index, part = ''] = path;
     if (field === 'toolUse') return `${tools[Number(index)]?.param}.${String(part)}`;
     if (field === 'sampling') return path[1] === 'logitBias' ? 'logit_bias' : String(path[1]);

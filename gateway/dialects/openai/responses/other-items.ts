@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { isRecord } from '#contract/json-value.ts';
 import { noteFor } from '#gateway/inference/request/attachments.ts';
-import { textsIn } from '#gateway/inference/request/unknown-text.ts';
+import { piecesOf, textsIn } from '#gateway/inference/request/unknown-text.ts';
 import { unknownFieldFilter } from '#gateway/inference/request/unknown-fields.ts';
 
 import { Effort } from '../schema-thinking.ts';
@@ -15,7 +15,7 @@ import { Tool } from './response-tools.ts';
  */
 
 export interface OtherItem {
-  readonly item?: ConversationItem | undefined;
+  readonly items?: readonly ConversationItem[];
   /** Tools that the model may call besides those of the request. */
   readonly tools?: readonly z.infer<typeof Tool>[];
   /** Replaces the request's reasoning effort. */
@@ -33,13 +33,16 @@ const withoutUnknown = unknownFieldFilter(Tool);
 
 const isCiphertext = (part: unknown): boolean => isRecord(part) && CIPHERTEXT.test(String(part['encrypted_content']));
 
+const messagesOf = (role: 'system' | 'developer' | 'user' | 'assistant', texts: readonly string[]): ConversationItem[] =>
+  piecesOf(texts.join('\n')).map((content) => ({ role, content }));
+
 function agentMessage({ author, content }: Sent): OtherItem {
   const parts = [content].flat();
   const texts = parts.flatMap((part) =>
     isCiphertext(part) ? noteFor('An encrypted text') : textsIn(isRecord(part) ? [part, part['encrypted_content']] : part),
   );
   const heading = `[A message from ${textsIn(author)[0] ?? 'another agent'}:]`;
-  return { item: { role: 'user', content: [heading, ...texts].join('\n') }, isUnderstood: !parts.some(isCiphertext) };
+  return { items: messagesOf('user', [heading, ...texts]), isUnderstood: !parts.some(isCiphertext) };
 }
 
 function listedTools({ tools: given }: Sent): OtherItem {
@@ -53,10 +56,13 @@ export function readOtherItem(sent: Sent): OtherItem {
   if (type === 'agent_message') return agentMessage(sent);
   if (type === 'additional_tools' || type === 'tool_search_output') return listedTools(sent);
   if ((type === 'context_compaction' || type === 'compaction_summary') && typeof summary === 'string')
-    return { item: { type: 'compaction', encrypted_content: summary }, isUnderstood: !isCiphertext(sent) };
+    return { items: [{ type: 'compaction', encrypted_content: summary }], isUnderstood: !isCiphertext(sent) };
   const update = type === 'configuration_update' ? Update.safeParse(sent).data : undefined;
   if (update !== undefined) return { effort: update.reasoning.effort, isUnderstood: true };
-  const content = textsIn(sent).join('\n');
-  const from = role === 'system' || role === 'developer' || role === 'assistant' ? role : 'user';
-  return { item: content === '' ? undefined : { role: from, content }, isUnderstood: false };
+  const texts = textsIn(sent);
+  if (role === 'system' || role === 'developer' || role === 'user' || role === 'assistant')
+    return { items: messagesOf(role, texts), isUnderstood: false };
+  // Without a heading, the model would take a tool's output for an instruction of the user.
+  const heading = `[Not from the user, but from a tool or the client (${textsIn(type)[0]}):]`;
+  return { items: texts.length === 0 ? [] : messagesOf('user', [heading, ...texts]), isUnderstood: false };
 }

@@ -2,9 +2,11 @@ import { z } from 'zod';
 
 import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
 import { Text, JsonSchema, optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 
 import { InputGrammar } from '../custom-tools.ts';
 import { Mode, SkippedTool } from '../schema-tools.ts';
+import { type ChatRequest, parseChatRequest } from '../schema.ts';
 import { qualified } from './tool-namespaces.ts';
 
 /** The tools of a Responses request, and their translation into those of a chat request. */
@@ -75,11 +77,42 @@ function chatToolOf(tool: z.infer<typeof Callable>): object {
 }
 
 /** @param added the tools of input items. Of several with one name, the request's own counts, and otherwise the last */
-export function chatToolsOf(tools: readonly z.infer<typeof Tool>[], added: readonly z.infer<typeof Tool>[]): PlacedTool[] {
+export function chatToolsOf(
+  tools: readonly z.infer<typeof Tool>[],
+  added: readonly z.infer<typeof Tool>[],
+): Record<'own' | 'added', PlacedTool[]> {
   const own = placed(tools, 'tools');
   const others = new Map(placed(added, 'input[].tools').map((tool) => [tool.name, tool]));
   for (const { name } of own) others.delete(name);
-  return [...own, ...others.values()];
+  return { own, added: [...others.values()] };
+}
+
+/** Each check compiles a grammar, so only this many tools are checked one by one. */
+const MAX_CHECKED_TOOLS = 1_000;
+
+function isUsable({ tool }: PlacedTool): boolean {
+  const body = { model: 'm', messages: [{ role: 'user', content: '' }], tools: [tool] };
+  return ifPossible(() => parseChatRequest(body, () => 0)) !== undefined;
+}
+
+/**
+ * The tools of input items belong to the history, so they cause no refusal. Those that are invalid are left out, and all of them if they
+ * are too large together.
+ */
+export function withUsableTools(
+  own: readonly PlacedTool[],
+  added: readonly PlacedTool[],
+  parse: (tools: readonly PlacedTool[]) => ChatRequest,
+): { chat: ChatRequest; tools: readonly PlacedTool[] } {
+  for (const choose of added.length === 0 ? [] : [() => added, () => added.slice(-MAX_CHECKED_TOOLS).filter(isUsable)]) {
+    const tools = [...own, ...choose()];
+    try {
+      return { chat: parse(tools), tools };
+    } catch (error) {
+      if (!(error instanceof GridError) || (error.code !== 'TOO_LARGE' && !/^tools\b/.test(error.path ?? ''))) throw error;
+    }
+  }
+  return { chat: parse(own), tools: own };
 }
 
 /** The model sees the description of a namespace once, with its first tool. */

@@ -24,7 +24,7 @@ import { Content, type ConversationItem, Item } from './conversation-items.ts';
 import { type KeptExchange, NOTHING_KEPT, type Referable } from './kept-responses.ts';
 import { type OtherItem, readOtherItem } from './other-items.ts';
 import type { ResponseForm } from './response-objects.ts';
-import { Choice, chatChoiceOf, chatToolsOf, type PlacedTool, Tool } from './response-tools.ts';
+import { Choice, chatChoiceOf, chatToolsOf, type PlacedTool, Tool, withUsableTools } from './response-tools.ts';
 import { qualified } from './tool-namespaces.ts';
 
 /**
@@ -233,8 +233,8 @@ function ignoredIn({ input, include, truncation }: Body): string[] {
 function itemsOf({ input }: Body, kept: Referable): readonly ConversationItem[] {
   if (typeof input === 'string') return [{ role: 'user', content: input }];
   let referred = 0;
-  return input.flatMap((item, at): ConversationItem | [] => {
-    if ('ignoredType' in item) return readOtherItem(item.sent).item ?? [];
+  return input.flatMap((item, at): ConversationItem | readonly ConversationItem[] => {
+    if ('ignoredType' in item) return readOtherItem(item.sent).items ?? [];
     if (item.type !== 'item_reference') return item;
     const known = kept.item(item.id, `input[${at}].id`);
     // A short reference may expand to a megabyte, and may be repeated thousands of times.
@@ -253,7 +253,7 @@ export function parseResponsesRequest(
 ): ResponsesRequest {
   const { data, ignored } = parseBody(body);
   const others = typeof data.input === 'string' ? [] : data.input.flatMap((item) => ('sent' in item ? readOtherItem(item.sent) : []));
-  const tools = chatToolsOf(
+  const { own, added } = chatToolsOf(
     data.tools ?? [],
     others.flatMap((other) => other.tools ?? []),
   );
@@ -262,7 +262,10 @@ export function parseResponsesRequest(
   const isKept = kept.isKept && data.store !== false;
   try {
     const conversation = [...(before?.items ?? []), ...items];
-    const chat = parseChatRequest(chatBodyOf(data, conversation, tools, others), randomSeed, images);
+    const { chat, tools } = withUsableTools(own, added, (offered) =>
+      parseChatRequest(chatBodyOf(data, conversation, offered, others), randomSeed, images),
+    );
+    if (tools.length < own.length + added.length) ignored.push('input[].tools');
     return {
       chat,
       conversation,
@@ -277,7 +280,7 @@ export function parseResponsesRequest(
     if (!(error instanceof BadChatRequest)) throw error;
     const param = NAMES.reduce((at, [found, name]) => at.replace(found, name), error.path ?? '').replace(
       /^tools\[(\d+)\]/,
-      (place, at: string) => tools[Number(at)]?.place ?? place,
+      (place, at: string) => own[Number(at)]?.place ?? place,
     );
     throw new BadChatRequest(error.openAiCode, param, error.message.replaceAll(`'${error.path}'`, `'${param}'`));
   }
