@@ -1,7 +1,7 @@
 import { ServedError } from '#agent/inference/http-engine/http-client.ts';
-import type { ServedBackend } from '#agent/inference/http-engine/served-engine.ts';
+import { type PingedServer, tolerateSilence } from '#agent/inference/http-engine/long-silence.ts';
+import type { Completion, ServedBackend } from '#agent/inference/http-engine/served-engine.ts';
 import { Turns } from '#agent/inference/http-engine/turns.ts';
-import type { Clock } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
@@ -15,10 +15,9 @@ const FATAL = 'it has stopped the model’s server twice, and is not sent again 
 /** What a machine remembers about requests, by a hash of each, from one replica to the next. */
 export type CrashRecords = Map<string, { readonly verdict: 'suspect' | 'fatal'; readonly until: number }>;
 
-interface CrashGuardArgs {
+interface CrashGuardArgs extends Pick<PingedServer, 'host' | 'ping'> {
   /** Identifies the server's definition. */
   readonly server: string;
-  readonly clock: Clock;
   readonly records: CrashRecords;
   /** Called after a request has failed. It calls `serverFailed` if the server is gone. */
   readonly checkServer: () => Promise<void>;
@@ -27,9 +26,9 @@ interface CrashGuardArgs {
 /**
  * Finds the request that stops a server, so that it fails alone.
  *
- *   unknown ──the server stops before its first output──▶ suspect: its next try runs alone
+ *   unknown ──the server stops before its first output──▶ suspect: its next try runs alone until its first output
  *   suspect ──it succeeds──▶ unknown
- *   suspect ──the server stops again──▶ fatal: it is refused
+ *   suspect ──the server stops again while it runs alone──▶ fatal: it is refused
  */
 export class CrashGuard {
   readonly #args: CrashGuardArgs;
@@ -50,38 +49,44 @@ export class CrashGuard {
   guard({ complete, compute }: Pick<ServedBackend, 'complete' | 'compute'>): Pick<ServedBackend, 'complete' | 'compute'> {
     return {
       complete: (completion) => {
-        const { tenant, request, signal } = completion;
-        let hasOutput = false;
-        const take = (): Promise<void> => {
-          hasOutput = true;
-          return completion.take();
-        };
+        const { tenant, request } = completion;
         // A client's next try gets another seed.
         const asked = [tenant, { ...request, sampling: { ...request.sampling, seed: 0 } }];
-        return this.#run(
-          asked,
-          signal,
-          () => complete({ ...completion, take }),
-          () => hasOutput,
-        );
+        return this.#run(asked, completion, (onOutput) => {
+          const take = (): Promise<void> => {
+            onOutput();
+            return completion.take();
+          };
+          return complete({ ...completion, take });
+        });
       },
-      compute: (work) => this.#run(work.task, work.signal, () => compute(work)),
+      compute: (work) => this.#run(work.task, work, () => compute(work)),
     };
   }
 
-  async #run<T>(asked: unknown, signal: AbortSignal, send: () => Promise<T>, hasOutput = (): boolean => false): Promise<T> {
-    const { server, clock, records, checkServer } = this.#args;
+  async #run<T>(asked: unknown, work: Pick<Completion, 'signal' | 'onProgress'>, send: (onOutput: () => void) => Promise<T>): Promise<T> {
+    const { server, host, ping, records, checkServer } = this.#args;
+    const { clock } = host;
+    const { signal } = work;
     const keyOf = (): string => sha256Hex(Buffer.from(JSON.stringify([server, asked])));
     const known = records.size === 0 ? undefined : records.get(keyOf());
     const verdict = known !== undefined && known.until > clock.now() ? known.verdict : undefined;
     if (verdict === 'fatal') throw new ServedError('PROMPT', FATAL);
-    using _turn = await this.#turns.take(verdict === 'suspect' ? ALL : 1, signal);
+    // The requests ahead have their own deadlines, so this wait has none.
+    using turn = await tolerateSilence({ host, ping, queueMovedAt: () => clock.now() }, work, () =>
+      this.#turns.take(verdict === 'suspect' ? ALL : 1, signal),
+    );
+    let hasOutput = false;
+    const onOutput = (): void => {
+      hasOutput = true;
+      turn.reduceTo(1);
+    };
     // The request has not reached this server, so it has lost no engine.
     if (this.#hasFailed) throw new ServedError('NOT_READY', 'its server has stopped');
     const { promise, reject } = Promise.withResolvers<never>();
     this.#running.add(reject);
     try {
-      const result = await Promise.race([send(), promise]);
+      const result = await Promise.race([send(onOutput), promise]);
       if (known !== undefined && !signal.aborted) records.delete(keyOf());
       return result;
     } catch (error) {
@@ -89,10 +94,9 @@ export class CrashGuard {
         await Promise.race([checkServer(), promise.catch(() => {})]);
       if (this.#failure === undefined) throw error;
       // Of many replies that were under way, none is likely to be the cause, and their next tries should not have to take turns.
-      if (!hasOutput() || this.#failure.requests === 1) {
-        records.set(keyOf(), { verdict: verdict === 'suspect' ? 'fatal' : 'suspect', until: clock.now() + REMEMBERED_MS });
-        evictOldest(records, MAX_RECORDS);
-      }
+      if (hasOutput && this.#failure.requests > 1) throw new ServedError('HOST_LOST', this.#failure.reason);
+      records.set(keyOf(), { verdict: verdict === 'suspect' ? 'fatal' : 'suspect', until: clock.now() + REMEMBERED_MS });
+      evictOldest(records, MAX_RECORDS);
       throw verdict === 'suspect' ? new ServedError('PROMPT', FATAL) : new ServedError('HOST_LOST', this.#failure.reason);
     } finally {
       this.#running.delete(reject);

@@ -55,7 +55,8 @@ export class SandboxServer {
     this.#args = args;
     const { order, host, offers } = args;
     const records = offers?.crashes ?? new Map();
-    this.#crashGuard = new CrashGuard({ server: order.sha256, clock: host.clock, records, checkServer: () => this.#check() });
+    const ping = async (signal: AbortSignal): Promise<unknown> => this.#root && checkHealth(this.#root, signal);
+    this.#crashGuard = new CrashGuard({ server: order.sha256, host, ping, records, checkServer: () => this.#check() });
   }
 
   started(process: RunningProcess): void {

@@ -1,3 +1,8 @@
+export interface Turn extends Disposable {
+  /** Frees all of the turn but this size. */
+  reduceTo(size: number): void;
+}
+
 /** Lets requests run together while their sizes fit a capacity. The others wait, and start in the order of their arrival. */
 export class Turns {
   readonly #capacity: number;
@@ -9,9 +14,9 @@ export class Turns {
   }
 
   /** A request that exceeds the capacity runs alone. @throws the reason of `signal` */
-  async take(wanted: number, signal: AbortSignal): Promise<Disposable> {
+  async take(wanted: number, signal: AbortSignal): Promise<Turn> {
     signal.throwIfAborted();
-    const size = Math.min(wanted, this.#capacity);
+    let size = Math.min(wanted, this.#capacity);
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const leave = (): void => {
       this.#waiting.splice(this.#waiting.indexOf(entry), 1);
@@ -27,7 +32,12 @@ export class Turns {
     this.#waiting.push(entry);
     this.#advance();
     await promise;
-    return { [Symbol.dispose]: () => this.#advance(size) };
+    const reduceTo = (kept: number): void => {
+      const freed = Math.max(0, size - kept);
+      size -= freed;
+      this.#advance(freed);
+    };
+    return { reduceTo, [Symbol.dispose]: () => reduceTo(0) };
   }
 
   #advance(freed = 0): void {
