@@ -81,6 +81,8 @@ export class ServerReplicas {
   /** The machines on which a start has failed. It is emptied when no other one can run the server, and at `#avoidsUntil`. */
   readonly #avoided = new Set<string>();
   #avoidsUntil = 0;
+  /** Jobs from before this time may avoid machines that are to be tried again. */
+  #retriesAllAt = -Infinity;
   /** After crashes, no replica starts before this time unless a request or an admin wants it. */
   #keepsLoadedAt = 0;
   #crashes = 0;
@@ -183,7 +185,7 @@ export class ServerReplicas {
     this.#failure = undefined;
     this.#failures = 0;
     this.#keepsLoadedAt = 0;
-    this.#avoided.clear();
+    this.#retryAllMachines();
     this.#knowsFailures = true;
   }
 
@@ -202,7 +204,7 @@ export class ServerReplicas {
   /** Call it every second. It reads the store only while a job is not a ready replica of this pool. */
   tick(): void {
     this.#args.replicas.releaseIdle();
-    if (this.#now >= this.#avoidsUntil) this.#avoided.clear();
+    if (this.#avoided.size > 0 && this.#now >= this.#avoidsUntil) this.#retryAllMachines();
     const ready = this.#readyHere;
     // Another coordinator may start a failed server successfully.
     this.#isStale ||= this.#failure !== undefined && ++this.#ticks % 10 === 0;
@@ -275,6 +277,11 @@ export class ServerReplicas {
     );
   }
 
+  #retryAllMachines(): void {
+    this.#avoided.clear();
+    this.#retriesAllAt = this.#now;
+  }
+
   #becameReady(job: string): void {
     if (this.#readyAt.has(job)) return;
     this.#readyAt.set(job, this.#now);
@@ -316,11 +323,11 @@ export class ServerReplicas {
 
   #isWanted({ claimant, scope }: Wish): boolean {
     const { queues, replicas } = this.#args;
-    if (scope === undefined) return claimant === 'job' || this.#isBelowMinimum;
+    if (scope === undefined) return claimant === 'job' || (this.#isBelowMinimum && this.#now >= this.#keepsLoadedAt);
     return queues.items.some((request) => claimant === 'batch' || !replicas.hasAssignable(replicas.excludedFor(request)));
   }
 
-  /** The store does not say whether a failed server had been ready, so the first failure counts as a crash. */
+  /** The store does not say which failed jobs had been ready. If the server has ever been, they count as crashes, which hold back no request. */
   async #readFailures(jobs: ServerJobs): Promise<void> {
     const { server } = this.#args;
     const failed = await jobs.lastFailed(server);
@@ -329,8 +336,12 @@ export class ServerReplicas {
     const stable = failed.findIndex(({ submittedAt, finishedAt }) => (finishedAt ?? 0) - submittedAt >= stableMs);
     const failure = last && (await jobs.failureOf(last.id));
     if (failure !== undefined && !this.#knowsFailures) {
-      this.#failures = stable < 0 ? failed.length : stable + 1;
-      this.#failure = { ...failure, retryAt: (last?.finishedAt ?? 0) + pauseMs(this.#failures - 1) };
+      const count = stable < 0 ? failed.length : stable + 1;
+      const failedAt = last?.finishedAt ?? 0;
+      if (this.#wasReady) this.#crashes = count;
+      else this.#failures = count;
+      this.#keepsLoadedAt = failedAt + pauseMs(count - 1);
+      this.#failure = { ...failure, retryAt: this.#wasReady ? failedAt : this.#keepsLoadedAt };
     }
     this.#knowsFailures = true;
   }
@@ -349,9 +360,13 @@ export class ServerReplicas {
     for (const id of this.#readyElsewhere) this.#becameReady(id);
     const isNeeded = queues.size + (everywhere?.queued ?? 0) > 0 || this.#isBelowMinimum;
     for (const job of this.#coming) {
-      const hasNoOther = job.hasNoMachine === true && job.phase === 'waiting' && job.purpose.avoided !== undefined;
+      const { avoided, limits: _limits, ...wish } = job.purpose;
+      const isAvoiding = job.phase === 'waiting' && avoided !== undefined;
+      const hasNoOther = isAvoiding && job.hasNoMachine === true;
+      const isOutdated = isAvoiding && job.submittedAt < this.#retriesAllAt;
       if (hasNoOther) this.#avoided.clear();
-      if (hasNoOther || this.#isObsolete(job, isNeeded)) this.#endsAt.set(job.id, 0);
+      if (isOutdated) this.#wish ??= wish;
+      if (hasNoOther || isOutdated || this.#isObsolete(job, isNeeded)) this.#endsAt.set(job.id, 0);
     }
   }
 

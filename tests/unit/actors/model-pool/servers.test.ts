@@ -18,30 +18,33 @@ const server = {
 /** A pool whose jobs all meet one fate. */
 function poolOf(
   { system, host }: Stage,
-  fate: 'fails' | 'finds no machine',
+  fate: 'fails' | 'finds no machine' | 'fails once, then waits',
   keepLoaded = false,
   failed: object[] = [],
   machines: string[] = [],
+  traits?: object,
 ) {
   let device: string | undefined;
   const open = new Map<string, OpenJob>();
   const starts: number[] = [];
+  const cancelled = new Set<string>();
   const jobs = {
     async submit(id: string, _server: unknown, purpose: OpenJob['purpose']) {
       device = machines.find((each) => !purpose.avoided?.includes(each));
       starts.push(Math.round(host.clock.now() / 60_000));
-      if (fate !== 'fails') open.set(id, { id, sha256, purpose, submittedAt: host.clock.wall(), phase: 'waiting' });
+      if (fate === 'finds no machine' || (fate !== 'fails' && starts.length > 1))
+        open.set(id, { id, sha256, purpose, submittedAt: host.clock.wall(), phase: 'waiting' });
     },
-    cancel: async (id: string) => open.delete(id),
+    cancel: async (id: string) => open.delete(id) && cancelled.add(id),
     open: async () => [...open.values()],
-    waitOf: async () => ({ reason: 'no GPU', hasNoMachine: true }),
+    waitOf: async () => ({ reason: 'no GPU', hasNoMachine: fate === 'finds no machine' }),
     lastFailed: async () => failed,
-    failureOf: async (job: string) => (fate === 'fails' ? { job, device, reason: 'exit code 1', log: '' } : undefined),
+    failureOf: async (job: string) => (cancelled.has(job) ? undefined : { job, device, reason: 'exit code 1', log: '' }),
   };
   const args = {
     services: { store: createMemoryStore(), log: logRecord() },
     model: { name: 'm', sha256, size: 1, contextSize: 64 },
-    known: () => ({ stored: null, offers: [], server, settings: { ...DEFAULT_SETTINGS, keepLoaded } }),
+    known: () => ({ stored: null, offers: [], server: { ...server, traits }, settings: { ...DEFAULT_SETTINGS, keepLoaded } }),
     serving: new Map(),
     serverJobs: () => jobs,
     allModels: () => ({ find: async () => null, machines: async () => machines.map((each) => ({ device: each })) }),
@@ -104,4 +107,29 @@ it('tries each machine once before it pauses', () =>
     const { starts } = poolOf(stage, 'fails', true, [], ['a', 'b', 'c']);
     await stage.host.advance(240_000);
     expect(starts).toEqual([0, 0, 0, 1, 1, 1, 3, 3, 3]);
+  }));
+
+it.each(['an admin’s load', 'an hour'])('a waiting job stops avoiding a machine after %s', (cause) =>
+  withSystem(async (stage) => {
+    const { pool, open } = poolOf(stage, 'fails once, then waits', true, [], ['a', 'b']);
+    const avoided = () => [...open.values()].map(({ purpose }) => purpose.avoided);
+    await stage.host.advance(10_000);
+    expect(avoided()).toEqual([['a']]);
+    if (cause === 'an hour') await stage.host.advance(3_600_000);
+    else void pool.load({}, ASK);
+    await stage.host.advance(5_000);
+    expect(avoided()).toEqual([undefined]);
+  }),
+);
+
+it('stored crashes delay only the start of a server that is kept loaded', () =>
+  withSystem(async (stage) => {
+    const now = stage.host.clock.wall();
+    const failed = ['third', 'second', 'first'].map((id) => ({ id, submittedAt: now, finishedAt: now }));
+    const { starts, pool } = poolOf(stage, 'fails', true, failed, [], { contextSize: 64, images: false });
+    await stage.host.advance(5_000);
+    // Requests are refused until `retryAt`.
+    expect((await pool.report(undefined, ASK)).server?.failure?.retryAt).toBe(now);
+    await stage.host.advance(200_000);
+    expect(starts).toEqual([2, 3]);
   }));
