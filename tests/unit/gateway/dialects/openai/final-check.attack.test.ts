@@ -10,6 +10,7 @@ import { parseCompletionRequest } from '#gateway/dialects/openai/schema-others.t
 import { parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-search.ts';
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import { png } from '#tests/support/png.ts';
 
 /** A request that violates the contract ends the session of every agent that gets it, so the gateway must refuse it first. */
 
@@ -40,12 +41,13 @@ function refused(parse: () => unknown): { status: number; param: string | null; 
 
 describe('a request that no agent could read', () => {
   const text = 'x'.repeat(600_000);
-  const parts = [{ type: 'text', text }, { type: 'text', text }]; // prettier-ignore
+  const image = { type: 'image_url', image_url: `data:image/png;base64,${png([0, 0, 0]).toString('base64')}` };
+  const parts = [{ type: 'text', text }, image, { type: 'text', text }]; // prettier-ignore
   const format = (schema: object) => ({ type: 'json_schema', json_schema: { name: 's', schema } });
   const tool = (parameters: object) => [{ type: 'function', function: { name: 'f', parameters } }];
 
   it.each<[string, () => unknown, string, RegExp]>([
-    ['parts that are too long together', () => parseChatRequest({ ...hi, messages: [{ role: 'user', content: parts }] }, seed), 'messages[0].content', /1,000,000 characters/],
+    ['parts around an image that are too long together', () => parseChatRequest({ ...hi, messages: [{ role: 'user', content: parts }] }, seed), 'messages[0].content', /1,000,000 characters/],
     ['a wide schema', () => parseChatRequest({ ...hi, response_format: format(wide(12_000)) }, seed), 'response_format.json_schema.schema', /characters/],
     ['a tool with a wide schema', () => parseChatRequest({ ...hi, tools: tool({ type: 'object', properties: { a: wide(12_000) } }) }, seed), 'tools[0].function.parameters', /200,000 characters/],
     ['a grammar above the size limit', () => parseChatRequest({ ...hi, tools: [0, 1, 2, 3].map((i) => ({ type: 'function', function: { name: `f${i}`, strict: true, parameters: { type: 'object', properties: { [`a${i}`]: wide(5_500 - i) } } } })) }, seed), 'tools', /500,000 characters/],
