@@ -303,6 +303,7 @@ export class ModelCatalog {
         needsBytes: _needsBytes,
         layers: _layers,
         largeBatches: _batches,
+        takesPrefill: _takesPrefill,
         images,
         kind,
         keepsSpaces: withSpaces,
@@ -363,6 +364,11 @@ export class ModelCatalog {
     return stored !== null && (whole.length === 0 || settings.split !== undefined) ? available : whole;
   }
 
+  #takesPrefill(model: ModelRow): boolean | undefined {
+    const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
+    return offered.length === 0 ? undefined : offered.every(({ takesPrefill }) => takesPrefill);
+  }
+
   #foundOf(entry: Entry): FoundModel {
     const { ref, model, createdAt, stored: row, kind, offering, trial, server } = entry;
     const hosts = this.#hostsOf(entry);
@@ -374,6 +380,7 @@ export class ModelCatalog {
       keepsSpaces: keepsSpaces(entry),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
+      takesPrefill: model.size === UPSTREAM_SIZE ? this.#takesPrefill(model) : undefined,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),

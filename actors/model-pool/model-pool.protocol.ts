@@ -326,6 +326,7 @@ export interface OfferedModel extends ModelRow {
   readonly kind?: ModelKind | undefined;
   readonly keepsSpaces?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
+  readonly takesPrefill?: true | undefined;
 }
 
 /** The devices that lack a feature, and the number of those that have it and may hold a model. */
@@ -351,6 +352,8 @@ export interface FoundModel {
   readonly keepsSpaces?: boolean | undefined;
   /** The context in `model` is only a default; see `knownContext`. */
   readonly isContextAssumed?: true | undefined;
+  /** Whether all of its servers are known to continue a last message of the assistant. Undefined while none offers the model. */
+  readonly takesPrefill?: boolean | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;
   /** The architecture of a stored file. */

@@ -74,7 +74,8 @@ export const modelsRouterActor = defineActor({
       const createdAt = Math.min(...same.map((one) => one.createdAt));
       // Only the coordinator of a server's device learns its context and kind at once.
       const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
-      const traits = { model, isContextAssumed, kind: same.find((one) => one.kind)?.kind };
+      const takesPrefill = [false, true].find((value) => same.some((one) => one.takesPrefill === value));
+      const traits = { model, isContextAssumed, takesPrefill, kind: same.find((one) => one.kind)?.kind };
       return { ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt };
     }
 

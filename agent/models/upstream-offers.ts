@@ -10,7 +10,8 @@ import type { OfferedUpstream } from './offered-model.ts';
 export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUpstream, 'name' | 'engine'> {
   const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages, modelKind: kind } = traits;
   const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
-  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages, ...observed };
+  const prefill = traits.kind !== 'other' && { takesPrefill: true as const };
+  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages, ...observed, ...prefill };
 }
 
 /** The models that this machine reaches over HTTP now. */

@@ -136,6 +136,8 @@ async function accept<Parsed extends WholeCompletion>(
   if (images.length > 0 && quorum > 1)
     throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
+  const hasPrefill = requests.some(({ messages }) => messages?.at(-1)?.role === 'assistant');
+  if (hasPrefill && found.model.size === UPSTREAM_SIZE && found.takesPrefill !== true) ignored.unshift('unverified=prefill');
   const choices = requests.length * n;
   const receipts = receiptIds(context, call, choices);
   const headers = {

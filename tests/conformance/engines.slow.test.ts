@@ -15,6 +15,7 @@ interface Reply {
   /** The whole response. */
   readonly json: string;
   readonly promptTokens: number;
+  readonly ignored: string | null;
   readonly body: Readonly<Record<string, unknown>>;
 }
 
@@ -63,7 +64,8 @@ async function send(model: `${Engine}-${Model}`, route: string, fields: object):
   const json = await response.text();
   const counts = json.matchAll(/"(?:prompt_tokens|input_tokens|cache_read_input_tokens|prompt_eval_count)":(\d+)/g);
   const promptTokens = [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
-  return { status: response.status, json, promptTokens, body: JSON.parse(json) as Reply['body'] };
+  const ignored = response.headers.get('x-corpgrid-ignored');
+  return { status: response.status, json, promptTokens, ignored, body: JSON.parse(json) as Reply['body'] };
 }
 
 /** Sends a request to the engine, and expects that it reads as much as the built-in one. Returns both replies. */
@@ -111,6 +113,12 @@ describe('the engines', () => {
         temperature: 0,
         max_tokens: 1,
       });
+    });
+
+    it('says so if it may not continue a message of the assistant', async () => {
+      const messages = [user('Go.'), { role: 'assistant', content: 'Well,' }];
+      const { status, ignored } = await send(`${engine}-chat`, '/v1/messages', limited(messages, 1));
+      expect([status, ignored]).toEqual([200, engine === 'python' ? 'unverified=prefill' : null]);
     });
 
     it('reads the task of a sub-agent of Codex', async () => {

@@ -10,6 +10,7 @@ import type { Completion, CompletionEnd, ServedBackend } from '../http-engine/se
 import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
 import { StallWatch } from '../http-engine/stall-watch.ts';
 import { createTokenBatcher } from '../token-batcher.ts';
+import { hiddenTemplate, type TemplateSource } from './hidden-template.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { SharedContext } from './shared-context.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
@@ -29,23 +30,38 @@ interface Server extends PingedServer, Pick<UpstreamModel, 'model'> {
   readonly onStall: (reason: string) => void;
 }
 
+/** A request for one token, whose output nobody reads. */
+function probeOf({ host }: Server, input: Partial<GenerationRequest>, signal: AbortSignal): Omit<Completion, 'options'> {
+  const request = { ...input, sampling: { maxTokens: 1, temperature: 1, topP: 1, seed: 0, stop: [] }, givenFields: [] };
+  return { request, signal, batcher: createTokenBatcher(host, () => {}), take: () => Promise.resolve(), onProgress() {}, onPrompt() {} };
+}
+
+function templateSource(server: Server, { kind, template }: UpstreamTraits): TemplateSource {
+  if (template !== undefined) return () => Promise.resolve(template);
+  if (kind === 'ollama') return hiddenTemplate(undefined);
+  return hiddenTemplate(
+    async (input, signal) => (await completeByUpstream({ ...server, kind }, probeOf(server, input, signal))).promptTokens,
+  );
+}
+
 /** Call `cancelProbe` when the engine ends. */
 export function upstreamRequests(
   server: Server,
   traits: UpstreamTraits,
 ): Omit<ServedBackend, 'open' | 'close'> & Pick<StallWatch, 'cancelProbe'> {
   const watch = new StallWatch(server.host, server.onStall);
+  const templateFor = templateSource(server, traits);
   return {
     pid: undefined,
-    complete: completer(server, traits, watch),
-    compute: computer(server, traits, watch),
+    complete: completer(server, traits, watch, templateFor),
+    compute: computer(server, traits, watch, templateFor),
     cancelProbe: () => watch.cancelProbe(),
   };
 }
 
-function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): ServedBackend['complete'] {
+function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, templateFor: TemplateSource): ServedBackend['complete'] {
   const { host, http, model } = server;
-  const { kind, canReason, efforts, contextSize, template } = traits;
+  const { kind, canReason, efforts, contextSize } = traits;
   const root = { host, http: server.root, model, kind };
   const infill = new UpstreamInfill({ ...root, http }, root);
   const context = new SharedContext(root, traits);
@@ -66,9 +82,7 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): S
 
   const probeFor = ({ request, options }: Completion) => {
     const input = request.messages === undefined ? { prompt: 'Hi' } : { messages: [{ role: 'user' as const, content: 'Hi' }] };
-    const small: GenerationRequest = { ...input, sampling: { maxTokens: 1, temperature: 1, topP: 1, seed: 0, stop: [] }, givenFields: [] };
-    const unheard = { batcher: createTokenBatcher(host, () => {}), take: () => Promise.resolve(), onProgress() {}, onPrompt() {} };
-    return (signal: AbortSignal) => send({ ...unheard, request: small, options, signal });
+    return (signal: AbortSignal) => send({ ...probeOf(server, input, signal), options });
   };
 
   return async (completion) => {
@@ -81,6 +95,7 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): S
     async function complete(watched: Completion): Promise<CompletionEnd> {
       const sendForm = (request: GenerationRequest): Promise<CompletionEnd> =>
         context.run({ ...watched, request }, () => sendWithinContext({ ...watched, request }));
+      const template = await templateFor(watched.request, watched.signal);
       return inAcceptedForm(await infill.prepare(watched.request, watched.signal), template, sendForm, () => !hasBegun);
     }
     // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
@@ -94,16 +109,22 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch): S
   };
 }
 
-function computer(server: Server, { kind, template, modelKind, isCausal }: UpstreamTraits, watch: StallWatch): ServedBackend['compute'] {
+function computer(
+  server: Server,
+  { kind, modelKind, isCausal }: UpstreamTraits,
+  watch: StallWatch,
+  templateFor: TemplateSource,
+): ServedBackend['compute'] {
   const { host, http, model } = server;
   const root = { host, http: server.root, model, kind };
   const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
   const send = (work: ServedTask): Promise<number> => computeByHttp(http, { model, prefix: '', scoreOf }, work);
 
-  function tokenize(work: ServedTask): Promise<number> {
+  async function tokenize(work: ServedTask): Promise<number> {
     const { task } = work;
     if (kind === 'ollama' || kind === 'other') return send(work);
     if (task.kind !== 'tokenize-prompt') return tokenizeByUpstream(root, work);
+    const template = await templateFor(task.request, work.signal);
     return inAcceptedForm(task.request, template, (request) => tokenizeByUpstream(root, { ...work, task: { ...task, request } }));
   }
 

@@ -63,7 +63,11 @@ function missingCall(hasOutput: boolean): ServedError {
 }
 
 /** `cachedTokens` of the result is the server's own count. @throws ServedError */
-export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
+export async function relayCompletion(
+  host: Pick<Host, 'scheduler'>,
+  chunks: ChunkStream,
+  completion: Omit<Completion, 'options'>,
+): Promise<CompletionEnd> {
   const { request, batcher, take, onProgress, signal } = completion;
   const calls = new UpstreamCalls(request.toolUse);
   const { logprobs: alternatives } = request.sampling;
@@ -127,7 +131,7 @@ export interface UpstreamModel extends Pick<UpstreamTraits, 'efforts'> {
 /** One completion through OpenAI's paths. @throws ServedError */
 export async function completeByUpstream(
   { host, http, model, kind = 'other', efforts }: UpstreamModel,
-  completion: Completion,
+  completion: Omit<Completion, 'options'>,
 ): Promise<CompletionEnd> {
   const asked = withDocumentsAsText(completion.request);
   refuseUnsupported(asked, kind);

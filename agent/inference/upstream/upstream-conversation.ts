@@ -6,22 +6,13 @@ import { withFlatSchema } from '../chat/template-fallbacks.ts';
 import { serverMessages } from '../chat/template-messages.ts';
 import type { ServerTemplate } from '../chat/template-traits.ts';
 import { ServedError } from '../http-engine/http-client.ts';
+import type { KnownTemplate } from './hidden-template.ts';
 import { withDocumentsAsText } from './upstream-request.ts';
 
 /** Repairs a conversation for a server's chat template, in the steps that `ModelChat.prompt` takes for the agent's own engines. */
 
-/** For a server that does not reveal its template. That may drop a later system message without an error. */
-const USUAL_TEMPLATE: ServerTemplate = {
-  calls: undefined,
-  showsTools: true,
-  showsCalls: true,
-  showsResults: true,
-  showsSystem: true,
-  showsLaterSystem: false,
-};
-
 /** The forms of a request, from the closest to the one that most templates take. */
-function* formsOf(asked: GenerationRequest, template: ServerTemplate | undefined): Generator<GenerationRequest> {
+function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<GenerationRequest> {
   const request = withDocumentsAsText(asked);
   const { messages, toolUse, plainResults } = request;
   if (messages === undefined) return yield request;
@@ -30,10 +21,10 @@ function* formsOf(asked: GenerationRequest, template: ServerTemplate | undefined
     ...request,
     messages: serverMessages({ messages, tools, plainResults }, traits, alternates),
   });
-  yield formOf(template ?? USUAL_TEMPLATE, false);
-  const alternating = formOf(template ?? USUAL_TEMPLATE, true);
+  yield formOf(template, false);
+  const alternating = formOf(template, true);
   yield alternating;
-  if (template === undefined) yield formOf({ ...USUAL_TEMPLATE, showsSystem: false }, true);
+  if (template.isHidden === true) yield formOf({ ...template, showsSystem: false }, true);
   // The server builds its grammar from the schemas that it gets, so a strict tool keeps its own.
   if (toolUse !== undefined)
     yield { ...alternating, toolUse: { ...toolUse, tools: toolUse.tools.map((tool) => (tool.strict ? tool : withFlatSchema(tool))) } };
@@ -47,7 +38,7 @@ function* formsOf(asked: GenerationRequest, template: ServerTemplate | undefined
  */
 export async function inAcceptedForm<T>(
   request: GenerationRequest,
-  template: ServerTemplate | undefined,
+  template: KnownTemplate,
   send: (form: GenerationRequest) => Promise<T>,
   mayRepeat: () => boolean = () => true,
 ): Promise<T> {
@@ -55,7 +46,7 @@ export async function inAcceptedForm<T>(
   let refusal: unknown;
   // `transformers serve` reports the refusal of its template as an internal error, without a reason.
   const isUnexplained = (error: unknown): boolean =>
-    error instanceof ServedError && error.status === 500 && error.code === 'UPSTREAM' && template === undefined;
+    error instanceof ServedError && error.status === 500 && error.code === 'UPSTREAM' && template.isHidden === true;
   let doubtful: GenerationRequest | undefined;
   const checkRefusal = (error: unknown): void => {
     const mayBeRefusal = (error instanceof ServedError && error.code === 'PROMPT') || isUnexplained(error);

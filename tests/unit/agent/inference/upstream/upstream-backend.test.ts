@@ -153,3 +153,18 @@ it('one internal error of a server does not change the conversation', async () =
   const [first, second] = bodies(CHAT);
   expect(second).toEqual(first);
 });
+
+it.each([
+  ['drops them', (body: Body) => JSON.stringify(body['messages']).length, true, 3],
+  ['shows them', (body: Body) => JSON.stringify(body).length, false, 2],
+  ['has a constant length', () => 9, false, 3],
+  ['has no known length', () => 0, false, 1],
+])('tools are written into the messages if a hidden template needs that (it %s)', async (_title, lengthOf, isWritten, probes) => {
+  const reply = (body: Body): Reply =>
+    events([{ choices: [{ delta: { content: 'ok' }, finish_reason: 'stop' }], usage: { prompt_tokens: lengthOf(body) } }]);
+  const { ask, bodies } = await serverOf({ kind: 'vllm' }, { [CHAT]: by(reply) });
+  const toolUse = { tools: [{ name: 'weather', parameters: '{}' }], choice: 'auto' as const, parallel: true };
+  for (const fields of [{}, { toolUse }, { toolUse }]) expect(await ask({ messages: [...HI], ...fields })).toBe('stop');
+  expect(JSON.stringify(bodies(CHAT).at(-1)?.['messages']).includes('weather')).toBe(isWritten);
+  expect(bodies(CHAT)).toHaveLength(3 + probes);
+});
