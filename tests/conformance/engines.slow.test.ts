@@ -215,8 +215,8 @@ describe('the engines', () => {
     });
   });
 
-  it('requests that do not fit the shared context of a served llama-server together take turns', async () => {
-    const ask = (letter: string) => send('llama-coder', COMPLETIONS.path, limited([user(letter.repeat(0.3 * CONTEXT))], 400));
+  it.each(WITH_GGUF)('%s: requests that do not fit the shared context of a llama-server together take turns', async (engine) => {
+    const ask = (letter: string) => send(`${engine}-coder`, COMPLETIONS.path, limited([user(letter.repeat(0.3 * CONTEXT))], 400));
     for (const { status, json } of await Promise.all(['x', 'y', 'z'].map(ask))) expect(status, json).toBe(200);
   });
 });

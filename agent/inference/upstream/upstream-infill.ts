@@ -59,7 +59,7 @@ export class UpstreamInfill {
   }
 }
 
-function undefinedIfUnsupported(error: unknown): undefined {
+export function undefinedIfUnsupported(error: unknown): undefined {
   if (error instanceof ServedError && error.code === 'UNSUPPORTED') return undefined;
   throw error;
 }

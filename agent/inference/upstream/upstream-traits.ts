@@ -20,7 +20,7 @@ export interface UpstreamTraits {
   readonly modelKind?: ServerModelKind | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;
-  /** The server's slots are known to share one context. */
+  /** Whether the server's slots share one context, if its command is known. */
   readonly sharesContext?: boolean | undefined;
 }
 
