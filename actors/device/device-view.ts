@@ -83,18 +83,21 @@ export function sleepOf({ state, sleep }: DeviceRow): Pick<DeviceSummary, 'sleep
   return { sleep: sleep.tries ? 'waking' : 'asleep', ...(sleep.bar && { whyNotWoken: sleep.bar }) };
 }
 
-/** Whether a summary would show different telemetry. Free disk space changes all the time, and only a full disk is shown. */
+/** Whether a summary would show different telemetry. Free disk space changes all the time, and only a full disk is announced. */
 export function showsOtherVitals(row: DeviceRow, a: Vitals, b: Vitals): boolean {
   // The session's `running` would cap `suspended`, and falls with each displaced attempt.
   const shown = (vitals: Vitals): string =>
-    JSON.stringify([deviceSummary(row, { ...ABSENT, running: Infinity, vitals }), vitals.displaced?.length]);
+    JSON.stringify([
+      deviceSummary(row, { ...ABSENT, running: Infinity, vitals: { ...vitals, diskRoomBytes: 0 } }),
+      vitals.displaced?.length,
+    ]);
   return shown(a) !== shown(b);
 }
 
 /** A device as the API shows it. Unknown values are null, never 0. */
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const capabilities = row.capabilities;
-  const { owner, power, celsius, paused, outsideHours } = session.vitals;
+  const { owner, power, celsius, paused, outsideHours, diskRoomBytes } = session.vitals;
   const bar = modelBarOf(session.vitals);
   // Displaced attempts hold no slot, so they are not part of `running`.
   const inSlots = (session.vitals.suspended?.length ?? 0) - (session.vitals.displaced?.length ?? 0);
@@ -126,6 +129,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(row.retired && { retired: true }),
     ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
+    ...(diskRoomBytes !== undefined && { diskRoomBytes }),
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
     ...(isMeteredOut(session.vitals) && { metered: true }),
     ...(bar && { whyNoModels: MODEL_BARS[bar] }),

@@ -282,6 +282,8 @@ export const DeviceSummary = z.strictObject({
   outsideHours: Pause.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
+  /** What the files of jobs may take on its disk if its caches are emptied; absent if unknown. A change causes no event. */
+  diskRoomBytes: z.number().optional(),
   /** The latest jobs of the last 24 hours in which it failed what other devices completed. Events omit it. */
   faults: z.array(DeviceFault).optional(),
   /** The device takes no new work, because its network is metered. */

@@ -5,14 +5,18 @@ import { gib } from '#contract/gib.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 
-/** Warns if the disk limits of all machines that could run a model server are below the size of its files. */
+/** Warns if no machine that could run a model server has room for its files, on its disk and within its limit. */
 export function diskWarnings(spec: JobSpec, devices: readonly DeviceSummary[]): string[] {
   const { shared, own } = inputSizesOf(spec);
   const gpuCount = spec.resources?.gpu?.count ?? 0;
-  const limits = devices
+  const machines = devices
     .filter(({ state, os, gpus }) => state === 'present' && os === 'linux' && gpus.length >= gpuCount)
-    .map((device) => ceilingsOf(device.limits).diskMiB * MIB);
-  if (limits.length === 0 || limits.some((bytes) => bytes >= shared + own)) return [];
-  const problem = `the server’s files need ${gib(shared + own)}, and no connected machine may use more than ${gib(Math.max(...limits))} of disk`;
-  return [`${problem}. Raise --disk with \`corpgrid agent set\` or \`corpgrid pools set\`, and leave room for its environment`];
+    .map(({ limits, diskRoomBytes: room = Infinity }) => ({ limit: ceilingsOf(limits).diskMiB * MIB, room }));
+  const most = Math.max(...machines.map(({ limit, room }) => Math.min(limit, room)));
+  if (machines.length === 0 || most >= shared + own) return [];
+  const problem = `the server’s files need ${gib(shared + own)}, and no connected machine may use more than ${gib(most)} of disk`;
+  const fix = machines.some(({ room }) => room >= shared + own)
+    ? 'Raise --disk with `corpgrid agent set` or `corpgrid pools set`'
+    : 'Free some space, or give an agent a larger disk with --state';
+  return [`${problem}. ${fix}, and leave room for its environment`];
 }

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
+import { diskWarnings } from '#sdk/client/server-room.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 
@@ -114,4 +115,12 @@ it('warns of files that exceed the disk limit of every machine', async () => {
   const args = ['models', 'serve', 'large', '--port', '8000', '--no-workdir', '--input', 'weights', '--', 'true'];
   const { stderr } = await runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey }, grid.folder);
   expect(stderr).toMatch(/warning: the server’s files need .*Raise --disk/);
+});
+
+it('warns of files that exceed the free space of every machine', async () => {
+  const { limits: _limits, ...device } = await grid.client.device(first.device);
+  const warningsFor = (size: number) =>
+    diskWarnings({ inputs: { weights: { sha256: 'a'.repeat(64), size } }, shards: { count: 1 } } as never, [device]);
+  const { diskRoomBytes: room = 0 } = device;
+  expect([warningsFor(room), warningsFor(room + 1)]).toEqual([[], [expect.stringContaining('Free some space')]]);
 });
