@@ -164,7 +164,7 @@ async function accept<Parsed extends WholeCompletion>(
     completion,
     choices,
     headers,
-    formatError: (error) => dialect.formatError(error, call.requestId),
+    formatError: (error) => ({ ...dialect.formatError(error, call.requestId), cause: error }),
     start(sink, resumeState) {
       const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState, downgraded };
       const startPlain = completion.dropsOldMessages === true && givenFields ? startShortenedReply : startReply;

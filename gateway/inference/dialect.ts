@@ -40,6 +40,8 @@ export interface RequestDefaults {
 export interface HttpReply {
   readonly status: number;
   readonly body: object;
+  /** The error that the body reports. */
+  readonly cause?: unknown;
 }
 
 /** A parsed request, with the renderers for its response. */

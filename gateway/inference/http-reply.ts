@@ -1,5 +1,7 @@
 import type { FastifyReply } from 'fastify';
 
+import { Refusal } from '#runtime/actor/errors.ts';
+
 import { whenClosed } from '../http/requests.ts';
 import { RateLimited } from './admission.ts';
 import type { HttpReply } from './dialect.ts';
@@ -46,11 +48,12 @@ export function retryHeaders(error: unknown, status: number): Record<string, str
       ...(limit === 'budget' && { 'x-should-retry': 'false' }),
     };
   }
-  return status === 429 || status === 503 || status === 529 ? { 'retry-after': '1' } : {};
+  const { retryAfterMs = 1_000 } = Refusal.is(error) ? error : {};
+  return status === 429 || status === 503 || status === 529 ? { 'retry-after': String(Math.ceil(retryAfterMs / 1_000)) } : {};
 }
 
-export async function sendError(reply: FastifyReply, { status, body }: HttpReply): Promise<FastifyReply> {
-  return reply.code(status).headers(retryHeaders(null, status)).send(body);
+export async function sendError(reply: FastifyReply, { status, body, cause }: HttpReply): Promise<FastifyReply> {
+  return reply.code(status).headers(retryHeaders(cause, status)).send(body);
 }
 
 /** Writes the headers and bypasses Fastify from then on: its reply pipeline costs as much as producing a short response. */
@@ -65,7 +68,7 @@ export async function sendWhole(reply: FastifyReply, whole: Whole): Promise<Fast
   whenClosed(reply.raw, () => {
     if (!reply.raw.writableFinished) whole.cancel();
   });
-  const { status, body, device } = await whole.over;
+  const { status, body, cause, device } = await whole.over;
   if (reply.raw.destroyed) return reply.hijack();
   if (status === 200) {
     const text = JSON.stringify(body);
@@ -81,6 +84,6 @@ export async function sendWhole(reply: FastifyReply, whole: Whole): Promise<Fast
   if (device !== undefined) void reply.header('x-corpgrid-device', device);
   return reply
     .code(status)
-    .headers({ ...whole.headers, ...retryHeaders(null, status) })
+    .headers({ ...whole.headers, ...retryHeaders(cause, status) })
     .send(body);
 }

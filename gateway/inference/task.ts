@@ -82,7 +82,7 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
     headers,
     cancel: () => void ref.cancel(),
     over: promise.then((end) => ({
-      ...('error' in end ? task.formatError(end.error) : task.render(end.promptTokens)),
+      ...('error' in end ? { ...task.formatError(end.error), cause: end.error } : task.render(end.promptTokens)),
       ...(device === undefined ? {} : { device }),
     })),
   };

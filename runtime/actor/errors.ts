@@ -13,6 +13,8 @@ export interface RefusalDetail {
   readonly path?: string;
   /** What to do about it, one sentence. */
   readonly fix?: string;
+  /** A retry before this time has passed would be refused too. */
+  readonly retryAfterMs?: number;
   readonly cause?: unknown;
 }
 
@@ -22,6 +24,7 @@ export class Refusal extends Error {
   readonly code: string;
   readonly path: string | undefined;
   readonly fix: string | undefined;
+  declare readonly retryAfterMs?: number;
   /** Realm-safe mark: worker threads and duplicated modules have their own class objects. */
   readonly [REFUSAL] = true;
 
@@ -30,6 +33,7 @@ export class Refusal extends Error {
     this.code = code;
     this.path = detail.path;
     this.fix = detail.fix;
+    if (detail.retryAfterMs !== undefined) this.retryAfterMs = detail.retryAfterMs;
   }
 
   static is(value: unknown): value is Refusal {

@@ -76,8 +76,12 @@ function mapFields(object: object, change: (value: unknown) => unknown): object 
   return after;
 }
 
-function detailOf({ path, fix }: Refusal): RefusalDetail {
-  return { ...(path === undefined ? {} : { path }), ...(fix === undefined ? {} : { fix }) };
+function detailOf({ path, fix, retryAfterMs }: Refusal): RefusalDetail {
+  return {
+    ...(path === undefined ? {} : { path }),
+    ...(fix === undefined ? {} : { fix }),
+    ...(retryAfterMs === undefined ? {} : { retryAfterMs }),
+  };
 }
 
 function refusalOf({ code, message, detail }: { code: string; message: string; detail: RefusalDetail }): Refusal {

@@ -234,7 +234,10 @@ export class ServerReplicas {
     const fix = hasFailed
       ? `try again in ${seconds} s; \`corpgrid models\` shows an admin the end of its log`
       : 'try again; `corpgrid models` shows an admin what it waits for';
-    return new GridError(hasFailed ? 'MODEL_FAILED' : 'UNREACHABLE', `${refusal}: ${why}`, { fix });
+    return new GridError(hasFailed ? 'MODEL_FAILED' : 'UNREACHABLE', `${refusal}: ${why}`, {
+      fix,
+      ...(hasFailed && { retryAfterMs: seconds * 1_000 }),
+    });
   }
 
   get #now(): number {

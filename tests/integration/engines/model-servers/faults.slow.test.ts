@@ -108,6 +108,16 @@ it('avoids a machine that cannot start a server, and pauses when no other is lef
   await second.stop();
 });
 
+it.each([
+  ['/v1/chat/completions', { messages: [{ role: 'user', content: 'hi' }] }],
+  ['/v1/messages', { messages: [{ role: 'user', content: 'hi' }], max_tokens: 1, stream: true }],
+  ['/v1/embeddings', { input: 'hi' }],
+])('tells a client of %s when the pause of a failed server ends', async (route, fields) => {
+  const headers = { authorization: `Bearer ${grid.adminKey}`, 'content-type': 'application/json' };
+  const response = await fetch(grid.url + route, { method: 'POST', headers, body: JSON.stringify({ model: 'picky', ...fields }) });
+  expect(await response.text()).toContain(`try again in ${response.headers.get('retry-after')} s`);
+});
+
 it('warns of files that exceed the disk limit of every machine', async () => {
   expect(await grid.corpgrid('agent', 'set', '--disk', '2M', '--state', path.join(grid.folder, 'first'))).toMatchObject({ code: 0 });
   await expect.poll(async () => JSON.stringify(await grid.client.devices()), POLL).toContain('"diskMiB":2');
