@@ -35,7 +35,7 @@ export class Availability {
   get updateProgress(): UpdateProgress | undefined {
     const { progress } = this.update;
     const { attempts, status } = this.#parts;
-    const count = attempts.held.working;
+    const count = attempts.held.shards;
     const suspended = status.condition.vitals.suspended?.length;
     if (progress?.state === 'downloading' && status.condition.vitals.updateWaits) return { ...progress, reason: 'its user has paused it' };
     if (progress?.state !== 'draining' || count === 0) return progress;

@@ -252,7 +252,7 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
 function summaryOf({ status, attempts, inference, peers, availability }: Session): DeviceSummary {
   const { generations, models, stages } = inference;
   return deviceSummary(status.row, {
-    running: Math.min(Math.max(0, attempts.held.working - (status.condition.vitals.displaced?.length ?? 0)), status.slots),
+    running: Math.min(Math.max(0, attempts.held.shards - (status.condition.vitals.displaced?.length ?? 0)), status.slots),
     completions: generations.size,
     tooHot: status.condition.tooHot,
     load: status.load,

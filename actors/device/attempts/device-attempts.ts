@@ -92,7 +92,7 @@ export class DeviceAttempts {
     });
   }
 
-  get held(): Pick<HeldAttempts, 'size' | 'working' | 'fences' | 'all' | 'get'> {
+  get held(): Pick<HeldAttempts, 'size' | 'shards' | 'fences' | 'all' | 'get'> {
     return this.#held;
   }
 

@@ -1,4 +1,5 @@
 import type { FromAgent, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import { isServerJob } from '#contract/jobs/private-job.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
@@ -57,6 +58,7 @@ export class HeldAttempts {
   #voted = 0;
   /** The attempts that upload outside their slots. */
   readonly #uploading = new Set<HeldAttempt>();
+  readonly #servers = new Map<string, HeldAttempt>();
 
   /** @param before the fences that the agent held when it connected */
   constructor(before: readonly Fence[]) {
@@ -70,6 +72,11 @@ export class HeldAttempts {
   /** The number of attempts that have not voted. */
   get working(): number {
     return this.#held.size - this.#voted;
+  }
+
+  /** Of those, the ones that are no model servers, which take no slot. */
+  get shards(): number {
+    return this.working - [...this.#servers.values()].filter(({ voted }) => voted !== true).length;
   }
 
   get fences(): string[] {
@@ -90,6 +97,7 @@ export class HeldAttempts {
 
   add(attempt: HeldAttempt): void {
     this.#held.set(fenceText(attempt.fence), attempt);
+    if (isServerJob(attempt.job)) this.#servers.set(fenceText(attempt.fence), attempt);
   }
 
   /** Removes and returns the attempts with these fences. Unknown fences are skipped. */
@@ -99,6 +107,7 @@ export class HeldAttempts {
       const attempt = this.#held.get(key);
       this.#held.delete(key);
       this.#unanswered.delete(key);
+      this.#servers.delete(key);
       if (attempt?.voted === true) this.#voted -= 1;
       if (attempt !== undefined) this.#uploading.delete(attempt);
       return attempt ?? [];

@@ -38,6 +38,10 @@ it('warns if the first of several models answers, and lets the admin choose', as
   expect(await model.ask('hi')).toBe('adapter 1');
 });
 
+it('does not count a server among the shards of its device', async () => {
+  expect([(await model.report())?.state, (await grid.client.device(first.device)).running]).toEqual(['ready', 0]);
+});
+
 it('lists no context or kind that nobody has reported or set', async () => {
   const listed = () => grid.client.get('/v1/models/m');
   expect(await listed()).toMatchObject({ context_length: null, kind: null });
