@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { diskWarnings } from '#sdk/client/server-room.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
@@ -134,7 +135,9 @@ it('warns of files that exceed the disk limit of every machine', async () => {
 it('warns of files that exceed the free space of every machine', async () => {
   const { limits: _limits, ...device } = await grid.client.device(first.device);
   const warningsFor = (size: number) =>
-    diskWarnings({ inputs: { weights: { sha256: 'a'.repeat(64), size } }, shards: { count: 1 } } as never, [device]);
+    diskWarnings(JobSpec.parse({ version: 1, name: 'm', run: ['serve'], stdin: { sha256: 'a'.repeat(64), size }, shards: { count: 1 } }), [
+      device,
+    ]);
   const { diskRoomBytes: room = 0 } = device;
   expect([warningsFor(room), warningsFor(room + 1)]).toEqual([[], [expect.stringContaining('Free some space')]]);
 });
