@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtemp, rename } from 'node:fs/promises';
+import { cp, mkdtemp, rename } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect } from 'vitest';
@@ -40,7 +40,7 @@ const STRICT = `{%- set ns = namespace(last='assistant') -%}
 {%- endfor -%}
 {%- if add_generation_prompt -%}{{ '<|im_start|>assistant\\n' }}{%- endif -%}`;
 
-/** With the options that llama-server needs for each. The Python server has only `chat`. */
+/** With the options that llama-server needs for each. The Python server has only `chat`, and `plain`, whose template drops tools. */
 const MODELS = {
   chat: [],
   gemma: [],
@@ -69,6 +69,9 @@ async function writeModels(folder: string): Promise<void> {
   writeJson(source, 'tokenizer_config.json', { eos_token: '<|im_end|>', bos_token: null, chat_template: STRICT });
   const workFolder = await mkdtemp(path.join(folder, 'converted-'));
   await rename(await modelConverter.convert({ source, workFolder }, { signal: new AbortController().signal, onStep() {} }), file('chat'));
+  await cp(source, path.join(folder, 'plain'), { recursive: true });
+  const plain = STRICT.replace('if tools', 'if false');
+  writeJson(path.join(folder, 'plain'), 'tokenizer_config.json', { eos_token: '<|im_end|>', bos_token: null, chat_template: plain });
   const call = '<tool_call>\n{"name": "f", "arguments": {}}\n</tool_call>';
   writeScriptedLlama(file('gemma'), { template: chatTemplates().get('google-gemma-2-2b-it') ?? '', reply: call });
   writeScriptedLlama(file('thinker'), { template: chatTemplates().get('Qwen3.5-4B') ?? '', reply: 'Let me count' });
@@ -106,12 +109,12 @@ export async function startEngineGrid(): Promise<{ grid: Grid; upstreamUrls: Rec
       const context = options.length > 0 ? [] : ['--context', String(CONTEXT)];
       await corpgrid('models', 'pull', path.join(folder, `${model}.gguf`), '--name', `builtin-${model}`, '--no-trial', ...context);
     }
-    const command = `${transformers.bin}/python ${transformers.bin}/transformers serve chat --port 8000 --device cpu --dtype float32`.split(
-      ' ',
-    );
-    await servedModel(grid, 'python-chat').serve(folder, '--input', 'chat', '--mount', 'python', '--', ...command);
+    for (const model of ['chat', 'plain']) {
+      const command = `${transformers.bin}/python ${transformers.bin}/transformers serve ${model} --port 8000 --device cpu --dtype float32`;
+      await servedModel(grid, `python-${model}`).serve(folder, '--input', model, '--mount', 'python', '--', ...command.split(' '));
+    }
     await grid.startAgent('all', { slots: 2, threads: 1, dedicated: true, more });
-    await waitUntil('all models are listed', async () => (await grid.client.models()).length === 3 * servers.length + 1);
+    await waitUntil('all models are listed', async () => (await grid.client.models()).length === 3 * servers.length + 2);
     for (const model of ['llama-chat', 'python-chat']) await corpgrid('models', 'load', model, '--wait');
     return { grid, upstreamUrls, end };
   } catch (error) {

@@ -57,7 +57,7 @@ const WITH_GGUF = OTHERS.filter((engine) => engine !== 'python');
 
 let engines: Awaited<ReturnType<typeof startEngineGrid>>;
 
-async function send(model: `${Engine}-${Model}`, route: string, fields: object): Promise<Reply> {
+async function send(model: `${Engine}-${Model}` | 'python-plain', route: string, fields: object): Promise<Reply> {
   const { url, adminKey } = engines.grid;
   const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' };
   const response = await fetch(url + route, { method: 'POST', headers, body: JSON.stringify({ ...fields, model }) });
@@ -133,6 +133,13 @@ describe('the engines', () => {
       expect(status, json).toBe(isRefused ? 400 : 200);
       if (isRefused) expect(json).toContain('repetition penalty');
     });
+  });
+
+  it('python reads the tools although its template drops them', async () => {
+    const ask = (text: string) =>
+      send('python-plain', COMPLETIONS.path, { ...limited([user('Go.')], 1), tools: [CHAT.tool('f', text, {})] });
+    const [short, long] = [await ask('a'), await ask(TEXT)];
+    expect(long.promptTokens - short.promptTokens, long.json).toBeGreaterThan(TOLERANCE);
   });
 
   it('python refuses a suffix, embeddings and reranking for good', async () => {

@@ -1,7 +1,10 @@
-import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import type { ServerTemplate } from '../chat/template-traits.ts';
 import { ServedError } from '../http-engine/http-client.ts';
+import type { UpstreamModel } from './upstream-chat.ts';
+import { Usage } from './upstream-infill.ts';
+import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** What is assumed of a template that its server does not reveal. It may drop a later system message without an error. */
 const USUAL: KnownTemplate = {
@@ -16,34 +19,33 @@ const USUAL: KnownTemplate = {
 const WITHOUT_TOOLS: KnownTemplate = { ...USUAL, showsTools: false, showsCalls: false, showsResults: false };
 
 const TEXT = 'Counts the words of a text, and returns their number.';
-const PARAMETERS = '{"type":"object","properties":{"text":{"type":"string"}},"required":["text"]}';
-const TOOL_USE: ToolUse = { tools: [{ name: 'count', description: TEXT, parameters: PARAMETERS }], choice: 'auto', parallel: true };
+const PARAMETERS = { type: 'object', properties: { text: { type: 'string' } }, required: ['text'] };
+const TOOLS = [{ type: 'function', function: { name: 'count', description: TEXT, parameters: PARAMETERS } }];
 
 export type KnownTemplate = ServerTemplate & { readonly isHidden?: true };
 export type TemplateSource = (request: GenerationRequest, signal: AbortSignal) => Promise<KnownTemplate>;
-type CountPrompt = (request: Pick<GenerationRequest, 'messages' | 'toolUse'>, signal: AbortSignal) => Promise<number>;
 
 /**
- * A server accepts tools even if its template drops them. Before the first request that needs them, the lengths of three prompts show
- * whether it does.
- *
- * @param count sends a request for one token, and returns the server's count of its prompt. Undefined: the server refuses such tools itself
+ * A server accepts tools even if its template drops them; only Ollama refuses them. If the template is hidden, the lengths of three prompts
+ * show whether it does, before the first request that needs tools. They are not streamed, because some servers count no tokens of a stream.
  */
-export function hiddenTemplate(count: CountPrompt | undefined): TemplateSource {
-  let observed: KnownTemplate | undefined;
+export function templateSource({ http, model }: UpstreamModel, { kind, template }: UpstreamTraits): TemplateSource {
+  let known: KnownTemplate | undefined = template ?? (kind === 'ollama' ? USUAL : undefined);
   return async ({ messages = [], toolUse }, signal) => {
-    const hasTools = toolUse !== undefined || messages.some(({ role }) => role === 'tool');
-    if (observed !== undefined || count === undefined || !hasTools) return observed ?? USUAL;
-    const lengthOf = (content: string, fields = {}): Promise<number> => count({ messages: [{ role: 'user', content }], ...fields }, signal);
+    if (known !== undefined || (toolUse === undefined && messages.every(({ role }) => role !== 'tool'))) return known ?? USUAL;
+    async function lengthOf(content: string, tools?: object[]): Promise<number> {
+      const body = { model, messages: [{ role: 'user', content }], tools, max_tokens: 1 };
+      return (await http.post('/chat/completions', body, Usage, signal)).usage?.prompt_tokens ?? 0;
+    }
     try {
       const plain = await lengthOf('Hi');
-      const isDropped = plain > 0 && (await lengthOf('Hi', { toolUse: TOOL_USE })) === plain;
+      const isDropped = plain > 0 && (await lengthOf('Hi', TOOLS)) === plain;
       // Some servers report a constant.
-      observed = isDropped && (await lengthOf(`Hi. ${TEXT}`)) > plain ? WITHOUT_TOOLS : USUAL;
+      known = isDropped && (await lengthOf(`Hi. ${TEXT}`)) > plain ? WITHOUT_TOOLS : USUAL;
     } catch (error) {
       // After any other failure, the request itself gets the server's answer.
       if (signal.aborted || !(error instanceof ServedError) || error.code === 'BUSY' || (error.status ?? 0) > 501) throw error;
     }
-    return observed ?? USUAL;
+    return known ?? USUAL;
   };
 }

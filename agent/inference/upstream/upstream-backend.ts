@@ -10,7 +10,7 @@ import type { Completion, CompletionEnd, ServedBackend } from '../http-engine/se
 import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
 import { StallWatch } from '../http-engine/stall-watch.ts';
 import { createTokenBatcher } from '../token-batcher.ts';
-import { hiddenTemplate, type TemplateSource } from './hidden-template.ts';
+import { templateSource, type TemplateSource } from './hidden-template.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { SharedContext } from './shared-context.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
@@ -28,20 +28,6 @@ interface Server extends PingedServer, Pick<UpstreamModel, 'model'> {
   readonly root: HttpClient;
   /** The server has requests and produces nothing. */
   readonly onStall: (reason: string) => void;
-}
-
-/** A request for one token, whose output nobody reads. */
-function probeOf({ host }: Server, input: Partial<GenerationRequest>, signal: AbortSignal): Omit<Completion, 'options'> {
-  const request = { ...input, sampling: { maxTokens: 1, temperature: 1, topP: 1, seed: 0, stop: [] }, givenFields: [] };
-  return { request, signal, batcher: createTokenBatcher(host, () => {}), take: () => Promise.resolve(), onProgress() {}, onPrompt() {} };
-}
-
-function templateSource(server: Server, { kind, template }: UpstreamTraits): TemplateSource {
-  if (template !== undefined) return () => Promise.resolve(template);
-  if (kind === 'ollama') return hiddenTemplate(undefined);
-  return hiddenTemplate(
-    async (input, signal) => (await completeByUpstream({ ...server, kind }, probeOf(server, input, signal))).promptTokens,
-  );
 }
 
 /** Call `cancelProbe` when the engine ends. */
@@ -82,7 +68,9 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
 
   const probeFor = ({ request, options }: Completion) => {
     const input = request.messages === undefined ? { prompt: 'Hi' } : { messages: [{ role: 'user' as const, content: 'Hi' }] };
-    return (signal: AbortSignal) => send({ ...probeOf(server, input, signal), options });
+    const small: GenerationRequest = { ...input, sampling: { maxTokens: 1, temperature: 1, topP: 1, seed: 0, stop: [] }, givenFields: [] };
+    const unheard = { batcher: createTokenBatcher(host, () => {}), take: () => Promise.resolve(), onProgress() {}, onPrompt() {} };
+    return (signal: AbortSignal) => send({ ...unheard, request: small, options, signal });
   };
 
   return async (completion) => {

@@ -63,11 +63,7 @@ function missingCall(hasOutput: boolean): ServedError {
 }
 
 /** `cachedTokens` of the result is the server's own count. @throws ServedError */
-export async function relayCompletion(
-  host: Pick<Host, 'scheduler'>,
-  chunks: ChunkStream,
-  completion: Omit<Completion, 'options'>,
-): Promise<CompletionEnd> {
+export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
   const { request, batcher, take, onProgress, signal } = completion;
   const calls = new UpstreamCalls(request.toolUse);
   const { logprobs: alternatives } = request.sampling;
@@ -131,7 +127,7 @@ export interface UpstreamModel extends Pick<UpstreamTraits, 'efforts'> {
 /** One completion through OpenAI's paths. @throws ServedError */
 export async function completeByUpstream(
   { host, http, model, kind = 'other', efforts }: UpstreamModel,
-  completion: Omit<Completion, 'options'>,
+  completion: Completion,
 ): Promise<CompletionEnd> {
   const asked = withDocumentsAsText(completion.request);
   refuseUnsupported(asked, kind);

@@ -7,7 +7,7 @@ import { infillTokens, namedInfillMarks, type ReadTokens } from '../llama-server
 import type { UpstreamModel } from './upstream-chat.ts';
 import { tokenReader } from './upstream-tokens.ts';
 
-const Usage = z.object({ usage: z.object({ prompt_tokens: z.number() }).nullish() });
+export const Usage = z.object({ usage: z.object({ prompt_tokens: z.number() }).nullish() });
 const Infilled = z.object({ prompt: z.string() });
 const BEFORE = 'cgxbefore';
 const AFTER = 'cgxafter';

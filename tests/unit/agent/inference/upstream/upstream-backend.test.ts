@@ -160,8 +160,7 @@ it.each([
   ['has a constant length', () => 9, false, 3],
   ['has no known length', () => 0, false, 1],
 ])('tools are written into the messages if a hidden template needs that (it %s)', async (_title, lengthOf, isWritten, probes) => {
-  const reply = (body: Body): Reply =>
-    events([{ choices: [{ delta: { content: 'ok' }, finish_reason: 'stop' }], usage: { prompt_tokens: lengthOf(body) } }]);
+  const reply = (body: Body): Reply => (body['stream'] ? DONE : json({ usage: { prompt_tokens: lengthOf(body) } }));
   const { ask, bodies } = await serverOf({ kind: 'vllm' }, { [CHAT]: by(reply) });
   const toolUse = { tools: [{ name: 'weather', parameters: '{}' }], choice: 'auto' as const, parallel: true };
   for (const fields of [{}, { toolUse }, { toolUse }]) expect(await ask({ messages: [...HI], ...fields })).toBe('stop');
