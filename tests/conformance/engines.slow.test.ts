@@ -15,6 +15,7 @@ interface Reply {
   /** The whole response. */
   readonly json: string;
   readonly promptTokens: number;
+  readonly ignored: string | null;
   readonly body: Readonly<Record<string, unknown>>;
 }
 
@@ -56,14 +57,15 @@ const WITH_GGUF = OTHERS.filter((engine) => engine !== 'python');
 
 let engines: Awaited<ReturnType<typeof startEngineGrid>>;
 
-async function send(model: `${Engine}-${Model}`, route: string, fields: object): Promise<Reply> {
+async function send(model: `${Engine}-${Model}` | 'python-plain', route: string, fields: object): Promise<Reply> {
   const { url, adminKey } = engines.grid;
   const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' };
   const response = await fetch(url + route, { method: 'POST', headers, body: JSON.stringify({ ...fields, model }) });
   const json = await response.text();
   const counts = json.matchAll(/"(?:prompt_tokens|input_tokens|cache_read_input_tokens|prompt_eval_count)":(\d+)/g);
   const promptTokens = [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
-  return { status: response.status, json, promptTokens, body: JSON.parse(json) as Reply['body'] };
+  const ignored = response.headers.get('x-corpgrid-ignored');
+  return { status: response.status, json, promptTokens, ignored, body: JSON.parse(json) as Reply['body'] };
 }
 
 /** Sends a request to the engine, and expects that it reads as much as the built-in one. Returns both replies. */
@@ -113,6 +115,12 @@ describe('the engines', () => {
       });
     });
 
+    it('says so if it may not continue a message of the assistant', async () => {
+      const messages = [user('Go.'), { role: 'assistant', content: 'Well,' }];
+      const { status, ignored } = await send(`${engine}-chat`, '/v1/messages', limited(messages, 1));
+      expect([status, ignored]).toEqual([200, engine === 'python' ? 'unverified=prefill' : null]);
+    });
+
     it('reads the task of a sub-agent of Codex', async () => {
       const task = { type: 'agent_message', author: '/root', content: [{ type: 'encrypted_content', encrypted_content: TEXT }] };
       const [reply] = await compare(engine, 'chat', '/v1/responses', { input: [user('Go.'), task], max_output_tokens: 1 });
@@ -125,6 +133,13 @@ describe('the engines', () => {
       expect(status, json).toBe(isRefused ? 400 : 200);
       if (isRefused) expect(json).toContain('repetition penalty');
     });
+  });
+
+  it('python reads the tools although its template drops them', async () => {
+    const ask = (text: string) =>
+      send('python-plain', COMPLETIONS.path, { ...limited([user('Go.')], 1), tools: [CHAT.tool('f', text, {})] });
+    const [short, long] = [await ask('a'), await ask(TEXT)];
+    expect(long.promptTokens - short.promptTokens, long.json).toBeGreaterThan(TOLERANCE);
   });
 
   it('python refuses a suffix, embeddings and reranking for good', async () => {
@@ -207,8 +222,8 @@ describe('the engines', () => {
     });
   });
 
-  it('requests that do not fit the shared context of a served llama-server together take turns', async () => {
-    const ask = (letter: string) => send('llama-coder', COMPLETIONS.path, limited([user(letter.repeat(0.3 * CONTEXT))], 400));
+  it.each(WITH_GGUF)('%s: requests that do not fit the shared context of a llama-server together take turns', async (engine) => {
+    const ask = (letter: string) => send(`${engine}-coder`, COMPLETIONS.path, limited([user(letter.repeat(0.3 * CONTEXT))], 400));
     for (const { status, json } of await Promise.all(['x', 'y', 'z'].map(ask))) expect(status, json).toBe(200);
   });
 });

@@ -7,7 +7,7 @@ import { infillTokens, namedInfillMarks, type ReadTokens } from '../llama-server
 import type { UpstreamModel } from './upstream-chat.ts';
 import { tokenReader } from './upstream-tokens.ts';
 
-const Usage = z.object({ usage: z.object({ prompt_tokens: z.number() }).nullish() });
+export const Usage = z.object({ usage: z.object({ prompt_tokens: z.number() }).nullish() });
 const Infilled = z.object({ prompt: z.string() });
 const BEFORE = 'cgxbefore';
 const AFTER = 'cgxafter';
@@ -59,7 +59,7 @@ export class UpstreamInfill {
   }
 }
 
-function undefinedIfUnsupported(error: unknown): undefined {
+export function undefinedIfUnsupported(error: unknown): undefined {
   if (error instanceof ServedError && error.code === 'UNSUPPORTED') return undefined;
   throw error;
 }

@@ -3,6 +3,8 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { diskWarnings } from '#sdk/client/server-room.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 
@@ -35,6 +37,10 @@ it('warns if the first of several models answers, and lets the admin choose', as
   await model.serve(HERE, '--model', 'adapter', ...COMMAND);
   expect((await load('m')).stdout).not.toContain('warning');
   expect(await model.ask('hi')).toBe('adapter 1');
+});
+
+it('does not count a server among the shards of its device', async () => {
+  expect([(await model.report())?.state, (await grid.client.device(first.device)).running]).toEqual(['ready', 0]);
 });
 
 it('lists no context or kind that nobody has reported or set', async () => {
@@ -107,6 +113,16 @@ it('avoids a machine that cannot start a server, and pauses when no other is lef
   await second.stop();
 });
 
+it.each([
+  ['/v1/chat/completions', { messages: [{ role: 'user', content: 'hi' }] }],
+  ['/v1/messages', { messages: [{ role: 'user', content: 'hi' }], max_tokens: 1, stream: true }],
+  ['/v1/embeddings', { input: 'hi' }],
+])('tells a client of %s when the pause of a failed server ends', async (route, fields) => {
+  const headers = { authorization: `Bearer ${grid.adminKey}`, 'content-type': 'application/json' };
+  const response = await fetch(grid.url + route, { method: 'POST', headers, body: JSON.stringify({ model: 'picky', ...fields }) });
+  expect(await response.text()).toContain(`try again in ${response.headers.get('retry-after')} s`);
+});
+
 it('warns of files that exceed the disk limit of every machine', async () => {
   expect(await grid.corpgrid('agent', 'set', '--disk', '2M', '--state', path.join(grid.folder, 'first'))).toMatchObject({ code: 0 });
   await expect.poll(async () => JSON.stringify(await grid.client.devices()), POLL).toContain('"diskMiB":2');
@@ -114,4 +130,14 @@ it('warns of files that exceed the disk limit of every machine', async () => {
   const args = ['models', 'serve', 'large', '--port', '8000', '--no-workdir', '--input', 'weights', '--', 'true'];
   const { stderr } = await runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey }, grid.folder);
   expect(stderr).toMatch(/warning: the server’s files need .*Raise --disk/);
+});
+
+it('warns of files that exceed the free space of every machine', async () => {
+  const { limits: _limits, ...device } = await grid.client.device(first.device);
+  const warningsFor = (size: number) =>
+    diskWarnings(JobSpec.parse({ version: 1, name: 'm', run: ['serve'], stdin: { sha256: 'a'.repeat(64), size }, shards: { count: 1 } }), [
+      device,
+    ]);
+  const { diskRoomBytes: room = 0 } = device;
+  expect([warningsFor(room), warningsFor(room + 1)]).toEqual([[], [expect.stringContaining('Free some space')]]);
 });

@@ -1,0 +1,51 @@
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+
+import type { ServerTemplate } from '../chat/template-traits.ts';
+import { ServedError } from '../http-engine/http-client.ts';
+import type { UpstreamModel } from './upstream-chat.ts';
+import { Usage } from './upstream-infill.ts';
+import type { UpstreamTraits } from './upstream-traits.ts';
+
+/** What is assumed of a template that its server does not reveal. It may drop a later system message without an error. */
+const USUAL: KnownTemplate = {
+  isHidden: true,
+  calls: undefined,
+  showsTools: true,
+  showsCalls: true,
+  showsResults: true,
+  showsSystem: true,
+  showsLaterSystem: false,
+};
+const WITHOUT_TOOLS: KnownTemplate = { ...USUAL, showsTools: false, showsCalls: false, showsResults: false };
+
+const TEXT = 'Counts the words of a text, and returns their number.';
+const PARAMETERS = { type: 'object', properties: { text: { type: 'string' } }, required: ['text'] };
+const TOOLS = [{ type: 'function', function: { name: 'count', description: TEXT, parameters: PARAMETERS } }];
+
+export type KnownTemplate = ServerTemplate & { readonly isHidden?: true };
+export type TemplateSource = (request: GenerationRequest, signal: AbortSignal) => Promise<KnownTemplate>;
+
+/**
+ * A server accepts tools even if its template drops them; only Ollama refuses them. If the template is hidden, the lengths of three prompts
+ * show whether it does, before the first request that needs tools. They are not streamed, because some servers count no tokens of a stream.
+ */
+export function templateSource({ http, model }: UpstreamModel, { kind, template }: UpstreamTraits): TemplateSource {
+  let known: KnownTemplate | undefined = template ?? (kind === 'ollama' ? USUAL : undefined);
+  return async ({ messages = [], toolUse }, signal) => {
+    if (known !== undefined || (toolUse === undefined && messages.every(({ role }) => role !== 'tool'))) return known ?? USUAL;
+    async function lengthOf(content: string, tools?: object[]): Promise<number> {
+      const body = { model, messages: [{ role: 'user', content }], tools, max_tokens: 1 };
+      return (await http.post('/chat/completions', body, Usage, signal)).usage?.prompt_tokens ?? 0;
+    }
+    try {
+      const plain = await lengthOf('Hi');
+      const isDropped = plain > 0 && (await lengthOf('Hi', TOOLS)) === plain;
+      // Some servers report a constant.
+      known = isDropped && (await lengthOf(`Hi. ${TEXT}`)) > plain ? WITHOUT_TOOLS : USUAL;
+    } catch (error) {
+      // After any other failure, the request itself gets the server's answer.
+      if (signal.aborted || !(error instanceof ServedError) || error.code === 'BUSY' || (error.status ?? 0) > 501) throw error;
+    }
+    return known ?? USUAL;
+  };
+}
