@@ -2,7 +2,7 @@ import { interruptible, throttled, type Paced } from '#agent/bulk/paced.ts';
 import type { PeerDownloads } from '#agent/peers/peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
-import { stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';
+import { rethrowAsFailedFetch, stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { BODY_LIMIT_FIX, bodyLimitText, messageOf } from '#runtime/errors.ts';
@@ -70,7 +70,7 @@ async function fetchSigned({ method, url, headers }: SignedRequest, gridUrl: str
   let target = new URL(url, gridUrl);
   for (let redirects = 0; ; redirects++) {
     const own = redirects === 0 && url.startsWith('/') && { [FOLLOWS_REDIRECTS]: '1' };
-    const response = await nodeRequest(target, { method, headers: { ...headers, ...own }, signal });
+    const response = await nodeRequest(target, { method, headers: { ...headers, ...own }, signal }).catch(rethrowAsFailedFetch(signal));
     const location = response.status >= 300 && response.status < 400 ? response.headers.get('location') : null;
     if (location === null || redirects === MAX_REDIRECTS) return response;
     await response.text();

@@ -2,6 +2,7 @@ import { statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 
 import { evictionOf, interruptible, throttled, throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
+import { rethrowAsFailedFetch } from '#contract/agent/legacy/failure-texts.ts';
 import { isChunkedUpload, MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
@@ -131,7 +132,8 @@ async function send(
   const { method, url, body, headers = { 'content-type': 'application/octet-stream' } } = request;
   const { pace, takesBlocks, gridUrl } = transfer;
   async function exchange(init: NodeRequestInit): Promise<string> {
-    const response = await nodeRequest(new URL(url, gridUrl), { method, signal: currentTry.signal, ...init });
+    const { signal } = currentTry;
+    const response = await nodeRequest(new URL(url, gridUrl), { method, signal, ...init }).catch(rethrowAsFailedFetch(signal));
     await expectOk(response, 'upload of the output');
     return response.text();
   }

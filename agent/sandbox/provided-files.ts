@@ -1,8 +1,16 @@
-import { copyFile, link, rm, stat } from 'node:fs/promises';
+import { linkSync } from 'node:fs';
+import { copyFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 
+import { shareEventLoop } from '#runtime/files/small-files.ts';
+
 export async function linkOrCopy(from: string, to: string): Promise<void> {
-  await link(from, to).catch(() => copyFile(from, to));
+  await shareEventLoop();
+  try {
+    linkSync(from, to);
+  } catch {
+    await copyFile(from, to);
+  }
 }
 
 /**

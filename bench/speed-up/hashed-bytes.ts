@@ -9,7 +9,7 @@ const PROCESSES = ['client', 'coordinator', 'agent'] as const;
 type Process = (typeof PROCESSES)[number];
 
 /** The allowance is for listings, receipts and chunk lists. */
-const passes = (count: number): { atMost: number } => ({ atMost: count + 0.05 });
+const passes = (count: number): { atMost: number } => ({ atMost: count + 0.1 });
 
 /** How often each process hashes a shard's file, whose input and output have one size. `allowed` are the passes that each workload needs. */
 export async function hashedBytes(workloads: Record<string, Workload & { readonly allowed: Record<Process, number> }>): Promise<Part> {

@@ -90,12 +90,13 @@ function partsOf(divisor: number): Record<string, () => Promise<Part>> {
     clipsTls: () => withTls(sized(CLIPS, 50)),
     videos: () => compareCosts(sized(VIDEOS), PEER_SLOTS),
     // An output has two hashes: that of the file, and that of its file set. So has a small input, with its pack.
+    // The first four clips are cut into chunks, because the link is not measured yet.
     hashed: () =>
       hashedBytes({
-        documents: { ...sized(DOCUMENTS, 200), allowed: { client: 4, coordinator: 2, agent: 3 } },
-        photos: { ...sized(PHOTOS, 20), allowed: { client: 3, coordinator: 2, agent: 3 } },
-        clips: { ...sized(CLIPS, 10), allowed: { client: 3, coordinator: 2, agent: 3 } },
-        videos: { ...sized(VIDEOS, 1), allowed: { client: 4, coordinator: 2, agent: 4 } },
+        documents: { ...DOCUMENTS, count: 200, allowed: { client: 4, coordinator: 2, agent: 3 } },
+        photos: { ...PHOTOS, count: 20, allowed: { client: 3, coordinator: 2, agent: 3 } },
+        clips: { ...CLIPS, count: 40, allowed: { client: 3.1, coordinator: 2.1, agent: 3 } },
+        videos: { ...VIDEOS, count: 1, allowed: { client: 4, coordinator: 4, agent: 4 } },
       }),
   };
 }

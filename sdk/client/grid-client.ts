@@ -57,7 +57,7 @@ export const withFetch: Fetch<Response> = (url, { body, ...init }) =>
   pinnedFetch(url, {
     ...init,
     ...(body !== undefined && { body: isStreamed(body) ? ReadableStream.from(body) : body }),
-    ...(typeof body === 'object' && STREAMED_BODY),
+    ...(typeof body === 'object' && !(body instanceof Uint8Array) && STREAMED_BODY),
   });
 
 export const TIMERS: Pick<Host['scheduler'], 'after'> = {

@@ -87,8 +87,8 @@ export async function uploadObject(
 }
 
 async function listOf(object: PackedObject): Promise<ChunkList> {
-  // For so few bytes, the grid's check of the hash comes early enough.
-  if (object.ref.size <= MAX_WHOLE_BYTES) {
+  // It was hashed without a list. For so few bytes, the grid's check of that hash comes early enough.
+  if (object.isOfOneShard === true && object.ref.size <= MAX_WHOLE_BYTES) {
     const cutter = new (await import('#runtime/chunks/cut-chunks.ts')).ChunkCutter();
     for await (const bytes of object.open()) await cutter.add(bytes);
     return cutter.finish();

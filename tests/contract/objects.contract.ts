@@ -75,6 +75,16 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
       for (const size of [4_999, 5_001]) expect(await objects.read({ ...ref, size })).toBeNull();
     });
 
+    it('receives a stream only with the right bytes, and does not touch the stored object', async () => {
+      const bytes = randomBytes(5_000_000);
+      const receive = async (given: Uint8Array) => (objects.receive ?? objects.put)(chunksOf(given, 700_000), refOf(bytes));
+      await receive(bytes);
+      expect(await codeOf(receive(randomBytes(bytes.length)))).toBe('HASH_MISMATCH');
+      expect(await codeOf(receive(bytes.subarray(1)))).toBe('HASH_MISMATCH');
+      expect(await codeOf(receive(Buffer.concat([bytes, body])))).toBe('TOO_LARGE');
+      expect(await objects.verify(refOf(bytes).sha256)).toBe(true);
+    });
+
     describe('a resumed upload', () => {
       /** Yields the body up to `end`, and then breaks if that is not all. */
       async function* partsUpTo(end: number, bytes: Uint8Array = large): AsyncGenerator<UploadPart> {

@@ -6,12 +6,12 @@ my %SYSCALLS = (
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
     sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
     seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265, capset => 126, openat => 257,
-    ioctl => 16, recvmsg => 47, ppoll => 271, ptrace => 101, process_vm_readv => 310, process_vm_writev => 311 },
+    ioctl => 16, recvmsg => 47, ppoll => 271, ptrace => 101, process_vm_readv => 310, process_vm_writev => 311, sendfile => 40 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
     sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
     seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37, capset => 91, openat => 56,
-    ioctl => 29, recvmsg => 212, ppoll => 73, ptrace => 117, process_vm_readv => 270, process_vm_writev => 271 },
+    ioctl => 29, recvmsg => 212, ppoll => 73, ptrace => 117, process_vm_readv => 270, process_vm_writev => 271, sendfile => 71 },
 );
 my $ARCH = $ARGV[0];
 my $NUMBER = { %{ $SYSCALLS{$ARCH} }, landlock_create_ruleset => 444, landlock_add_rule => 445, landlock_restrict_self => 446 };

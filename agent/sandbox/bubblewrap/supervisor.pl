@@ -110,6 +110,8 @@ sub create {
   open my $to, '>', $path or die "cannot create $path: $!\n";
   my $bytes;
   unless (ioctl $to, $FICLONE, fileno $from) {
+    1 while syscall($NUMBER->{sendfile}, fileno $to, fileno $from, 0, 1 << 30) > 0;
+    # This copies what remains after an error, or reports it.
     write_all($to, $path, $bytes) while sysread($from, $bytes, 65536) // die "cannot read the source of $path: $!\n";
   }
   chmod $kind eq 'executable' ? 0755 : 0644, $to;

@@ -1,7 +1,9 @@
-import { lstatSync } from 'node:fs';
-import { chmod, lchown, link, mkdir, mkdtemp, readdir, realpath, stat, unlink, writeFile } from 'node:fs/promises';
+import { chmodSync, linkSync, lstatSync, statSync, unlinkSync } from 'node:fs';
+import { chmod, lchown, mkdir, mkdtemp, readdir, realpath, stat, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
+
+import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { supervisorText } from '../calls/supervisor-text.ts';
 import {
@@ -175,7 +177,7 @@ async function populate(
 
   const provide = fileProvider(at('in'), async (source, target) => {
     await linkOrCopy(source, target);
-    if (switchesUser) await makeReadable(target);
+    if (switchesUser) makeReadable(target);
   });
 
   return {
@@ -186,20 +188,23 @@ async function populate(
     rootPlan,
     sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
     async handOver({ stdinPath, stdoutPath, entries: own }) {
-      const hasInput = stdinPath !== devNull && (await stat(stdinPath)).size > 0;
+      // Synchronous, because the slot is idle meanwhile.
+      const hasInput = stdinPath !== devNull && statSync(stdinPath).size > 0;
       const names = new Map(own.filter((entry) => 'layer' in entry).map((file, n) => [file, String(n)]));
-      const linked = [...(hasInput ? ['stdin'] : []), ...names.values()];
-      if (hasInput) await linkOrCopy(stdinPath, at('in', 'stdin'));
-      for (const [file, name] of names) await linkOrCopy(path.join(file.layer, file.path), at('in', name));
-      if (stdoutPath !== undefined) await link(stdoutPath, at('out', 'stdout'));
-      if (switchesUser) for (const name of linked) await makeReadable(at('in', name));
-      if (switchesUser && stdoutPath !== undefined) await chmod(stdoutPath, 0o666);
+      const sources = new Map([...names].map(([file, name]) => [name, path.join(file.layer, file.path)]));
+      if (hasInput) sources.set('stdin', stdinPath);
+      for (const [name, source] of sources) {
+        await linkOrCopy(source, at('in', name));
+        if (switchesUser) makeReadable(at('in', name));
+      }
+      if (stdoutPath !== undefined) linkSync(stdoutPath, at('out', 'stdout'));
+      if (switchesUser && stdoutPath !== undefined) chmodSync(stdoutPath, 0o666);
       return {
         stdin: hasInput ? '/corpgrid/in/stdin' : '/corpgrid/in/empty',
         stdout: stdoutPath === undefined ? '' : '/corpgrid/out/stdout',
         sourceOf: (file) => `/corpgrid/in/${names.get(file)}`,
         async release() {
-          for (const name of linked) await unlink(at('in', name));
+          for (const name of sources.keys()) await shareEventLoop().then(() => unlinkSync(at('in', name)));
         },
       };
     },
@@ -207,8 +212,8 @@ async function populate(
   };
 }
 
-async function makeReadable(file: string): Promise<void> {
-  await chmod(file, ((await stat(file)).mode & 0o100) === 0 ? 0o644 : 0o755);
+function makeReadable(file: string): void {
+  chmodSync(file, (statSync(file).mode & 0o100) === 0 ? 0o644 : 0o755);
 }
 
 async function giveToJob(folder: string): Promise<void> {
@@ -225,7 +230,7 @@ async function letJobRead(layer: string): Promise<void> {
   if (((await stat(layer)).mode & 0o005) === 0o005) return;
   for (const entry of await readdir(layer, { recursive: true, withFileTypes: true })) {
     const location = path.join(entry.parentPath, entry.name);
-    if (!entry.isSymbolicLink()) await makeReadable(location);
+    if (!entry.isSymbolicLink()) await shareEventLoop().then(() => makeReadable(location));
   }
   await chmod(layer, 0o755);
 }

@@ -20,6 +20,14 @@ export function stalledFor(ms: number): string {
   return `nothing moved for ${ms} ms`;
 }
 
+/** For `catch`: a request that got no response. */
+export function rethrowAsFailedFetch(signal: AbortSignal): (cause: unknown) => never {
+  return (cause) => {
+    signal.throwIfAborted();
+    throw new Error('fetch failed', { cause });
+  };
+}
+
 export function hasOtherBytes(sha256: string): string {
   return `object ${sha256} has other bytes than promised`;
 }

@@ -17,6 +17,8 @@ export function dataRoutes({ call, open, download }: RouteCalls) {
     /** A batch with the outputs of these shards. The caller checks their hashes. */
     outputBatch: (id: string, shards: readonly number[], options: Pick<ApiRequest, 'signal' | 'headers'>) =>
       download('GET /api/jobs/:id/output-batch', { params: { id }, query: { shards: shards.join() }, ...options }),
+    /** Like `openReceipts`, for a caller that reads the bytes. */
+    downloadReceipts: (id: string) => download('GET /api/jobs/:id/receipts', { params: { id } }),
     /** Like `output`, for a caller that reads the bytes. */
     downloadOutput: (
       id: string,

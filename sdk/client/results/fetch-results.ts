@@ -85,7 +85,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
   const { signal, staging } = options;
   // After an outage the receipts are downloaded from the start, because their proofs change as the manifest log grows.
   const writeReceipts = (file: string): Promise<void> =>
-    retrying(async () => writeFile(file, bytesOf(await client.openReceipts(job.id), signal)), signal);
+    retrying(async () => writeFile(file, bytesOf(await client.downloadReceipts(job.id), signal)), signal);
   const source: ResultSource = {
     job: job.id,
     aliases: [job.module, job.inherited?.job ?? []].flat(),

@@ -13,7 +13,7 @@ export interface OpenOutput {
   (shard: number, size: number, earlier?: readonly ByteFile[]): Promise<AsyncIterable<Uint8Array>>;
   /** The same without the coordinator's own check of the hash, which finds out whether the store is at fault. */
   readonly unchecked?: OpenOutput;
-  /** Downloads small outputs in one request, and returns the intact ones by their hash. It never rejects. */
+  /** Downloads small outputs in one request, and returns the intact ones by their hash. The caller may free them. It never rejects. */
   readonly batch?: (reports: readonly AcceptedShard[]) => Promise<ReadonlyMap<string, Uint8Array>>;
 }
 

@@ -12,6 +12,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
@@ -156,10 +157,12 @@ export class Staging {
     };
     const alone: AcceptedShard[] = [];
     await mapBounded(batchesOf(wanted), PARALLEL_BATCHES, async (group) => {
-      for (const report of failures.length === 0 ? await withBytes(group, open) : []) {
+      const downloaded = failures.length === 0 ? await withBytes(group, open) : [];
+      for (const report of downloaded) {
         if (report.verified === undefined) alone.push(report);
         else await stage(report);
       }
+      for (const buffer of new Set(downloaded.flatMap(({ verified }) => verified?.buffer ?? []))) freeBytes(new Uint8Array(buffer));
     });
     await mapBounded(alone, PARALLEL_DOWNLOADS, stage);
     if (failures.length > 0) throw failures[0];

@@ -7,6 +7,7 @@ import { IS_IN_BLOCKS, toBlocks } from '#runtime/net/deflate-blocks.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { batchHead, MAX_BATCH_BYTES, MAX_BATCH_OBJECTS } from '#runtime/chunks/object-batch.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
+import { createNodeUploader } from '#sdk/client/node-uploader.ts';
 import { bytesObject } from '#sdk/client/pack/packed-object.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
 import { connect } from '#sdk/index.ts';
@@ -81,4 +82,36 @@ it('a file that has changed since it was hashed is an error', async () => {
     const upload = grid.client.upload(refOf(seededBytes(100, 'before')), bytesObject(seededBytes(size, 'after')));
     await expect(upload).rejects.toThrow('a file changed while it was uploaded');
   }
+});
+
+it('the input of one shard goes in chunks until the link has been fast, and then in one request', async () => {
+  const requests = [];
+  const answer = (value) => Response.json(value);
+  const uploader = createNodeUploader({
+    api: { offerObject: async () => ({ state: 'missing', chunked: '/uploads/x?token=t', takesBlocks: true }) },
+    jsonOf: (reply) => reply.json(),
+    restarts: {},
+    async request(at, { method, body }) {
+      requests.push(`${method} ${at.split('/')[1]}`);
+      if (!(body instanceof Uint8Array)) await joinChunks(body);
+      return answer(method === 'POST' ? { state: 'wants', session: 's', start: 0, end: 5e6 } : { state: 'stored' });
+    },
+  });
+  for (const isOfOneShard of [true, true, false]) {
+    const object = { ...bytesObject(seededBytes(5e6)), isOfOneShard };
+    await uploader.upload(object.ref, object);
+  }
+  expect(requests).toEqual(['POST uploads', 'PUT uploads', 'PUT api', 'POST uploads', 'PUT uploads']);
+});
+
+it('an object in one request needs its bytes, and the URL of a client’s upload takes no output', async () => {
+  const bytes = seededBytes(5e6, 'whole');
+  const ref = refOf(bytes);
+  const whole = { method: 'PUT', at: `/api/objects/${ref.sha256}?size=${ref.size}` };
+  const { chunked } = await grid.client.offerObject(ref);
+  expect((await send(bytes, { method: 'PUT', at: chunked.replace('/uploads/', '/objects/outputs/') })).code).toBe('FORBIDDEN');
+  expect((await send(seededBytes(5e6, 'other'), whole)).code).toBe('HASH_MISMATCH');
+  expect(await grid.client.missingObjects([ref])).toEqual({ missing: [ref.sha256] });
+  expect(await send(await joinChunks(toBlocks([bytes])), { ...whole, headers: IS_IN_BLOCKS })).toEqual(ref);
+  expect(await grid.client.missingObjects([ref])).toEqual({ missing: [] });
 });

@@ -12,7 +12,7 @@ import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { fileSetOf } from '#tests/support/file-sets.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 
-vi.mock('#contract/data/uploads.ts', async (original) => ({ ...(await original<object>()), MAX_WHOLE_BYTES: 5 }));
+vi.mock('#runtime/chunks/object-batch.ts', async (original) => ({ ...(await original<object>()), MAX_BATCH_BYTES: 5 }));
 
 const SCRIPT = [
   'printf first >a; chmod 4400 a; printf tiny >b; printf linked >c; ln c second; printf target >d; ln -s d e; printf final >z',

@@ -77,7 +77,8 @@ describe.runIf(IS_LINUX).each([
     const [first, second] = [await pack(folder, job, 5_000), await pack(folder, job, 5_000)];
     expect([first.opened.length > 0, second.opened]).toEqual([true, []]);
     expect(second.spec).toEqual(first.spec);
-    expect(first.objects.filter(({ list }) => list !== undefined)).toHaveLength(1);
+    // The input of one shard is cut only if its link is slow.
+    expect(first.objects.filter(({ list }) => list !== undefined)).toHaveLength('inputs' in job ? 1 : 0);
     for (const { ref, read } of second.objects) {
       const bytes = await bytesOf(second, ref);
       expect(Buffer.concat(await Array.fromAsync(read(1, ref.size - 1))).equals(bytes.subarray(1, -1))).toBe(true);
