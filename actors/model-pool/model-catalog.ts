@@ -399,7 +399,7 @@ export class ModelCatalog {
 
 function versionsOf(hosts: readonly ServingDevice[], lack: 'lacksChatRevision' | 'lacksReplyRevision'): AgentVersions {
   const older = hosts.filter((one) => one[lack]).map(({ device }) => device);
-  return { older, revised: hosts.length - older.length };
+  return { older, newerCount: hosts.length - older.length };
 }
 
 /** Whether agents of every version are known to return the model's spaces. An upstream makes its own text. */

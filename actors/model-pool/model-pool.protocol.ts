@@ -332,7 +332,7 @@ export interface OfferedModel extends ModelRow {
 /** The devices that lack a feature, and the number of those that have it and may hold a model. */
 export interface AgentVersions {
   readonly older: readonly string[];
-  readonly revised: number;
+  readonly newerCount: number;
 }
 
 /** A model that accepts requests. */

@@ -195,7 +195,7 @@ function agentsOfAll(found: readonly FoundModel[]): Pick<FoundModel, 'agents' | 
 }
 
 function mergeVersions(all: readonly (AgentVersions | undefined)[]): AgentVersions {
-  return { older: all.flatMap((one) => one?.older ?? []), revised: all.reduce((sum, one) => sum + (one?.revised ?? 0), 0) };
+  return { older: all.flatMap((one) => one?.older ?? []), newerCount: all.reduce((sum, one) => sum + (one?.newerCount ?? 0), 0) };
 }
 
 function keyOf({ model }: FoundModel): string {

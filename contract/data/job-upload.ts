@@ -32,7 +32,7 @@ export const JobUpload = z.strictObject({
   totalBytes: z.number(),
   /** Until the upload has finished, only shards with a lower index can start. */
   readyShards: z.int(),
-  /** The client has stopped reporting. */
+  /** The client has stopped reporting, or has given up. */
   stopped: z.literal(true).optional(),
 });
 export type JobUpload = z.infer<typeof JobUpload>;

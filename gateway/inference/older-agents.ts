@@ -20,15 +20,19 @@ export function losingSpaces({ replyAgents, keepsSpaces }: FoundModel): readonly
   return keepsSpaces === true ? [] : (replyAgents?.older ?? []);
 }
 
-export function forAgents(asked: GenerationRequest, found: FoundModel, quorum: number): AdaptedRequest {
+/** Whether the quorum cannot be reached without an older agent. */
+function needsOlderAgent(versions: AgentVersions | undefined, quorum: number): boolean {
+  return versions !== undefined && versions.older.length > 0 && quorum > versions.newerCount;
+}
+
+/** The request in the newest form that enough of the model's agents understand. */
+export function adaptToOlderAgents(asked: GenerationRequest, found: FoundModel, quorum: number): AdaptedRequest {
   const { agents, replyAgents } = found;
-  const isShort = (versions: AgentVersions | undefined): boolean =>
-    versions !== undefined && versions.older.length > 0 && quorum > versions.revised;
-  const lowered = isShort(agents) ? atLevelOne(asked) : null;
+  const lowered = needsOlderAgent(agents, quorum) ? atLevelOne(asked) : null;
   if (lowered !== null) return { request: lowered, lastResorts: [], isDowngraded: true };
   // If older agents give the same text, they should be able to serve, continue and audit the request.
-  const isShared = found.keepsSpaces === true && (replyAgents?.older.length ?? 0) > 0;
-  if (!isShared && !isShort(replyAgents))
+  const olderGiveSameText = found.keepsSpaces === true && (replyAgents?.older.length ?? 0) > 0;
+  if (!olderGiveSameText && !needsOlderAgent(replyAgents, quorum))
     return { request: { ...asked, replyRevision: 2 }, lastResorts: losingSpaces(found), isDowngraded: false };
-  return { request: asked, lastResorts: asked.chatRevision === undefined ? [] : (agents?.older ?? []), isDowngraded: !isShared };
+  return { request: asked, lastResorts: asked.chatRevision === undefined ? [] : (agents?.older ?? []), isDowngraded: !olderGiveSameText };
 }

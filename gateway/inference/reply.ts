@@ -10,7 +10,7 @@ import { positionSeed } from '#contract/inference/sampling.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
-import { forAgents } from './older-agents.ts';
+import { adaptToOlderAgents } from './older-agents.ts';
 import { ReasoningTokens } from './reasoning-tokens.ts';
 import { computedAs, type Tier, waitingAs } from './tier.ts';
 
@@ -172,7 +172,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const marksReasoning = requests.some(({ thinking }) => thinking !== undefined);
   const reply = openReply({ choices: requests.length * n, n, sink, marksReasoning, refused });
   requests.forEach((asked, prompt) => {
-    const { request: adapted, lastResorts, isDowngraded } = forAgents(asked, found, options.quorum);
+    const { request: adapted, lastResorts, isDowngraded } = adaptToOlderAgents(asked, found, options.quorum);
     if (isDowngraded) options.downgraded?.({ request: adapted });
     const request: GenerationRequest = {
       ...adapted,

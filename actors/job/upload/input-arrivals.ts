@@ -52,7 +52,11 @@ export class InputArrivals {
     const { context, job, args } = this.#parts;
     const claiming = checkReport(job.row, order, this.#inputs.length);
     if (!lacksInputs(job.row)) return;
-    if (order.error !== undefined) return this.#fail(job.row.upload, order.error.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' '));
+    if (order.error !== undefined) {
+      await this.#change(async (latest) => ({ ...latest, stopped: true }));
+      if (lacksInputs(job.row)) this.#fail(job.row.upload, order.error.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' '));
+      return;
+    }
     this.#silentMs = 0;
     await this.#change(async ({ stopped, ...upload }) => {
       const arrived = this.#inputs.slice(upload.objects, Math.min(order.objects, upload.objects + MAX_CLAIMED));

@@ -87,15 +87,21 @@ interface Known {
   readonly saved: ObjectRef | undefined;
 }
 
+/** The attempts that a shard's report may describe. A speculative copy counts as the last one only if it has failed. */
+function attemptsByRole(attempts: readonly AttemptRow[]): Record<'failed' | 'running' | 'last', AttemptRow | undefined> {
+  const failed = attempts.findLast(({ state }) => state === 'failed');
+  const leased = attempts.filter(({ state }) => state === 'leased');
+  const running = leased.find(({ suspendedAt }) => suspendedAt === undefined) ?? leased[0];
+  return { failed, running, last: attempts.findLast((attempt) => attempt.copyOf === undefined || attempt === failed) };
+}
+
 function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow | null, known: Known): ShardReport {
   const { id, spec } = job;
   const vote = known.votes.get(index)?.find((each) => each.refusal === null && each.output.sha256 === output?.sha256);
   const attempts = known.attempts.get(index) ?? [];
-  const failed = attempts.findLast((attempt) => attempt.state === 'failed');
-  const leased = attempts.filter((attempt) => attempt.state === 'leased');
-  const running = leased.find(({ suspendedAt }) => suspendedAt === undefined) ?? leased[0];
-  const last = attempts.findLast((attempt) => attempt.copyOf === undefined || attempt === failed);
-  const reported = leased.flatMap(({ fence }) => known.usage.get(fence.seq)?.progress ?? []);
+  const { failed, running, last } = attemptsByRole(attempts);
+  const reported = attempts.flatMap((each) => (each.state === 'leased' ? (known.usage.get(each.fence.seq)?.progress ?? []) : []));
+  // The report describes the accepted result, or else the failure that ended the shard, the running attempt, or the last one.
   const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? running ?? last;
   const stored = attempt && known.usage.get(attempt.fence.seq);
   const failedOutput = output === null ? (known.saved ?? (failed && known.usage.get(failed.fence.seq)?.failedFiles)) : undefined;

@@ -21,10 +21,14 @@ const MAX_REMEMBERED = 256;
 
 type Stores = WorkspaceStores & Pick<Services<'sweepObjects'>, 'store'>;
 
-/** The saved files of sessions without a result, as the file sets that clients download from a failed shard. No job refers to these copies. */
+/**
+ * A session saves its files as a list of changes and several objects, but clients download a failed shard's files as one file set. This
+ * builds that set from the last save, on demand. It is only a cache: no job refers to it, and the set of the next save replaces it.
+ */
 export class JoinedOutputs {
   readonly #services: Stores;
   readonly #now: () => number;
+  /** By job, end time and save. */
   readonly #joined = new Map<string, Promise<ObjectRef | undefined>>();
   /** By job: its latest copy, which the next one replaces, and when that was stored. */
   readonly #latest = new Map<string, { readonly sha256: string; readonly at: number }>();
@@ -58,6 +62,7 @@ export class JoinedOutputs {
     const workspace = { list: await readChangeList(services, object), objects: [object, ...parts] } as const;
     const isDeclared = declaredBy(spec.outputs ?? []);
     const paths = new Set<string>();
+    // If there are too many for a file set, those in the deepest folders are left out.
     const files = sortEntries(
       filesOf(workspace.list.changes)
         .filter(({ path }) => isDeclared(path) && outputPathProblem(path) === null)
@@ -72,6 +77,7 @@ export class JoinedOutputs {
     }
     const at = this.#now();
     const joined = await keepStream(services, read, at);
+    // Only the job's newest set stays in the store.
     const earlier = this.#latest.get(id);
     if (earlier !== undefined && earlier.at > at) return joined;
     evictOldest(this.#latest.set(id, { sha256: joined.sha256, at }), MAX_REMEMBERED);

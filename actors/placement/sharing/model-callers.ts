@@ -9,8 +9,9 @@ import { jobParty } from './shares.ts';
 /** A model server may need the GPU or memory of the attempts that call it. Jobs do not name their models, so any caller may be one. */
 
 /**
- * Whether the attempt calls models and might never fit beside the server, so that the two would replace each other without end: its shard has
- * made room before, or no caller of at least its size would keep running once it and `chosen` have made room.
+ * Whether a server may not preempt this attempt. An attempt that calls models but never fits beside their server would be preempted for it
+ * without end. So a caller is protected if its shard was preempted for a server before, or if no caller of at least its size would keep
+ * running beside the server. `chosen` are the attempts that are already selected for preemption.
  */
 export function isProtectedCaller({ jobs, shares, yieldedToServer }: Fleet, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
   const { callsModels, gpus, memoryMiB } = lease.jobInfo.demand;

@@ -1,9 +1,9 @@
 # In the trial of `run --capture`, the client learns of each use of a path that capture.pl finds, and may withhold a file
 # (../bubblewrap/trial-root.ts).
 
-# A shard's files have new ctimes, so a tool that compares those builds again, and needs its compiler. To make the trial do the same, this
-# copies the first small files of the project into the overlay.
-sub renew {
+# Gives one of the project's first 1,000 small files a new change time, as a shard's copy has. A build tool that compares change times then
+# runs its compiler in the trial too, so that the compiler is captured. The chmod changes no mode; it makes the overlay copy the file.
+sub renew_change_time {
   my ($mode, $size) = (lstat $_[0])[2, 7];
   state $count;
   chmod $mode & 07777, $_[0] if -f _ && $size < 1 << 20 && $count++ < 1000;
@@ -28,7 +28,7 @@ sub set_up_trial {
     return $is_allowed{$path} //= do {
       $tell->('read', $path);
       sysread $answers, my $answer, 1 or exit 0;
-      renew($path) if $answer eq 'y' && in_work($path);
+      renew_change_time($path) if $answer eq 'y' && in_work($path);
       $answer eq 'y';
     };
   };

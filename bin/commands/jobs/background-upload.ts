@@ -49,7 +49,7 @@ export class BackgroundUpload {
     signal.throwIfAborted();
     if (job?.state === 'cancelled' && !this.isComplete) return this.stop();
     // A job that the upload itself has failed gets the upload's error instead.
-    if (job?.failure !== undefined && !job.failure.message.endsWith(REPEAT_SUBMISSION) && !this.isComplete)
+    if (job?.failure !== undefined && job.upload?.stopped !== true && !this.isComplete)
       note(`${onOneLine(job.failure.message)}\nthe job has failed; its upload continues for a retry, and Ctrl-C stops it`);
     signal.addEventListener('abort', () => this.#stopped.abort());
     await withProgress((line) => this.#showing(line, this.done)).finally(() => signal.throwIfAborted());

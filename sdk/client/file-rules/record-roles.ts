@@ -6,7 +6,10 @@ import { pathBelow } from '../pack/find-inputs.ts';
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import type { Packing } from '../pack/packing.ts';
 
-/** The `fileRoles` of a packed command, if any of its files has one. */
+/**
+ * Records which files of a command gave its shards, its standard input and its packages, so that "Run again" can replace each by its name.
+ * Names are relative to the working directory. Returns no field for a job that is no command, or has no such file.
+ */
 export function recordRoles(packing: Packing, job: FileWork, hasEnvironment: boolean): { fileRoles?: FileRoles } {
   const { shards, stdin, workdir } = job;
   const root = path.resolve(packing.folder, typeof workdir === 'string' ? workdir : '.');
