@@ -4,7 +4,7 @@ import { MIB, type SignedRequest } from '../primitives.ts';
 
 /** How an object gets into the store. runtime/chunks/upload-chunks.ts describes the requests of a chunked upload. */
 
-/** A larger object has a chunk list, and clients upload it in chunks. */
+/** A larger object can be uploaded in chunks, and then has a chunk list. */
 export const CHUNKED_ABOVE_BYTES = 4 * MIB;
 /** A larger input or output of a shard is uploaded in chunks. So is a smaller input on a slow link. */
 export const MAX_WHOLE_BYTES = 32 * MIB;

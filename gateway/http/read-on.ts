@@ -12,7 +12,7 @@ export function drainRefusedBody({ raw, headers }: FastifyRequest, reply: Fastif
   // Fastify would close the connection to skip the rest. Keep it open; the next request follows the drained body.
   void reply.removeHeader('connection');
   let left = MAX_BYTES;
-  raw.on('data', ({ length }: Buffer) => {
+  raw.resume().on('data', ({ length }: Buffer) => {
     if ((left -= length) < 0) raw.destroy();
   });
 }

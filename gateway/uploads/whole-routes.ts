@@ -26,13 +26,18 @@ export function wholeRoutes(serve: Serve, { services, host, diskFull }: GatewayA
     checkLength(request, ref.size);
     let start = Buffer.alloc(0);
     async function* body(): AsyncGenerator<Uint8Array> {
-      for await (const piece of decodedBody(inLargePieces(raw), headers[ENCODING_HEADER], ref.size)) {
-        if (start.length < START_BYTES) start = Buffer.concat([start, piece.subarray(0, START_BYTES)]);
-        socket.setTimeout(0);
-        yield piece;
+      try {
         socket.setTimeout(STALL_MS);
+        for await (const piece of decodedBody(inLargePieces(raw), headers[ENCODING_HEADER], ref.size)) {
+          if (start.length < START_BYTES) start = Buffer.concat([start, piece.subarray(0, START_BYTES)]);
+          // A slow store is no stall of the sender.
+          socket.setTimeout(0);
+          yield piece;
+          socket.setTimeout(STALL_MS);
+        }
+      } finally {
+        socket.setTimeout(0);
       }
-      socket.setTimeout(0);
     }
     // The row comes first, so that a sweep cannot delete a stored copy during the upload. It grants nothing.
     await store.recordObjects([ref], host.clock.wall());

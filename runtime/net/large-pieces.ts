@@ -38,7 +38,9 @@ export async function* inLargePieces(stream: Readable): AsyncGenerator<Buffer> {
     }
     if (ending.error) throw ending.error;
   } finally {
-    stream.off('data', onData).pause();
+    // Another reader may have begun to drain the stream.
+    if (stream.off('data', onData).listenerCount('data') === 0) stream.pause();
+    else stream.resume();
     stopWatching();
   }
 }

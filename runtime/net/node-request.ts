@@ -55,7 +55,8 @@ export async function nodeRequest(url: URL, init: NodeRequestInit): Promise<Repl
     // A request that still waits for its pinned connection reports an abort only when that attempt has ended.
     const [response] = (await once(request, 'response', signal ? { signal } : {})) as [IncomingMessage];
     request.setTimeout(BODY_TIMEOUT_MS, () => request.destroy());
-    return replyOf(response, () => isPooled && request.writableEnded, signal);
+    request.shouldKeepAlive &&= isPooled;
+    return replyOf(request, response, signal);
   } catch (error) {
     signal?.throwIfAborted();
     const wasClosed = request.reusedSocket && ['ECONNRESET', 'EPIPE'].includes((error as NodeJS.ErrnoException).code ?? '');
@@ -74,21 +75,21 @@ async function write(request: ClientRequest, body: AsyncIterable<Uint8Array>): P
   request.end();
 }
 
-function replyOf(response: IncomingMessage, mayReuse: () => boolean, signal: AbortSignal | null | undefined): Reply {
-  const { socket, statusCode: status = 500 } = response;
+function replyOf(request: ClientRequest, response: IncomingMessage, signal: AbortSignal | null | undefined): Reply {
+  const { statusCode: status = 500 } = response;
   async function cancel(): Promise<void> {
-    // After its end, a response no longer owns a pooled connection.
-    if (!response.readableEnded || !mayReuse()) socket.destroy();
+    if (!response.readableEnded || !request.writableEnded) request.destroy();
   }
   async function* read(): AsyncGenerator<Buffer> {
     try {
       yield* inLargePieces(response);
     } catch (error) {
-      signal?.throwIfAborted();
-      throw error;
+      if (signal?.aborted !== true) throw error;
     } finally {
       await cancel();
     }
+    // An abort may discard the rest of a response that has arrived, which then ends without an error.
+    signal?.throwIfAborted();
   }
   return {
     ok: status >= 200 && status < 300,

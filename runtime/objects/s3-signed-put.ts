@@ -29,7 +29,7 @@ const PROBE_MS = 15_000;
 export interface PutSigner {
   sign(key: string, ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
   /**
-   * Streams an object to its key. It has a connection of its own, because a slow source would hold one of the client's few.
+   * Streams an object to its key in one request, which is not repeated.
    *
    * @throws a GridError of `source`; GridError UNREACHABLE
    */
@@ -130,7 +130,9 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
         const all = { ...headers, 'content-length': String(ref.size) };
         const reply = await nodeRequest(new URL(url), { method, headers: all, body: body(), signal: silent.signal });
         const text = await reply.text();
-        if (!reply.ok) throw new Error(`HTTP ${reply.status} ${/<Code>(\w+)</.exec(text)?.[1] ?? ''}`);
+        const [, name = 'Unknown'] = /<Code>(\w+)</.exec(text) ?? [];
+        // In the form of the SDK's errors, from which `unreachable` chooses its advice.
+        if (!reply.ok) throw Object.assign(new Error(`HTTP ${reply.status}`), { name, $metadata: { httpStatusCode: reply.status } });
       } catch (error) {
         throw error instanceof Error && error.cause instanceof GridError ? error.cause : unreachable(error, settings);
       } finally {

@@ -89,7 +89,7 @@ export function createNodeUploader({ api, request, jsonOf, restarts }: Connectio
       if (missing?.size === 0) return 0;
       if (missing !== null) return uploadBatch(batches, [object], onProgress).then(() => ref.size);
       // On a fast link, resuming it or sending only its changes would save less time than its chunks cost.
-      if (object.isOfOneShard === true && ref.size > MAX_BATCH_BYTES && ref.size <= MAX_WHOLE_BYTES && !uplink.isSlow) {
+      if (object.isShardInput === true && ref.size > MAX_BATCH_BYTES && ref.size <= MAX_WHOLE_BYTES && !uplink.isSlow) {
         const url = `/api/objects/${ref.sha256}?size=${ref.size}`;
         await sendChecked(batches, [object], () =>
           send({ method: 'PUT', url, body: { size: ref.size, bytes: object.open() } }, uncompressed, signal),

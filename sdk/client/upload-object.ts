@@ -88,7 +88,7 @@ export async function uploadObject(
 
 async function listOf(object: PackedObject): Promise<ChunkList> {
   // It was hashed without a list. For so few bytes, the grid's check of that hash comes early enough.
-  if (object.isOfOneShard === true && object.ref.size <= MAX_WHOLE_BYTES) {
+  if (object.isShardInput === true && object.ref.size <= MAX_WHOLE_BYTES) {
     const cutter = new (await import('#runtime/chunks/cut-chunks.ts')).ChunkCutter();
     for await (const bytes of object.open()) await cutter.add(bytes);
     return cutter.finish();

@@ -269,7 +269,7 @@ export async function packFileTable(
   for (const { hash, hashes, size, members, list } of packs) {
     const ref = { sha256: await hashes.next(() => hash.digest('hex')), size };
     hashes.save();
-    objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, isOfOneShard: true, onChanged: group.forget });
+    objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, isShardInput: true, onChanged: group.forget });
   }
   group.save();
   return {

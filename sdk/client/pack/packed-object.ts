@@ -12,7 +12,7 @@ export interface PackedObject {
   /** The object's chunks, of which only those that the grid lacks are uploaded. Absent if the object is small, or was not read. */
   readonly list?: ChunkList | undefined;
   /** No two machines need the same bytes of it, so its chunks are of use only to its upload. */
-  readonly isOfOneShard?: boolean;
+  readonly isShardInput?: boolean;
   /** All bytes. It fails with CONFLICT if it notices that the files have changed. */
   open(): AsyncIterable<Uint8Array>;
   readonly read: ByteFile['read'];

@@ -1,5 +1,8 @@
 import { hash, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { request } from 'node:http';
 import path from 'node:path';
+import { json } from 'node:stream/consumers';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
@@ -97,8 +100,8 @@ it('the input of one shard goes in chunks until the link has been fast, and then
       return answer(method === 'POST' ? { state: 'wants', session: 's', start: 0, end: 5e6 } : { state: 'stored' });
     },
   });
-  for (const isOfOneShard of [true, true, false]) {
-    const object = { ...bytesObject(seededBytes(5e6)), isOfOneShard };
+  for (const isShardInput of [true, true, false]) {
+    const object = { ...bytesObject(seededBytes(5e6)), isShardInput };
     await uploader.upload(object.ref, object);
   }
   expect(requests).toEqual(['POST uploads', 'PUT uploads', 'PUT api', 'POST uploads', 'PUT uploads']);
@@ -114,4 +117,12 @@ it('an object in one request needs its bytes, and the URL of a client’s upload
   expect(await grid.client.missingObjects([ref])).toEqual({ missing: [ref.sha256] });
   expect(await send(await joinChunks(toBlocks([bytes])), { ...whole, headers: IS_IN_BLOCKS })).toEqual(ref);
   expect(await grid.client.missingObjects([ref])).toEqual({ missing: [] });
+});
+
+it('a client that reads only after it has sent everything learns why its upload was refused midway', async () => {
+  const headers = { authorization: `Bearer ${grid.adminKey}`, 'content-type': 'application/octet-stream' };
+  const upload = request(`${grid.url}/api/objects/${'b'.repeat(64)}?size=5000000`, { method: 'PUT', headers });
+  upload.write(Buffer.alloc(30e6));
+  const [[response]] = await Promise.all([once(upload, 'response'), once(upload.end(), 'finish')]);
+  expect(await json(response)).toMatchObject({ code: 'TOO_LARGE' });
 });

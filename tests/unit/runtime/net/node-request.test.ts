@@ -70,3 +70,25 @@ it('passes on the error of a body, and the reason of an abort', async () => {
   stop.abort(cause);
   await expect(text).rejects.toBe(cause);
 });
+
+it('fails a body that is aborted after it has arrived, instead of ending it early', async () => {
+  const { promise: sent, resolve } = Promise.withResolvers();
+  const { url } = await serve((_request, response) => response.end(Buffer.alloc(1_120_000), resolve));
+  const stop = new AbortController();
+  const pieces = (await nodeRequest(url, { signal: stop.signal })).body[Symbol.asyncIterator]();
+  await Promise.all([pieces.next(), sent]);
+  stop.abort(new Error('stopped'));
+  await expect(Array.fromAsync(pieces)).rejects.toThrow('stopped');
+});
+
+it('leaves alone the request that follows one whose body is read late', async () => {
+  const { promise: arrived, resolve } = Promise.withResolvers();
+  const { url } = await serve((request, response) => (request.url === '/second' ? resolve(response) : response.end('first')));
+  const pieces = (await nodeRequest(url, { method: 'POST' })).body[Symbol.asyncIterator]();
+  await pieces.next();
+  const second = nodeRequest(new URL('/second', url), { method: 'POST' });
+  const response = await arrived;
+  await Array.fromAsync(pieces);
+  response.end('second');
+  expect(await (await second).text()).toBe('second');
+});
