@@ -1,6 +1,7 @@
 import type { JobFiles } from '#contract/api/retry.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
+import { captureIn } from '#contract/environments/capture.ts';
 import { type FileRoles, OUTSIDE } from '#contract/jobs/spec/file-roles.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
@@ -102,6 +103,7 @@ export class MergedFiles {
     for (const [path, { type }] of this.shared.entries()) if (type === 'file' && !this.added.has(path)) this.changes.unchanged.push(path);
     if (!isSameSource) this.#shareUnmatched();
     await this.#assignShared();
+    if (isSameSource && captureIn(spec.env) !== undefined) this.#shareWithListedFolders();
     return [...inputs, ...(await this.#ownInputs())].sort(byPath);
   }
 
@@ -174,6 +176,14 @@ export class MergedFiles {
       this.shared.remove(path, { keepsInputs: true });
       this.#own.set(path, entry);
     }
+  }
+
+  /** If a captured command lists a folder of inputs, every shard has all of them. A new input in that folder is then shared too. */
+  #shareWithListedFolders(): void {
+    const byFolder = groupBy([...this.#rows.keys()], (path) => paths.dirname(path));
+    const whole = new Set([...byFolder].flatMap(([folder, files]) => (files.every((file) => this.shared.before.has(file)) ? folder : [])));
+    for (const [path, entry] of this.added)
+      if (this.#own.has(path) && !this.#rows.has(path) && whole.has(paths.dirname(path))) this.shared.add(entry);
   }
 
   async #ownInputs(): Promise<ShardInput[]> {
