@@ -3,6 +3,7 @@ import { escapeGlob } from '#runtime/files/glob.ts';
 
 import type { ShardInput } from '../api/shard-reports.ts';
 import { fillCmd, isForUnix } from './cmd-line.ts';
+import { commandText } from './command-text.ts';
 import { indexAt } from './index-ranges.ts';
 import { type JobSpec, mapShardCount } from './job-spec.ts';
 import { scriptPositions } from './nested-shell.ts';
@@ -123,6 +124,15 @@ export function shardCommandOf(spec: Template, index: number, row: TableRow | nu
     return value && escapeGlob(value.text);
   };
   return { argv, ...cmd, env: { ...env, ...cmd?.env }, outputs: spec.outputs?.map((pattern) => fillPlaceholders(pattern, escaped)) };
+}
+
+/** A shard's command for a reader: the user's text and the values of its placeholders in turn, starting with text. */
+export function shownCommandOf(spec: Template, index: number, row: TableRow | null): string[] {
+  const values = spec.worker === undefined ? valuesOf(spec, index, row) : new Map<string, Value>();
+  const resolve = resolverOf([...values.keys()]);
+  // No value can contain U+0000.
+  const marked = (written: string): string | undefined => values.get(resolve(written) ?? '')?.text.replace(/^.*$/s, '\0$&\0');
+  return fillPlaceholders(commandText(spec.run ?? ''), marked).split('\0');
 }
 
 /** The texts of a job that may hold placeholders. */

@@ -99,7 +99,7 @@ export interface LeftOut {
 }
 
 /** What version control, editors and file managers keep. No command's result depends on it. */
-const TOOL_FILE =
+export const TOOL_FILE =
   /(^|\/)\.(git(ignore|attributes|modules|keep|hub|lab.*)?|hg.*|svn|DS_Store|idea|vscode|editorconfig|dockerignore|pre-commit.*|.*\.sw.)\/?$/;
 
 /** Sorts left-out paths by how likely a command needs them. Top-level hidden files are often settings; hidden folders are caches. */

@@ -4,15 +4,17 @@ import { expose } from 'comlink';
 
 import type { NewSchedule } from '#contract/schedules/schedules.ts';
 import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
-import type { LeftOut, PackOptions } from '#sdk/client/pack/packing.ts';
+import { type LeftOut, type PackOptions, TOOL_FILE } from '#sdk/client/pack/packing.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
 
 import { createGridHttp, type GridHttp } from '../live/grid-http.ts';
+import { randomId } from '../live/random-id.ts';
 import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 import type { Earlier } from '../routes/jobs/new/earlier-job.ts';
 import type { Comparison } from './again/pack-again.ts';
+import { type JobPreview, previewOf } from './job-preview.ts';
 import { type Outcome, outcomeOf } from './outcome.ts';
 import { browserUploads } from './upload-object.ts';
 
@@ -26,20 +28,14 @@ export type ScheduleRequest = Omit<NewSchedule, 'jobs' | 'timeZone'> & { name: s
 
 export interface PackSummary {
   readonly warnings: readonly string[];
+  /** Without the files of editors and file managers. */
   readonly leftOut: readonly LeftOut[];
+  readonly previews: readonly JobPreview[];
   /** Only for a job that is run again. */
   readonly comparison: Comparison | undefined;
 }
 
 let packed: readonly PackedJob[] = [];
-
-/** `crypto.randomUUID` does not exist on plain HTTP. */
-function randomId(): string {
-  const digits = crypto.getRandomValues(new Uint8Array(36));
-  return 'xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx'.replaceAll(/[xy]/g, (place, at: number) =>
-    (place === 'x' ? (digits[at] ?? 0) % 16 : 8 + ((digits[at] ?? 0) % 4)).toString(16),
-  );
-}
 
 const httpOf = (key: string): GridHttp => createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
 
@@ -54,14 +50,14 @@ const submitter = {
     return outcomeOf(async () => {
       mountFiles(files);
       let comparison: Comparison | undefined;
+      const earlier = 'jobFile' in request ? undefined : request.earlier;
+      const fetchInput = (sha256: string, range?: string): Promise<Response> => httpOf(key).jobInput(earlier?.id ?? '', sha256, range);
       if ('jobFile' in request) packed = await packJobs(request.jobFile, randomId, {}, { onProgress: onStep, isScheduled });
       else {
         const { job } = jobOfFlags(request.command, request.flags);
-        const { earlier } = request;
         const again: PackOptions | undefined = earlier && {
           async withEarlier(fields, packing) {
             const { packAgain } = await import('./again/pack-again.ts');
-            const fetchInput = (sha256: string, range?: string): Promise<Response> => httpOf(key).jobInput(earlier.id, sha256, range);
             const repeated = await packAgain(packing, fields, { earlier, dropped: files, fetchInput });
             comparison = repeated.comparison;
             return repeated.spec;
@@ -70,7 +66,14 @@ const submitter = {
         const options = { fromFlags: true, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
         packed = [await packJob(job, '/', randomId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
       }
-      return { warnings: packed.flatMap((job) => job.warnings), leftOut: packed.flatMap((job) => job.leftOut), comparison };
+      const sources = 'jobFile' in request ? {} : { dropped: files, comparison, fetchInput };
+      const previews = await Promise.all(packed.map((job) => previewOf(job, sources)));
+      return {
+        warnings: [...previews, ...packed].flatMap((job) => job.warnings),
+        leftOut: packed.flatMap((job) => job.leftOut).filter(({ path }) => !TOOL_FILE.test(path)),
+        previews,
+        comparison,
+      };
     });
   },
 

@@ -12,7 +12,7 @@ import { LogBuffer } from '../../../../ui/src/routes/job/logs/log-buffer.ts';
 import { MAX_TEXT_BYTES, previewOf } from '../../../../ui/src/routes/job/outputs/preview.ts';
 import { runsOf, shardPageAt } from '../../../../ui/src/routes/job/shard-pages.ts';
 import { namingFields } from '../../../../ui/src/routes/jobs/new/field-names.ts';
-import { cliArguments, emptyForm, requestOf, suggestedPattern } from '../../../../ui/src/routes/jobs/new/job-form.ts';
+import { cliArguments, emptyForm, requestOf } from '../../../../ui/src/routes/jobs/new/job-form.ts';
 
 describe('the submit form', () => {
   const script = 'echo "it\'s $(date)" `id` \\\n  {file} > *.out';
@@ -51,10 +51,6 @@ describe('the submit form', () => {
     expect(jobOfFlags(request.command, request.flags).written).toMatchObject({
       environment: { conda: ['python=3.12', 'numpy>=2,<3'], pip: ['requests'] },
     });
-  });
-
-  it('suggests a pattern for the most common kind of visible file', () => {
-    expect(suggestedPattern(['run.sh', 'take [1]/a.mov', 'take [1]/b.mov', '.git/a', '.git/b', '.git/c'])).toBe('take \\[1\\]/*.mov');
   });
 });
 

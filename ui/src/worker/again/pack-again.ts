@@ -30,6 +30,9 @@ export interface Comparison {
   readonly shards: Changes | undefined;
   readonly otherFiles: Changes;
   readonly moves: ReadonlyMap<string, string>;
+  /** The files that every shard gets, and the added files that the job does not use. */
+  readonly shared: readonly string[];
+  readonly leftOut: readonly string[];
 }
 
 export interface Repetition {
@@ -95,7 +98,13 @@ export async function packAgain(
       ...(table && { shards: { table } }),
       ...(stdin && { stdin: contents.object(stdin).ref }),
     },
-    comparison: { shards: table && shards.changes, otherFiles: files.changes, moves: files.moves },
+    comparison: {
+      shards: table && shards.changes,
+      otherFiles: files.changes,
+      moves: files.moves,
+      shared: [...files.shared.entries().values()].flatMap(({ type, path }) => (type === 'folder' ? [] : path)),
+      leftOut: dropped.flatMap(({ path }) => (files.added.has(files.placed(path)) ? [] : path)),
+    },
   };
 }
 

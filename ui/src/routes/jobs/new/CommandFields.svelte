@@ -1,12 +1,15 @@
 <script lang="ts">
-  import { untrack } from 'svelte';
+  import { type Snippet, untrack } from 'svelte';
+
+  import { placeholdersIn } from '#contract/jobs/placeholders.ts';
 
   import CheckField from '../../../parts/CheckField.svelte';
   import Fold from '../../../parts/Fold.svelte';
   import SelectField from '../../../parts/SelectField.svelte';
   import TextField from '../../../parts/TextField.svelte';
+  import { suggestedOutputs, suggestedPatterns } from './command-files.ts';
   import { fieldOf } from './field-names.ts';
-  import { defaultName, type JobForm } from './job-form.ts';
+  import { defaultName, emptyForm, type JobForm } from './job-form.ts';
 
   /** The fields of a command. */
   interface Props {
@@ -14,8 +17,13 @@
     paths: readonly string[];
     /** Describes the shards of the job that is run again, if the form cannot express them. */
     earlierShards: string | null;
+    /** The fields start as those of an earlier job, so its source and its outputs stay. */
+    isRepeated: boolean;
+    showsLimits: boolean;
+    /** Shown between the main fields and the folded ones. */
+    children: Snippet;
   }
-  let { form = $bindable(), paths, earlierShards }: Props = $props();
+  let { form = $bindable(), paths, earlierShards, isRepeated, showsLimits, children }: Props = $props();
   const hasAny = (...fields: (keyof JobForm)[]): boolean => fields.some((field) => form[field] !== '');
 
   const SOURCES = [
@@ -48,6 +56,29 @@
     if (!csvFiles.some(({ value }) => value === form.csv)) form.csv = csvFiles[0]?.value ?? '';
     if (!jsonlFiles.some(({ value }) => value === form.jsonl)) form.jsonl = jsonlFiles[0]?.value ?? '';
   });
+
+  const RESULTS = [
+    { value: false, text: 'The text that the command prints' },
+    { value: true, text: 'The files that the command creates' },
+  ];
+  const outputs = $derived(suggestedOutputs(form.script, paths).join('\n'));
+  const patterns = $derived(form.source === 'each' ? suggestedPatterns(form.script, paths).join('\n') : '');
+
+  /** The field shows the suggestion until it has another value, which only the user can give it. */
+  function suggest<Name extends 'source' | 'each' | 'output'>(name: Name, suggestion: () => JobForm[Name]): void {
+    let last = emptyForm()[name];
+    $effect.pre(() => {
+      const next = suggestion();
+      if (untrack(() => form[name]) !== last) return;
+      form[name] = next;
+      last = next;
+    });
+  }
+  suggest('each', () => patterns);
+  if (untrack(() => !isRepeated)) {
+    suggest('source', () => (placeholdersIn(form.script).some((name) => name === 'file' || name === 'stem') ? 'each' : 'single'));
+    suggest('output', () => outputs);
+  }
 </script>
 
 <div class="row">
@@ -66,10 +97,12 @@
   <TextField label="Command" name="the command" required rows={3} placeholder={EXAMPLES[form.source][0] && `e.g. ${EXAMPLES[form.source][0]}`} hint={EXAMPLES[form.source][1]} bind:value={form.script} />
 </div>
 <div class="row">
-  <div class="code"><TextField {...fieldOf('--output')} rows={1} placeholder="e.g. *.gz" hint="One pattern per line. Without one, the result is the standard output." bind:value={form.output} /></div>
+  <SelectField label="The result is" options={RESULTS} bind:value={() => form.output.trim() !== '', (isFiles) => (form.output = isFiles ? outputs || '.' : '')} />
+  <div class="code"><TextField {...fieldOf('--output')} rows={form.output.split('\n', 4).length} placeholder="e.g. *.gz" hint="One pattern per line. A dot returns every file." bind:value={form.output} /></div>
   <TextField {...fieldOf('--name')} placeholder="default: {defaultName(form.script)}" bind:value={form.name} />
 </div>
 <CheckField {...fieldOf('--cache')} bind:checked={form.cache} />
+{@render children()}
 <Fold title="Environment" hint="packages, image, variables" open={hasAny('conda', 'pip', 'npm', 'image', 'env')}>
   <div class="row narrow">
     <TextField {...fieldOf('--conda')} placeholder="e.g. python=3.12, numpy" bind:value={form.conda} />
@@ -79,7 +112,7 @@
   </div>
   <div class="code"><TextField {...fieldOf('--env')} rows={2} placeholder="e.g. LEVEL=debug" hint="One NAME=value per line. Put passwords and tokens into secrets." bind:value={form.env} /></div>
 </Fold>
-<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'gpuMemory', 'gpuType', 'time', 'retries', 'quorum', 'maxParallel', 'uses', 'copies', 'watch', 'os', 'pool', 'power')}>
+<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={showsLimits || hasAny('cpus', 'memory', 'gpus', 'gpuMemory', 'gpuType', 'time', 'retries', 'quorum', 'maxParallel', 'uses', 'copies', 'watch', 'os', 'pool', 'power')}>
   <div class="row narrow">
     <TextField {...fieldOf('--cpus')} placeholder="default: 1" bind:value={form.cpus} />
     <TextField {...fieldOf('--memory')} placeholder="default: as needed" bind:value={form.memory} />

@@ -1,23 +1,46 @@
 <script lang="ts">
   import { groupBy } from '#contract/group-by.ts';
+  import { listed } from '#sdk/client/pack/amounts.ts';
 
   import { Action } from '../../../parts/action.svelte.ts';
   import Button from '../../../parts/Button.svelte';
   import { bytes, count, counted } from '../../../parts/format.ts';
+  import Notice from '../../../parts/Notice.svelte';
   import Problem from '../../../parts/Problem.svelte';
   import type { DroppedFile } from '../../../platform/mounted-files.ts';
-  import { droppedFiles, pickedFiles, topNameOf, withAdded } from './dropped-files.ts';
+  import { droppedFiles, type Item, pickedFiles, topNameOf, withAdded, withRestored } from './dropped-files.ts';
 
   /** The files of a job. The whole window accepts a drop, so that a miss does not open the file in place of the form. */
   const { files, hint, onchange }: { files: readonly DroppedFile[]; hint: string; onchange: (files: readonly DroppedFile[]) => void } = $props();
   const MAX_LISTED = 12;
   const action = new Action();
   let isOver = $state(false);
+  let replaced = $state.raw<readonly Item[]>([]);
   let filePicker: HTMLInputElement;
   let folderPicker: HTMLInputElement;
 
   const groups = $derived([...groupBy(files, topNameOf)]);
   const sizeOf = (some: readonly DroppedFile[]): string => bytes(some.reduce((sum, { file }) => sum + file.size, 0));
+
+  const replacedNames = $derived([...new Set(replaced.flatMap((item) => item.slice(0, 1).map(topNameOf)))]);
+
+  function add(added: readonly DroppedFile[]): void {
+    const next = withAdded(files, added);
+    replaced = [...replaced, ...next.replaced];
+    onchange(next.all);
+  }
+
+  function keepBoth(): void {
+    onchange(withRestored(files, replaced));
+    replaced = [];
+  }
+
+  /** Without a name, it removes all files. */
+  function remove(name?: string): void {
+    const stays = (file: DroppedFile): boolean => name !== undefined && topNameOf(file) !== name;
+    replaced = replaced.filter((item) => item.every(stays));
+    onchange(files.filter(stays));
+  }
 
   function ondragover(event: DragEvent): void {
     isOver = event.dataTransfer?.types.includes('Files') === true;
@@ -29,16 +52,13 @@
     isOver = false;
     if (transfer?.types.includes('Files') !== true) return;
     event.preventDefault();
-    void action.run(async () => {
-      const added = await droppedFiles(transfer);
-      onchange(withAdded(files, added));
-    });
+    void action.run(async () => add(await droppedFiles(transfer)));
   }
 
   function onpicked({ currentTarget: input }: { currentTarget: HTMLInputElement }): void {
     const added = pickedFiles(input.files);
     input.value = '';
-    void action.run(() => onchange(withAdded(files, added)));
+    void action.run(() => add(added));
   }
 </script>
 
@@ -55,6 +75,14 @@
   <input bind:this={filePicker} type="file" multiple hidden aria-label="Files to add" onchange={onpicked} />
   <input bind:this={folderPicker} type="file" webkitdirectory hidden aria-label="Folder to add" onchange={onpicked} />
   {#if action.problem}<Problem problem={action.problem} title="The files could not be added." />{/if}
+  {#if replaced.length > 0}
+    <Notice tone="warn" role="alert">
+      <div class="toolbar">
+        <p class="names"><b>{listed(replacedNames)} replaced what you added earlier under {replacedNames.length === 1 ? 'that name' : 'those names'}.</b> Keeping both adds a number to the earlier name.</p>
+        <div class="end"><Button onclick={() => action.run(keepBoth)}>Keep both</Button></div>
+      </div>
+    </Notice>
+  {/if}
   {#if files.length > 0}
     <ul>
       {#each groups.slice(0, MAX_LISTED) as [name, members] (name)}
@@ -62,13 +90,13 @@
         <li>
           <code>{name}{isFolder ? '/' : ''}</code>
           <span class="quiet">{isFolder ? `${counted(members.length, 'file')}, ` : ''}{sizeOf(members)}</span>
-          <button type="button" aria-label="Remove {name}" onclick={() => onchange(files.filter((file) => topNameOf(file) !== name))}>Remove</button>
+          <button type="button" aria-label="Remove {name}" onclick={() => remove(name)}>Remove</button>
         </li>
       {/each}
       {#if groups.length > 1}
         <li>
           <span class="quiet">{groups.length > MAX_LISTED ? `and ${count(groups.length - MAX_LISTED)} more; ` : ''}{counted(files.length, 'file')} in all, {sizeOf(files)}</span>
-          <button type="button" onclick={() => onchange([])}>Remove all</button>
+          <button type="button" onclick={() => remove()}>Remove all</button>
         </li>
       {/if}
     </ul>
@@ -84,6 +112,10 @@
   .over {
     border-color: var(--verdigris);
     background: var(--verdigris-wash);
+  }
+  .names {
+    flex: 1 1 260px;
+    overflow-wrap: anywhere;
   }
   li {
     display: flex;

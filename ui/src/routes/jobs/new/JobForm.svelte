@@ -26,47 +26,55 @@
   import { isCancellation } from '../../../worker/upload-task.ts';
   import type { Selection } from '../../../worker/again/derive-shards.ts';
   import type { Comparison } from '../../../worker/again/pack-again.ts';
-  import type { ScheduleRequest } from '../../../worker/submit.worker.ts';
+  import type { PackSummary, ScheduleRequest } from '../../../worker/submit.worker.ts';
   import ScheduleFields from '../../schedules/ScheduleFields.svelte';
   import CommandFields from './CommandFields.svelte';
   import ComparedFiles from './ComparedFiles.svelte';
+  import { sampleOf } from './dropped-files.ts';
   import { fileSourceOf, fixedShardsNote, formOf, requestAgain } from './earlier-job.ts';
   import { namingFields } from './field-names.ts';
   import FileDrop from './FileDrop.svelte';
-  import { cliArguments, emptyForm, requestOf, suggestedPattern } from './job-form.ts';
+  import { cliArguments, emptyForm, requestOf } from './job-form.ts';
+  import { LOWERED_LIMITS, LOWERED_NAMES } from './lowered-limits.ts';
+  import PreviewBox from './PreviewBox.svelte';
   import { Submission } from './submission.ts';
 
   /** Submits a command or a job file, with files from this machine. With `earlier` it starts as that job. */
   const props: { earlier: { readonly id: string; readonly spec: JobSpec; readonly description: JobDescription; readonly bundles: JobFiles['bundles'] } | null } = $props();
   const earlier = untrack(() => props.earlier);
-  const { key, timing } = useSession();
+  const { key, timing, http } = useSession();
   const router = useRouter();
-  const query = useQuery({ from: param.oneOf(['command', 'file'], 'command'), schedule: param.flag() });
+  const query = useQuery({ from: param.oneOf(['command', 'file'], 'command'), schedule: param.flag(), less: param.oneOf(['', ...LOWERED_NAMES], '') });
   const TABS = [{ value: 'command', text: 'Command' }, { value: 'file', text: 'Job file' }] as const;
   const SELECTIONS = [{ value: 'all', text: 'All' }, { value: 'changed', text: 'Only new and changed ones' }, { value: 'new', text: 'Only new ones' }] as const;
   const MAX_NOTES = 8;
   const TYPING_MS = 400;
 
-  let form = $state(earlier === null ? emptyForm() : { ...formOf(earlier.spec), notify: earlier.description.notify ? `job:${earlier.id}` : '' });
+  /** Set if the form replaces a job that no device can take. */
+  const lowered = untrack(() => (earlier === null || query.current.less === '' ? null : LOWERED_LIMITS[query.current.less]));
+  let cancelsEarlier = $state(lowered !== null);
+  let form = $state(earlier === null ? emptyForm() : { ...formOf(earlier.spec), ...lowered?.changes, notify: earlier.description.notify ? `job:${earlier.id}` : '' });
   const earlierShards = earlier === null || formOf(earlier.spec).source !== 'earlier' ? null : `The same ${earlier.description.shards.count === null ? 'shards' : counted(earlier.description.shards.count, 'shard')} as before`;
   const earlierTable = earlier !== null && 'table' in earlier.spec.shards ? earlier.spec.shards.table : null;
   const earlierPaths = earlier?.bundles.flatMap(({ entries }) => entries.flatMap(({ type, path }) => (type === 'folder' || path.startsWith('.corpgrid-') ? [] : path))) ?? [];
   const earlierFiles = [earlierPaths.length > 0 && listed(earlierPaths, 3), earlierTable?.placeFiles && `the inputs of ${counted(earlierTable.count, 'shard')}`].filter(Boolean).join('; ');
   const shardsNote = earlier && fixedShardsNote(earlier.spec);
   const choices = $state({ keepsFiles: true, movesFiles: true, selection: 'all' as Selection });
-  /** How the job differs from the earlier one, or why that is not known. */
-  let comparison = $state.raw<Comparison | null>(null);
+  /** What the latest packing reported, or why it failed. It stays while the next one runs. */
+  let summary = $state.raw<PackSummary | null>(null);
   let obstacle = $state.raw<ProblemJson | null>(null);
-  let moves = $state.raw<Comparison['moves']>(new Map());
+  let isCurrent = $state(false);
   let files = $state.raw<readonly DroppedFile[]>([]);
   let jobFile = $state('');
   let schedule = $state<ScheduleRequest>({ name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, missed: 'once', overlap: 'skip', replace: false });
   let scheduleKey = $state('');
   let step = $state<string | null>(null);
-  /** The latest submission, and what its packing reported. It is valid until the form or the files change. */
-  let packed = $state.raw<{ text: string; files: readonly DroppedFile[]; notes: readonly string[] } | null>(null);
   let isSubmitting = $state(false);
+  /** Why the last press of Submit has submitted nothing. */
+  let refusal = $state<string | null>(null);
   let submission: Submission | null = null;
+  /** Whether `submission` has packed what the form shows, with all data. */
+  let isPacked = false;
   onDestroy(() => submission?.close());
 
   const paths = $derived(files.map(({ path }) => path));
@@ -75,10 +83,16 @@
   const line = $derived(`corpgrid ${'jobFile' in request ? `submit ${shellWord((jobFile || 'job.yaml').replace(/^-/, './-'))}` : cliArguments(request)}`);
   const formText = $derived(JSON.stringify([request, form.source, choices]));
   const isRepeated = $derived(earlier !== null && !('jobFile' in request));
-  const sourceText = $derived(JSON.stringify([form.source, fileSourceOf(form), choices]));
+  const isEmpty = $derived(files.length === 0 && ('jobFile' in request || form.script.trim() === ''));
+  const comparison = $derived(summary?.comparison);
+  /** The checkbox for the moves stays if declining them makes the packing fail. */
+  let moves = $state.raw<Comparison['moves']>(new Map());
   /** A CLI line cannot name what is kept from the earlier job. */
   const hasLine = $derived('jobFile' in request || earlier === null || (form.source !== 'earlier' && !(choices.keepsFiles && (earlierFiles || earlierTable)) && choices.selection === 'all' && moves.size === 0));
-  const notes = $derived(packed?.text === formText && packed.files === files ? packed.notes : null);
+  const warnings = $derived(summary?.warnings.map((text) => ('jobFile' in request ? text : namingFields(text))) ?? []);
+  const notes = $derived([...warnings, ...(summary?.leftOut ?? []).map(({ path, reason }) => `${path} ${reason}, so it is left out`)]);
+  /** The files of the shards that the user has chosen not to run again. */
+  const skipped = $derived(comparison?.shards && choices.selection !== 'all' ? comparison.shards.unchanged.length + (choices.selection === 'new' ? comparison.shards.changed.length : 0) : 0);
 
   /** A file named job.yaml comes first, then other YAML files. */
   function rankOf(path: string): number {
@@ -86,9 +100,7 @@
   }
 
   function setFiles(next: readonly DroppedFile[]): void {
-    const isSuggested = earlier?.spec.fileRoles?.each === undefined && form.each === suggestedPattern(paths);
     files = next;
-    if (isSuggested) form.each = suggestedPattern(paths);
     if (!jobFiles.includes(jobFile)) jobFile = jobFiles[0] ?? '';
   }
 
@@ -101,54 +113,68 @@
     return 'jobFile' in request ? problem : { ...problem, message: namingFields(problem.message), ...(problem.fix && { fix: namingFields(problem.fix) }) };
   }
 
-  async function pack(): Promise<Submission> {
+  /** A preview and a submission pack in the same way, except that the preview of a new job may skip most of the data. */
+  async function pack(isPreview: boolean): Promise<Submission> {
     cancel();
     checkChosen();
     step = 'reading the files';
     const started = new Submission((text) => (step &&= text || step));
     submission = started;
-    const source = { text: formText, files };
-    const wanted = earlier === null || 'jobFile' in request ? request : requestAgain({ ...earlier, ...choices }, form);
-    const summary = await started.pack(wanted, files, key, query.current.schedule);
-    const warnings = 'jobFile' in wanted ? summary.warnings : summary.warnings.map(namingFields);
-    packed = { ...source, notes: [...warnings, ...summary.leftOut.map(({ path, reason }) => `${path} ${reason}, so it is left out`)] };
-    comparison = summary.comparison ?? null;
+    // The files have a preview before the command is typed.
+    const filled = { ...form, script: form.script.trim() || 'true' };
+    const wanted = 'jobFile' in request ? request : earlier === null ? requestOf(filled, files.length > 0) : requestAgain({ ...earlier, ...choices }, filled);
+    const read = isPreview && earlier === null && 'flags' in wanted ? sampleOf(files, wanted.flags.csv ?? wanted.flags.jsonl) : files;
+    summary = await started.pack(wanted, read, key, query.current.schedule);
     moves = comparison?.moves ?? new Map();
+    obstacle = null;
+    isCurrent = true;
+    isPacked = read === files;
     return started;
   }
 
-  function compare(): void {
-    if (isSubmitting || notes !== null && comparison !== null) return;
-    pack().catch((error: unknown) => {
-      if (error instanceof GridProblem) obstacle = forForm(error.problem);
-      else if (!isCancellation(error)) throw error;
-    });
+  function preview(): void {
+    if (isSubmitting || isCurrent) return;
+    pack(true).catch(showObstacle);
+  }
+
+  function showObstacle(error: unknown): void {
+    if (isCancellation(error)) return;
+    if (!(error instanceof GridProblem)) throw error;
+    summary = null;
+    obstacle = forForm(error.problem);
+    isCurrent = true;
   }
 
   $effect(() => {
-    void [files, sourceText];
-    comparison = null;
-    obstacle = null;
-    // This also stops a submission, which would lack the files that the form now shows.
+    void [files, formText];
+    // The submission would differ from what the form now shows.
+    refusal = untrack(() => isSubmitting) ? 'The submission was stopped, because the form has changed. Submit again.' : null;
     cancel();
-    return isRepeated ? timing.after(TYPING_MS, compare) : undefined;
+    isCurrent = false;
+    if (!isEmpty) return timing.after(TYPING_MS, preview);
+    summary = null;
+    obstacle = null;
+    return undefined;
   });
 
-  /** Warnings and moves that the user has not seen stop the first try. */
+  /** Only a warning that the user has not seen needs a second press, and the form then says so. */
   async function submit(): Promise<void> {
     isSubmitting = true;
-    obstacle = null;
+    refusal = null;
     try {
-      if (notes === null || submission === null) {
-        const wasCompared = comparison !== null;
-        submission = await pack();
-        if (packed?.notes.length || (!wasCompared && choices.movesFiles && moves.size > 0)) return;
+      const seen = new Set(notes);
+      const packed = isPacked && submission !== null ? submission : await pack(false);
+      if (notes.some((note) => !seen.has(note))) {
+        refusal = 'Nothing has been submitted yet. Read the warnings, and then correct the job or choose “Submit anyway”.';
+        return;
       }
       step = 'uploading';
-      if (query.current.schedule) return await submission.submit(scheduleKey.trim() || key, $state.snapshot(schedule)).then(() => router.go('/schedules'));
-      const ids = await submission.submit(key);
+      if (query.current.schedule) return await packed.submit(scheduleKey.trim() || key, $state.snapshot(schedule)).then(() => router.go('/schedules'));
+      const ids = await packed.submit(key);
+      if (earlier !== null && cancelsEarlier) await http.control(earlier.id, 'cancel').catch(ignoreEnded);
       router.go(ids.length === 1 ? jobHref(ids[0] ?? '') : '/jobs');
     } catch (error) {
+      if (!isPacked && error instanceof GridProblem) showObstacle(error);
       if (!isCancellation(error)) throw error instanceof GridProblem ? new GridProblem(forForm(error.problem)) : error;
     } finally {
       isSubmitting = false;
@@ -156,21 +182,49 @@
     }
   }
 
+  function ignoreEnded(error: unknown): void {
+    if (!(error instanceof GridProblem) || error.problem.code !== 'CONFLICT') throw error;
+  }
+
+  function stop(): void {
+    cancel();
+    isSubmitting = false;
+    preview();
+  }
+
   function cancel(): void {
     submission?.close();
     submission = null;
+    isPacked = false;
     step = null;
-    packed = null;
   }
 </script>
 
+{#snippet whatWillRun()}
+  {#if !isEmpty}
+    <section class="preview stack raised" aria-label="What will run" aria-busy={!isCurrent}>
+      <h2 class="caption">What will run{#if !isCurrent && !isSubmitting}<span class="footnote">&nbsp;· {step ?? 'updating'}…</span>{/if}</h2>
+      {#if obstacle}<p role="status"><b><Sentence text={obstacle.message} /></b> {#if obstacle.fix}<Sentence text={obstacle.fix} />{/if}</p>{/if}
+      {#each summary?.previews ?? [] as job, n (n)}
+        <PreviewBox preview={job} {skipped} hasCommand={'jobFile' in request || form.script.trim() !== ''} showsName={summary?.previews.length !== 1} />
+      {/each}
+      {#if comparison}<ComparedFiles {comparison} />{/if}
+    </section>
+  {/if}
+{/snippet}
+
 <div class="columns">
   <Tabs label="Kind of job" tabs={TABS} selected={query.current.from} onselect={(from) => query.set({ from })}>
-    <Form submit={notes?.length ? 'Submit anyway' : query.current.schedule ? 'Save the schedule' : 'Submit job'} onsubmit={submit} {...isSubmitting ? { oncancel: cancel } : {}}>
+    <Form submit={notes.length > 0 ? 'Submit anyway' : query.current.schedule ? 'Save the schedule' : 'Submit job'} onsubmit={submit} {...isSubmitting ? { oncancel: stop } : {}}>
       {#if query.current.schedule}<ScheduleFields bind:form={schedule} bind:key={scheduleKey} />{/if}
+      {#if lowered}
+        <Notice tone="note"><p>{lowered.note}</p></Notice>
+        <CheckField label="Cancel the waiting job when this one is submitted" bind:checked={cancelsEarlier} />
+      {/if}
       <FileDrop {files} onchange={setFiles} hint={'jobFile' in request ? 'A job file and the files that it names.' : isRepeated ? 'New or corrected files. An added file replaces the one with the same path.' : 'Programs and inputs. Every shard starts with them.'} />
       {#if 'jobFile' in request}
         <SelectField label="Job file" options={jobFiles.length === 0 ? [{ value: '', text: 'Add a YAML or JSON file above' }] : jobFiles.map((path) => ({ value: path, text: path }))} bind:value={jobFile} />
+        {@render whatWillRun()}
       {:else}
         {#if earlier?.description.files === null}<Notice tone="warn"><p>The grid no longer has the earlier job’s shared files. Add them again.</p></Notice>{/if}
         {#if earlierFiles}<CheckField label="Keep the earlier job’s files" hint={earlierFiles} bind:checked={choices.keepsFiles} />{/if}
@@ -178,23 +232,19 @@
           <CheckField label="Put added files where the job expects them" hint={listed(Array.from(moves, ([from, to]) => `${from} → ${to || 'the working directory'}`), 3)} bind:checked={choices.movesFiles} />
         {/if}
         {#if isRepeated}
-          <div class="changes">
-            {#if comparison}<ComparedFiles {comparison} />
-            {:else if obstacle}<p role="status"><b><Sentence text={obstacle.message} /></b> {#if obstacle.fix}<Sentence text={obstacle.fix} />{/if}</p>
-            {:else}<p class="quiet">{isSubmitting ? '' : step}</p>{/if}
-            {#if fileSourceOf(form) || (form.source === 'earlier' && earlierTable?.placeFiles)}<SelectField label="Shards to run" options={SELECTIONS} bind:value={choices.selection} />{/if}
-          </div>
+          {#if fileSourceOf(form) || (form.source === 'earlier' && earlierTable?.placeFiles)}<div class="half"><SelectField label="Shards to run" options={SELECTIONS} bind:value={choices.selection} /></div>{/if}
           {#if shardsNote && form.source === 'earlier'}<Notice tone="note"><p><Sentence text={shardsNote} /></p></Notice>{/if}
         {/if}
-        <CommandFields bind:form paths={choices.keepsFiles ? [...paths, ...earlierPaths] : paths} {earlierShards} />
+        <CommandFields bind:form paths={choices.keepsFiles ? [...paths, ...earlierPaths] : paths} {earlierShards} {isRepeated} showsLimits={lowered !== null}>{@render whatWillRun()}</CommandFields>
       {/if}
-      {#if notes?.length}
+      {#if notes.length > 0}
         <Notice tone="warn" role="alert">
           <p><b>Check this before you submit.</b></p>
           {#each notes.slice(0, MAX_NOTES) as note}<p><Sentence text={note} isFragment /></p>{/each}
           {#if notes.length > MAX_NOTES}<p>and {count(notes.length - MAX_NOTES)} more</p>{/if}
         </Notice>
       {/if}
+      {#if refusal}<p role="status"><b>{refusal}</b></p>{/if}
       {#if isSubmitting && step !== null}<p class="quiet" role="status">{step}</p>{/if}
     </Form>
   </Tabs>
@@ -210,13 +260,13 @@
   .columns {
     gap: var(--sp-6);
   }
-  .changes {
-    display: grid;
-    grid-template-columns: repeat(auto-fit, minmax(min(100%, 320px), 1fr));
-    gap: var(--sp-3);
-    align-items: start;
-    padding: var(--sp-3) 0;
-    border-block: 1px solid var(--line);
+  .preview {
+    gap: var(--sp-2);
+    padding: var(--sp-3) var(--sp-4);
+    border-color: var(--line);
+  }
+  .half {
+    max-width: 424px;
   }
   .how {
     margin-top: var(--sp-2);

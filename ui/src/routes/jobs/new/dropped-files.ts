@@ -1,3 +1,6 @@
+import { groupBy } from '#contract/group-by.ts';
+import { MIB } from '#contract/primitives.ts';
+
 import { GridProblem } from '../../../live/problem.ts';
 import type { DroppedFile } from '../../../platform/mounted-files.ts';
 
@@ -37,10 +40,47 @@ export function topNameOf({ path }: DroppedFile): string {
   return path.split('/', 1)[0] ?? '';
 }
 
-/** A file or folder that is added again replaces the earlier one. */
-export function withAdded(files: readonly DroppedFile[], added: readonly DroppedFile[]): DroppedFile[] {
-  const replaced = new Set(added.map(topNameOf));
-  const all = [...files.filter((file) => !replaced.has(topNameOf(file))), ...added];
+/** A file, or the files of a folder, with one name at the top level. */
+export type Item = readonly DroppedFile[];
+
+/** A file or folder that is added again replaces the earlier one, and so does the second of two added files with one path. */
+export function withAdded(files: readonly DroppedFile[], added: readonly DroppedFile[]): { all: DroppedFile[]; replaced: Item[] } {
+  const names = new Set(added.map(topNameOf));
+  const byPath = new Map(added.map((file) => [file.path, file]));
+  const all = [...files.filter((file) => !names.has(topNameOf(file))), ...byPath.values()];
   checkCount(all.length);
-  return all;
+  const earlier = groupBy(
+    files.filter((file) => names.has(topNameOf(file))),
+    topNameOf,
+  ).values();
+  return { all, replaced: [...earlier, ...added.filter((file) => byPath.get(file.path) !== file).map((file) => [file])] };
+}
+
+/** Adds replaced items again, each under a free name such as `IMG_1-2.png`. */
+export function withRestored(files: readonly DroppedFile[], replaced: readonly Item[]): DroppedFile[] {
+  const taken = new Set(files.map(topNameOf));
+  const restored = replaced.flatMap((item) => {
+    const name = item[0] ? topNameOf(item[0]) : '';
+    let free = name;
+    for (let n = 2; taken.has(free); n++) free = name.replace(/(?<=.)(\.\w+)*$/, `-${n}$&`);
+    taken.add(free);
+    return item.map(({ path, file }) => ({ path: free + path.slice(name.length), file }));
+  });
+  checkCount(files.length + restored.length);
+  return [...files, ...restored];
+}
+
+/** Above this total size, reading all files would delay a preview. */
+const SAMPLED_ABOVE_BYTES = 16 * MIB;
+/** As much as the packer reviews of a script. */
+const SAMPLE_BYTES = 64 * 1024;
+const SETTINGS_FILE = /\.(json|ya?ml|toml|lock)$/i;
+
+/** The same files with only the start of their data, which gives a new job the same shards. The packer parses the file `table`. */
+export function sampleOf(files: readonly DroppedFile[], table: string | undefined): readonly DroppedFile[] {
+  if (files.reduce((sum, { file }) => sum + file.size, 0) <= SAMPLED_ABOVE_BYTES) return files;
+  return files.map(({ path, file }) => {
+    const isWhole = path === table || SETTINGS_FILE.test(path);
+    return { path, file: isWhole ? file : new File([file.slice(0, SAMPLE_BYTES)], file.name, { lastModified: file.lastModified }) };
+  });
 }

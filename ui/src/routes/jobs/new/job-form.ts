@@ -154,15 +154,3 @@ export function cliArguments({ command, flags }: CommandRequest): string {
   });
   return ['run', ...words, '--', ...command.map(shellWord)].join(' ');
 }
-
-/** A pattern for the most common kind of file, as a starting point for `--each`. */
-export function suggestedPattern(paths: readonly string[]): string {
-  const counts = new Map<string, number>();
-  for (const path of paths) {
-    if (/(^|\/)\./.test(path)) continue;
-    const folder = path.slice(0, path.lastIndexOf('/') + 1).replaceAll(/[\\*?[\]{}]/g, '\\$&');
-    const pattern = `${folder}*${/\.\w+$/.exec(path)?.[0] ?? ''}`;
-    counts.set(pattern, (counts.get(pattern) ?? 0) + 1);
-  }
-  return [...counts].sort(([, a], [, b]) => b - a)[0]?.[0] ?? '';
-}
