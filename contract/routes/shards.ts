@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { ShardDetail } from '../api/live.ts';
+import type { OutputFilesPage } from '../data/output-files.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '../api/shard-reports.ts';
 import { WhyPending } from '../jobs/why-pending.ts';
 import { MAX_SHARDS } from '../primitives.ts';
@@ -65,6 +66,15 @@ export const SHARD_ROUTES = {
     params: ByShard,
     query: z.object({ checked: z.enum(['true', 'false']).optional() }),
     response: [BINARY],
+  },
+  'GET /api/jobs/:id/output-files': {
+    id: 'listOutputFiles',
+    summary: 'List the names and sizes of the output files of shards',
+    roles: VIEWERS,
+    description: '`limit` is the most shards. A page may end earlier, so continue with `from` set to its `next` until that is null.',
+    params: ByJob,
+    query: ShardPage,
+    response: json<OutputFilesPage>(),
   },
   'GET /api/jobs/:id/output-batch': {
     id: 'getOutputBatch',

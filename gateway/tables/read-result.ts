@@ -30,26 +30,28 @@ async function verified(chunks: AsyncIterable<Uint8Array>, { sha256 }: ObjectRef
   return bytes;
 }
 
-/** The records of a shard's standard output, or of the data files among its declared outputs. @throws UnreadResult */
-export async function readResult(
-  { output, outputBase64, outputPatterns }: ShardReport,
-  open: OpenStored,
-  report: ReportLoss,
-): Promise<ResultRecord[]> {
-  if (output === null) return [];
-  const read: Read = async function* (range) {
+/** Reads a shard's output from its report, or else from the store. The reader throws UnreadResult if the output is lost. */
+export function readerOf({ outputBase64 }: ShardReport, output: ObjectRef, open: OpenStored): Read {
+  return async function* (range) {
     const { first = 0, last = output.size } = range ?? {};
     const chunks = outputBase64 === undefined ? await open(output, range) : [Buffer.from(outputBase64, 'base64').subarray(first, last + 1)];
     if (chunks === null) throw new UnreadResult('the result is missing from the store');
     yield* chunks;
   };
+}
+
+/** The records of a shard's standard output, or of the data files among its declared outputs. @throws UnreadResult */
+export async function readResult(shard: ShardReport, open: OpenStored, report: ReportLoss): Promise<ResultRecord[]> {
+  const { output, outputPatterns } = shard;
+  if (output === null) return [];
+  const read = readerOf(shard, output, open);
   if (outputPatterns !== undefined) return readDeclared(read, output, report);
   if (output.size > MAX_RESULT_BYTES) throw tooLarge('the result has');
   return recordsOf(await verified(read(), output), '', report);
 }
 
 /** The files of a set with their positions in it, so that large ones can be skipped. */
-async function listFiles(read: Read, { size }: ObjectRef): Promise<(FileEntry & { readonly first: number })[]> {
+export async function listFiles(read: Read, { size }: ObjectRef): Promise<(FileEntry & { readonly first: number })[]> {
   try {
     return await readFileSet(read(), (reader) => {
       const problem = outputsProblem(reader, size);

@@ -14,11 +14,17 @@ import type { OpenStored } from './read-result.ts';
 /** Each table takes temporary disk space until it is sent. */
 export const MAX_TABLES_PER_TENANT = 8;
 
-/** The parameters, outcomes and results of a job's shards as one table. */
+/** The parameters, outcomes and results of a job's shards as one table, and the list of their output files. */
 export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void {
   const open: OpenStored = async ({ sha256 }, range) => (await services.objects.open(sha256, range))?.stream ?? null;
   /** The tables that are being built or sent, each with its job's tenant. */
   const running = new Map<object, string>();
+
+  serve('GET /api/jobs/:id/output-files', async ({ params, query: { from, limit }, scope }) => {
+    const { id, shards } = await jobs.summary(params.id, scope);
+    const { outputFilesPage } = await import('./output-files.ts');
+    return outputFilesPage(await jobs.shardReports(id, { from, to: from + limit }, scope, false), shards, open);
+  });
 
   serve('GET /api/jobs/:id/table', async ({ params, query: { format, limit }, scope, reply }) => {
     const { id, name, tenant, shards, finishedAt, session } = await jobs.summary(params.id, scope);

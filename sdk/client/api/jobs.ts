@@ -82,6 +82,9 @@ export function jobRoutes({ call, open }: RouteCalls) {
     closeJob: (id: string, shards?: number) => call('POST /api/jobs/:id/close', { params: { id }, body: { shards } }),
 
     outputs: (id: string) => call('GET /api/jobs/:id/outputs', { params: { id } }),
+    /** One page of the output files' names, starting at the shard `from`. Version 0.4.0 answers NOT_FOUND. */
+    outputFiles: (id: string, from: number, limit?: number) =>
+      call('GET /api/jobs/:id/output-files', { params: { id }, query: { from, limit } }),
     lostOutputs: (id: string) => call('GET /api/jobs/:id/lost-outputs', { params: { id } }),
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number, more?: { saved: boolean }) =>
