@@ -104,7 +104,7 @@ describe.skipIf(findBrowser() === null)(TITLE, () => {
       .waitFor();
     await page.getByRole('button', { name: 'Submit job' }).click();
 
-    await page.getByRole('button', { name: "it's b.txt" }).waitFor();
+    await page.getByRole('button', { name: "it's b.txt", exact: true }).waitFor();
     const { folder, files } = await downloadResults(page);
     expect(files).toMatchObject({ 'a.up': 'ALPHA\n', "it's b.up": 'BETA\n' });
     expect(await grid.corpgrid('verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });

@@ -260,7 +260,10 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await followJob(grid.client, id);
     const page = await go('/jobs');
     await page.getByRole('link', { name: MARKUP }).click();
-    await page.getByRole('button', { name: '<b>a.txt' }).waitFor();
+    await page.getByRole('button', { name: '<b>a.txt', exact: true }).waitFor();
+    // The gallery shows real.png, and not the SVG that is called fake.png.
+    await page.getByRole('button', { name: 'No preview fake.png <b>a.txt' }).waitFor();
+    const panel = page.getByRole('region', { name: 'Shard 0' });
     await logOf(page).getByText(MARKUP).waitFor();
     await page.getByRole('tab', { name: 'Output' }).click();
     const preview = page.getByRole('region', { name: 'Preview' });
@@ -271,14 +274,14 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
       ['table.csv', '<b>x</b>'],
     ] as const) {
       // prettier-ignore
-      await page.getByRole('button', { name: file }).click();
+      await panel.getByRole('button', { name: file }).click();
       await preview.getByText(shown).waitFor();
     }
     await preview.getByRole('columnheader', { name: 'note' }).waitFor();
     await checkView(page, 'output');
-    expect(await page.locator('main img, main script').count()).toBe(0);
-    await page.getByRole('button', { name: 'real.png' }).click();
-    await expect.poll(() => page.evaluate('document.querySelector("main img")?.naturalWidth')).toBe(1);
+    expect(await page.locator('main img:not([src^="blob:"]), main script').count()).toBe(0);
+    await panel.getByRole('button', { name: 'real.png' }).click();
+    await expect.poll(() => panel.getByRole('img', { name: 'real.png' }).evaluate((image) => Reflect.get(image, 'naturalWidth'))).toBe(1);
     expect(await page.title()).toContain(MARKUP);
 
     const { folder, files } = await downloadResults(page);
@@ -302,7 +305,6 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await page.getByRole('button', { name: 'Submit job' }).click();
     await page.getByRole('alert').getByText('line 2 of rows.csv has a quote that is never closed').waitFor();
     await addFiles(page, { 'rows.csv': Buffer.from('\ufeffrate;name\r\n0.1;Zürich\r\n0.2;"a;b"\r\n', 'utf16le') });
-    await page.getByRole('button', { name: 'Submit job' }).click();
     await page.getByText('.secret is hidden, so it is left out').waitFor();
     await page.getByRole('button', { name: 'Submit anyway' }).click();
     const { files } = await downloadResults(page);

@@ -4,6 +4,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
+import { outputAdvice } from '#contract/agent/output-advice.ts';
 import { type Capture, captureIn, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
@@ -187,8 +188,6 @@ function uncollectedWarning(names: readonly string[], isOnlyShard: boolean): Sha
     return parts.join('/') + escapeGlob(path.posix.extname(name));
   }
   const patterns = [...new Set(names.map(patternOf))];
-  const flags = (patterns.length > MAX_NAMED_FILES ? ['.'] : patterns).map((pattern) => `--output ${shellWord(pattern)}`).join(' ');
-  const [verb, object] = names.length === 1 ? ['was', 'it'] : ['were', 'them'];
-  const text = `the command wrote ${listOf(names)}, which ${verb} not collected. To get ${object}, add ${flags} (\`outputs\` in a job file)`;
+  const text = `the command wrote ${listOf(names)}, ${outputAdvice(names.length, patterns.length > MAX_NAMED_FILES ? ['.'] : patterns)}`;
   return { code: 'uncollected', text };
 }

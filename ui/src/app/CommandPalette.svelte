@@ -61,7 +61,10 @@
       { name: 'Devices', items: deviceItems },
       { name: 'Models', items: modelItems },
     ];
-    return searchPalette([...commands, ...resources], text);
+    // Only a job's own page knows the names of its outputs.
+    const shown = jobs.current.rows.find((job) => jobHref(job.id) === location.pathname && job.hasOutputs && job.finishedAt !== null);
+    const outputs = shown && { label: `Find “${text}” in the files of ${shown.name}`, target: `${jobHref(shown.id)}?${new URLSearchParams({ results: 'files', match: text })}` };
+    return searchPalette([...commands, ...resources, { name: 'Results', items: outputs ? [outputs] : [] }], text);
   });
   const items = $derived(groups.flatMap((group) => group.items));
   const selected = $derived(Math.max(0, items.findIndex(({ label, target }) => label === chosen?.label && target === chosen.target)));

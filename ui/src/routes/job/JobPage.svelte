@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { onDestroy, untrack } from 'svelte';
+  import { onDestroy, tick, untrack } from 'svelte';
 
   import { roughDuration } from '#contract/api/interruptions.ts';
   import { failureOfJob } from '#contract/api/job-status.ts';
@@ -11,6 +11,7 @@
   import { useSession } from '../../app/context.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
+  import { acceptedOf } from '../../charts/job-segments.ts';
   import { watchJob } from '../../live/job-watch.ts';
   import { isTransient } from '../../live/problem.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
@@ -32,6 +33,7 @@
   import LogViewer from './logs/LogViewer.svelte';
   import NoticeTable from './NoticeTable.svelte';
   import OutputPreview from './outputs/OutputPreview.svelte';
+  import JobResults from './results/JobResults.svelte';
   import { shardPageAt } from './shard-pages.ts';
   import { shardReports } from './shard-reports.svelte.ts';
   import ShardList from './ShardList.svelte';
@@ -42,7 +44,7 @@
   import ResultTable from './table/ResultTable.svelte';
   import TilePicture from './TilePicture.svelte';
 
-  /** One job, live: what it runs, its progress and failures, the log and output of the selected shard, and all shards. */
+  /** One job, live: what it runs, its progress and failures, its results, the log and output of the selected shard, and all shards. */
   const { job }: { job: string } = $props();
   const { socket, http, timing } = useSession();
   const query = useQuery({ shard: param.integer(), failed: param.flag(), tab: param.oneOf(['log', 'output', 'table', 'timeline', 'verification'], 'log') });
@@ -93,12 +95,32 @@
   const reports = shardReports(id, () => view.current, () => (selected === null ? [] : [...new Set([...page.shards, selected])].sort((a, b) => a - b)), () => query.current.tab === 'output' || summary?.finishedAt !== null);
   const report = $derived(selected === null ? undefined : reports.value?.get(selected));
 
+  /** The results of a session are changes to a project, and those of an open job belong to its client. */
+  const hasResults = $derived(summary?.finishedAt != null && acceptedOf(summary.counts) > 0 && summary.session === undefined && summary.open === undefined && description.value?.kind !== 'build');
+  /** A failure, a picture of tiles, and the shard that a link names come before the results. */
+  const linksToShard = untrack(() => shard !== null || !['log', 'table'].includes(query.current.tab));
+  const opensOnResults = $derived(summary?.state === 'done' && !summary.view && !linksToShard);
+  /** The results of a finished job include its table. */
+  const tab = $derived(hasResults && query.current.tab === 'table' ? 'log' : query.current.tab);
+  let shardPanel = $state<HTMLElement>();
+
   function choose(next: number): void {
     query.set({ shard: next });
+  }
+
+  function reveal(next: number): void {
+    choose(next);
+    void tick().then(() => shardPanel?.scrollIntoView({ block: 'start' }));
   }
 </script>
 
 <svelte:head><title>{summary?.name ?? 'Job'} · CorpGrid</title></svelte:head>
+
+{#snippet results()}
+  {#if summary && hasResults && (description.value || description.problem)}
+    <JobResults {summary} description={description.value} selected={selected ?? 0} onchoose={reveal} />
+  {/if}
+{/snippet}
 
 <div class="page">
   <JobHead {summary} {refused} isCommand={description.value && description.value.kind === 'command'} />
@@ -113,7 +135,7 @@
     {:else}
       <Skeleton label="The command is loading" rows={2} />
     {/if}
-    <JobProgress {summary} />
+    <JobProgress {summary} isCommand={description.value?.kind === 'command'} />
     {#if summary.session && summary.finishedAt === null}
       <Section title="Connect">
         <div class="stack">
@@ -130,29 +152,30 @@
       </Section>
     {/if}
     <JobFailure {summary} {report} />
-    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} isCaptured={summary.isCaptured} />{/if}
+    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} command={description.value.command} isCaptured={summary.isCaptured} />{/if}
     <StepGraph {summary} />
+    {#if opensOnResults}{@render results()}{/if}
   {/if}
   {#if summary?.shardsUnknown}
     <p class="quiet">This job has no shards{summary.finishedAt === null ? ' yet' : ''}: it gets one for each matching file of its sources.</p>
   {:else if summary?.shards === 0}
     <p class="quiet">Its client has appended no shards{summary.finishedAt === null ? ' yet' : ''}.</p>
   {:else if summary && selected !== null}
-    <div class:columns={summary.shards > 1}>
+    <div class="shards" class:columns={summary.shards > 1} bind:this={shardPanel}>
       <div class="column stack">
         {#if summary.view?.kind === 'tiles'}
           <TilePicture job={id} name={summary.name} picture={summary.view} tiles={summary.shards - (summary.hasMerge ? 1 : 0)} view={view.current} onchoose={choose} />
         {/if}
         <ShardPanel shard={selected} view={inspected.current} {summary} {report} isCommand={description.value?.kind === 'command'} showsProof={query.current.tab === 'verification'}>
-          <Tabs label="Details" tabs={TABS} selected={query.current.tab} onselect={(tab) => query.set({ tab })}>
-            {#if query.current.tab === 'log'}
+          <Tabs label="Details" tabs={TABS.filter(({ value }) => value !== 'table' || !hasResults)} selected={tab} onselect={(next) => query.set({ tab: next })}>
+            {#if tab === 'log'}
               <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} lastWords={(report && shardFailureOf(report).quote?.text) ?? ''} />
-            {:else if query.current.tab === 'table'}
+            {:else if tab === 'table'}
               <ResultTable {summary} {selected} onchoose={choose} />
-            {:else if query.current.tab === 'timeline'}
+            {:else if tab === 'timeline'}
               <JobTimeline {summary} {selected} onchoose={choose} />
               {#if inspected.current.detail}<AttemptSection detail={inspected.current.detail} />{/if}
-            {:else if query.current.tab === 'verification'}
+            {:else if tab === 'verification'}
               <ShardVerification view={inspected.current} {summary} />
             {:else if report?.output}
               {#key `${report.shard} ${report.output.sha256}`}<OutputPreview job={id} {report} />{/key}
@@ -186,12 +209,16 @@
   {:else if !refused}
     <Skeleton label="The job is loading" rows={10} />
   {/if}
+  {#if !opensOnResults}{@render results()}{/if}
   {#if summary?.finishedAt}<NoticeTable job={id} />{/if}
 </div>
 
 <style>
   .page {
     gap: var(--sp-4);
+  }
+  .shards {
+    scroll-margin-top: 64px;
   }
   .columns {
     gap: var(--sp-5) var(--sp-6);

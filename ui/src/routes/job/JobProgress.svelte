@@ -6,22 +6,27 @@
   import { uploadText } from '#contract/api/upload-status.ts';
   import { timingText } from '#contract/api/words/timing-words.ts';
 
-  import { useNow } from '../../app/context.ts';
+  import { useMay, useNow, useRouter } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
   import { isStopped, labelsOf } from '../../charts/cell-kinds.ts';
   import { segmentsOf, segmentsText, acceptedOf } from '../../charts/job-segments.ts';
+  import Button from '../../parts/Button.svelte';
   import { count, counted, duration, percent } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
   import { namingFields } from '../jobs/new/field-names.ts';
+  import { limitsToLower, LOWERED_LIMITS } from '../jobs/new/lowered-limits.ts';
   import DeviceLacks from './DeviceLacks.svelte';
+  import JobWarnings from './JobWarnings.svelte';
   import QueueFacts from './QueueFacts.svelte';
   import WhyNotReused from './WhyNotReused.svelte';
   import WhyWaiting from './WhyWaiting.svelte';
 
   /** A job's progress as a bar and a line of figures, and the reason if it waits. */
-  const { summary }: { summary: JobSummary } = $props();
+  const { summary, isCommand }: { summary: JobSummary; isCommand: boolean } = $props();
+  const may = useMay();
+  const router = useRouter();
   const now = useNow();
 
   const counts = $derived(summary.counts);
@@ -52,6 +57,8 @@
   );
   const waiting = $derived(summary.finishedAt === null ? counts.pending + counts.blocked : 0);
   const isStalled = $derived(summary.waiting !== undefined || summary.state === 'queued');
+  const canRepeat = $derived(isCommand && summary.open === undefined && summary.session === undefined && may('GET /api/jobs/:id/spec'));
+  const lowerable = $derived(canRepeat && summary.waiting?.status === 'unplaceable' ? limitsToLower(summary.waiting) : []);
   const upload = $derived(summary.waiting?.reason === 'upload' ? null : uploadText(summary));
   const took = $derived(duration((summary.finishedAt ?? now.current) - summary.submittedAt));
   const progress = $derived(summary.waiting === undefined ? summary.progress : undefined);
@@ -78,10 +85,15 @@
       {#if queue}<QueueFacts {queue} />{/if}
       {#if lacks}<DeviceLacks {lacks} />{/if}
       {#if status === 'unplaceable'}<p>The job starts when a suitable device joins.{lacks ? '' : ' Otherwise cancel it and ask for less.'}</p>{/if}
+      {#if lowerable.length > 0}
+        <div class="advice flow">
+          {#each lowerable as limit (limit)}<Button look="solid" onclick={() => router.go(`/jobs/new?again=${summary.id}&less=${limit}`)}>{LOWERED_LIMITS[limit].button}</Button>{/each}
+        </div>
+      {/if}
     </Notice>
   {/if}
   {#if upload}<Notice tone={summary.upload?.stopped ? 'warn' : 'note'}><p><Sentence text={upload} /></p></Notice>{/if}
-  {#if summary.warning}<Notice tone="warn">{#each summary.warning.split('\n') as line (line)}<p><Sentence text={namingFields(line)} /></p>{/each}</Notice>{/if}
+  {#if summary.warning}<JobWarnings {summary} />{/if}
   {#if summary.repairedBy}<Notice tone="warn"><p>Some shards lacked files of their submitter, and were repeated. <a href={jobHref(summary.repairedBy)}>The repair</a> has this job’s results.</p></Notice>{/if}
   {#if summary.repairOf}<p class="quiet">This job repeats the shards of <a href={jobHref(summary.repairOf)}>an earlier job</a> that lacked files.</p>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
@@ -103,6 +115,9 @@
   .progress {
     display: grid;
     gap: var(--sp-2);
+  }
+  .advice {
+    margin-top: var(--sp-2);
   }
   .figures {
     gap: 2px var(--sp-6);

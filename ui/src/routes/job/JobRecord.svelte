@@ -1,16 +1,19 @@
 <script lang="ts">
   import { recordNotes } from '#contract/agent/watch-record.ts';
+  import { commandText } from '#contract/jobs/command-text.ts';
+  import type { Run } from '#contract/jobs/process-fields.ts';
 
   import { useSession } from '../../app/context.ts';
   import { isTransient } from '../../live/problem.ts';
   import { count, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
+  import { namedInputs } from '../jobs/new/command-files.ts';
   import { namingFields } from '../jobs/new/field-names.ts';
   import { loaded } from './loaded.svelte.ts';
 
   /** What the sandboxes observed of a finished command. */
-  const { job, isCaptured = false }: { job: string; isCaptured?: boolean | undefined } = $props();
+  const { job, command, isCaptured = false }: { job: string; command: Run; isCaptured?: boolean | undefined } = $props();
   const { http } = useSession();
   const MAX_PATHS = 200;
   /** What the Python client's worker looks for in every job. */
@@ -18,9 +21,12 @@
 
   const record = loaded(() => job, () => http.watchRecord(job));
   const notes = $derived(record.value ? recordNotes(record.value, 'turning off “Watch for missing files”') : []);
+  /** Correct programs also look for files that they do not need. A pipe can hide that a file which the command names is missing. */
+  const named = $derived(new Set(namedInputs(commandText(command))));
   const missing = $derived(
     (record.value?.observations ?? [])
       .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^[/~]/.test(subject)) && !WORKER_FILE.test(subject)))
+      .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
 

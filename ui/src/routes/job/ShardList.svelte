@@ -36,11 +36,11 @@
   <table class="data-table" aria-label="Shards by input">
     <thead>
       <tr>
-        <th scope="col" class="n index">No.</th>
-        <th scope="col">Input</th>
-        <th scope="col" class="state">State</th>
-        <th scope="col" class="desktop-only device">Device</th>
-        <th scope="col" class="n desktop-only time">Run time</th>
+        <th scope="col" class="n">No.</th>
+        <th scope="col" class="input">Input</th>
+        <th scope="col">State</th>
+        <th scope="col" class="desktop-only">Device</th>
+        <th scope="col" class="n desktop-only">Run time</th>
       </tr>
     </thead>
     <tbody>
@@ -49,13 +49,13 @@
         {@const kind = kindOfState(stateOfByte(view.states[shard]) ?? 'pending', isStopped(summary.state))}
         <tr aria-current={shard === selected ? 'true' : undefined}>
           <td class="n"><span>{count(shard)}</span></td>
-          <td><button type="button" title={nameOf(shard, report)} onclick={() => onchoose(shard)}>{nameOf(shard, report)}</button></td>
+          <td><button type="button" onclick={() => onchoose(shard)}>{nameOf(shard, report)}</button></td>
           <td>
             {#if report?.suspended}<Cell kind="retrying" />suspended{:else}<Cell {kind} />{labels[kind]}{/if}
             {#if kind === 'failed' && report && report.exitCode !== null}<span>exit {report.exitCode}</span>{/if}
             {#if kind === 'running' && report && report.progress !== null}<span>{percent(report.progress, 1)}</span>{/if}
           </td>
-          <td class="desktop-only"><span>{report?.reusedFrom ? 'reused' : report?.inheritedFrom === undefined ? orDash(report?.deviceName) : 'inherited'}</span></td>
+          <td class="desktop-only device" title={report?.deviceName}><span>{report?.reusedFrom ? 'reused' : report?.inheritedFrom === undefined ? orDash(report?.deviceName) : 'inherited'}</span></td>
           <td class="n desktop-only"><span>{duration(report && runTimeOf(report, now.current))}</span></td>
         </tr>
       {/each}
@@ -79,17 +79,15 @@
   .list {
     gap: var(--sp-2);
   }
-  .index {
-    width: 68px;
+  table {
+    table-layout: auto;
   }
-  .state {
-    width: 136px;
+  /* The input gets all the width that the other columns do not need. */
+  .input {
+    width: 100%;
   }
   .device {
-    width: 20%;
-  }
-  .time {
-    width: 76px;
+    max-width: 14ch;
   }
   th,
   td {
@@ -101,11 +99,11 @@
   td button {
     display: block;
     max-width: 100%;
-    padding: 0;
-    overflow: clip;
+    padding: 4px 0;
     font-weight: 520;
-    text-overflow: ellipsis;
-    white-space: nowrap;
+    text-align: left;
+    white-space: normal;
+    overflow-wrap: anywhere;
   }
   td button::after {
     content: '';
@@ -113,12 +111,6 @@
     inset: 0;
   }
   @media (max-width: 640px) {
-    .index {
-      width: 56px;
-    }
-    .state {
-      width: 124px;
-    }
     th,
     td {
       padding: 0 var(--sp-1);

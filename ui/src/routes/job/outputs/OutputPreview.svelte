@@ -12,6 +12,7 @@
   import { saveFile } from '../../../parts/save-file.ts';
   import Skeleton from '../../../parts/Skeleton.svelte';
   import { loaded } from '../loaded.svelte.ts';
+  import PreviewBody from './PreviewBody.svelte';
 
   /** The accepted output of one shard, or the files that it left when it failed. The parent creates a new instance for each shard. */
   const { job, report }: { job: string; report: ShardReport } = $props();
@@ -26,18 +27,6 @@
   const files = $derived(output.value?.files ?? null);
   const path = $derived(output.value?.path ?? null);
   const shown = $derived(output.value?.shown ?? null);
-  const preview = $derived(shown?.preview);
-
-  let imageUrl = $state<string | null>(null);
-  $effect(() => {
-    if (shown?.preview.kind !== 'image') return;
-    const url = URL.createObjectURL(new Blob([shown.bytes], { type: shown.preview.type }));
-    imageUrl = url;
-    return () => {
-      imageUrl = null;
-      URL.revokeObjectURL(url);
-    };
-  });
 
   const saving = new Action();
   /** The preview may have only the beginning. */
@@ -73,24 +62,7 @@
         {#if files === null}<div class="end"><Button busy={saving.busy} onclick={() => saving.run(saveStdout)}>Save output</Button></div>{/if}
       </div>
       {#if saving.problem}<Problem problem={saving.problem} title="The output could not be saved." />{/if}
-      {#if preview?.kind === 'image'}
-        {#if imageUrl !== null}<img src={imageUrl} alt="Preview of {path ?? 'the standard output'}" />{/if}
-      {:else if preview?.kind === 'text' || preview?.kind === 'table'}
-        <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a scrolling region must be reachable by keyboard -->
-        <div class="box well" role="region" aria-label="Preview" tabindex="0">
-          {#if preview.kind === 'text'}
-            <pre class="mono" data-verbatim>{preview.text}</pre>
-          {:else}
-            <table class="mono" data-verbatim>
-              <thead><tr>{#each preview.rows[0] ?? [] as cell}{#if cell.trim() === ''}<td></td>{:else}<th scope="col">{cell}</th>{/if}{/each}</tr></thead>
-              <tbody>{#each preview.rows.slice(1) as row}<tr>{#each row as cell}<td>{cell}</td>{/each}</tr>{/each}</tbody>
-            </table>
-          {/if}
-        </div>
-        {#if preview.isCut}<p class="quiet">This is the start of the output. Download the results for all of it.</p>{/if}
-      {:else}
-        <p class="quiet">There is no preview of this output. Download the results to open it.</p>
-      {/if}
+      <PreviewBody {shown} name={path ?? 'the standard output'} label="Preview" />
     </div>
   </div>
 {/if}
@@ -106,8 +78,7 @@
       grid-template-columns: 300px minmax(0, 1fr);
     }
   }
-  ul,
-  .box {
+  ul {
     max-height: 420px;
     overflow: auto;
   }
@@ -130,30 +101,5 @@
   small {
     color: var(--ink-3);
     white-space: nowrap;
-  }
-  pre {
-    padding: var(--sp-2) var(--sp-3);
-  }
-  table {
-    border-collapse: collapse;
-  }
-  th,
-  td {
-    padding: 3px var(--sp-3);
-    text-align: left;
-    white-space: pre;
-    border: solid var(--line);
-    border-width: 0 1px 1px 0;
-  }
-  th {
-    color: var(--ink-2);
-    font-weight: inherit;
-    background: var(--raise);
-  }
-  img {
-    justify-self: start;
-    max-width: 100%;
-    max-height: 520px;
-    border: 1px solid var(--line);
   }
 </style>

@@ -3,6 +3,8 @@ import { parse } from 'csv-parse/sync';
 import { parseJson } from '#contract/json-value.ts';
 import { layoutOf } from '#sdk/client/pack/csv-layout.ts';
 
+import { imageTypeOf } from './image-type.ts';
+
 /** How an output is shown. Only raster images are rendered; HTML and SVG are shown as their source. */
 export type Preview =
   | { readonly kind: 'image'; readonly type: string }
@@ -14,20 +16,6 @@ export const MAX_TEXT_BYTES = 128 * 1024;
 const MAX_ROWS = 100;
 const MAX_COLUMNS = 50;
 const MAX_INDENT = 40;
-
-const IMAGE_TYPES: readonly (readonly [start: RegExp, type: string])[] = [
-  [/^\x89PNG\r\n/, 'image/png'],
-  [/^\xff\xd8\xff/, 'image/jpeg'],
-  [/^GIF8[79]a/, 'image/gif'],
-  [/^RIFF.{4}WEBP/s, 'image/webp'],
-  [/^.{4}ftypavif/s, 'image/avif'],
-];
-
-/** The media type by the first bytes. A file's name is never trusted for this. */
-export function imageTypeOf(head: Uint8Array): string | undefined {
-  const start = String.fromCodePoint(...head.subarray(0, 12));
-  return IMAGE_TYPES.find(([pattern]) => pattern.test(start))?.[1];
-}
 
 /** Indents JSON without changing its numbers, which `JSON.stringify` would round. Null if the text is not a JSON object or array. */
 function indentedJson(text: string): string | null {

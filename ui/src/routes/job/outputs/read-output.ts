@@ -3,9 +3,9 @@ import { fromBase64 } from '#contract/base64.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 
 import type { GridHttp } from '../../../live/grid-http.ts';
-import { imageTypeOf, MAX_TEXT_BYTES, previewOf, type Preview } from './preview.ts';
+import { imageTypeOf, MAX_IMAGE_BYTES } from './image-type.ts';
+import { MAX_TEXT_BYTES, previewOf, type Preview } from './preview.ts';
 
-const MAX_IMAGE_BYTES = 32 * 1024 * 1024;
 /** The files of a shard are one stream, so those before the wanted one are downloaded too. */
 const MAX_SKIPPED_BYTES = 128 * 1024 * 1024;
 

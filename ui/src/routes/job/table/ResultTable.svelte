@@ -14,28 +14,51 @@
   import { matchesSearch, noMatchText } from '../../../parts/search.ts';
   import Skeleton from '../../../parts/Skeleton.svelte';
   import { loaded } from '../loaded.svelte.ts';
+  import Pager from '../results/Pager.svelte';
+  import ResultChart from './ResultChart.svelte';
   import { isNumeric, sortRows } from './sort-rows.ts';
 
   /** The parameters, outcome and result of every shard, as `corpgrid results --table` writes them. */
-  const { summary, selected, onchoose }: { summary: JobSummary; selected: number; onchoose: (shard: number) => void } = $props();
+  interface Props {
+    summary: JobSummary;
+    selected: number;
+    onchoose: (shard: number) => void;
+    /** The same search among the names of the output files. */
+    filesHref?: string | undefined;
+  }
+  const { summary, selected, onchoose, filesHref }: Props = $props();
+  /** The coordinator reads a result for each row, so the table opens with few, and then loads more. */
+  const FIRST_ROWS = 100;
+  const DEFAULT_ROWS = 1_000;
   const MAX_ROWS = 20_000;
   const PAGE_ROWS = 50;
   const REFRESH_MS = 5_000;
   const { http } = useSession();
   const now = useNow();
-  const query = useQuery({ sort: param.text(), desc: param.flag(), find: param.text() });
-  const { sort, desc, find } = $derived(query.current);
+  const query = useQuery({ sort: param.text(), desc: param.flag(), match: param.text(), find: param.text(), tab: param.text() });
+  const { sort, desc } = $derived(query.current);
+  /** `find` searches the log. With `tab=table`, links of version 0.4.0 use it for the table. */
+  const find = $derived(query.current.match || (query.current.tab === 'table' ? query.current.find : ''));
 
+  let limit = $state(FIRST_ROWS);
+  $effect.pre(() => {
+    if (sort !== '' || desc || find !== '') limit = MAX_ROWS;
+  });
   const table = loaded(
-    () => (summary.state === 'running' ? String(Math.floor(now.current / REFRESH_MS)) : summary.state),
-    () => http.table(summary.id, MAX_ROWS),
+    () => `${limit} ${summary.state === 'running' ? Math.floor(now.current / REFRESH_MS) : summary.state}`,
+    () => http.table(summary.id, limit),
   );
+  $effect(() => {
+    if (table.value?.complete === false && limit === FIRST_ROWS) limit = DEFAULT_ROWS;
+  });
   const all = $derived(table.value?.rows ?? []);
   const columns = $derived(
     (table.value?.columns ?? [])
       .map((column, at) => ({ ...column, at, numeric: isNumeric(all, at) }))
-      .filter(({ kind, at }) => kind !== 'outcome' || all.some((row) => row[at] !== null)),
+      .filter(({ kind, at }) => kind !== 'outcome' || all.some((row) => row[at] !== null))
+      .sort((a, b) => Number(a.kind === 'outcome') - Number(b.kind === 'outcome')),
   );
+  const hasChart = $derived(all.length > 1 && columns.some(({ kind }) => kind === 'parameter') && columns.some(({ kind, numeric }) => kind === 'result' && numeric));
   const sorted = $derived(columns.find(({ name }) => name === sort) ?? columns[0]);
   const ordered = $derived(sortRows(all, sorted?.at ?? 0, desc));
   const rows = $derived(find === '' ? ordered : ordered.filter((row) => matchesSearch(find, row)));
@@ -56,60 +79,60 @@
 {#if table.problem}<Problem problem={table.problem} title="The table could not be read." />{/if}
 {#if table.value}
   <div class="toolbar">
-    <FindField label="Find a row" value={find} onfind={(words) => show({ find: words })} />
+    <FindField label="Find a row" value={find} onfind={(words) => show({ match: words, ...(query.current.tab === 'table' && { find: '' }) })} />
     <p class="quiet">
-      {table.value.complete ? counted(all.length, 'row') : `The first ${counted(all.length, 'row')}; the export has all`}{table.value.unread > 0 ? `, without the full result of ${counted(table.value.unread, 'shard')}` : ''}
+      {table.value.complete ? counted(all.length, 'row') : `The first ${counted(all.length, 'row')}; ${all.length < limit ? 'loading more…' : 'the export has all'}`}{table.value.unread > 0 ? `, without the full result of ${counted(table.value.unread, 'shard')}` : ''}
     </p>
-    <div class="end"><Button busy={action.busy} onclick={() => action.run(save)}>Export CSV</Button></div>
+    <div class="end">
+      {#if !table.value.complete && all.length < MAX_ROWS}<Button busy={limit === MAX_ROWS} onclick={() => (limit = MAX_ROWS)}>Load up to {count(MAX_ROWS)}</Button>{/if}
+      <Button busy={action.busy} onclick={() => action.run(save)}>Export CSV</Button>
+    </div>
   </div>
   {#if action.problem}<Problem problem={action.problem} title="The export failed." />{/if}
   {#if rows.length === 0}
-    <p class="quiet">No row {noMatchText(find, null)}.</p>
+    <p class="quiet">No row {noMatchText(find, null)}. {#if filesHref}<a href={filesHref}>Search the names of the output files.</a>{/if}</p>
   {:else}
-    <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a region that scrolls sideways needs the keyboard too -->
-    <div class="scroll" role="region" aria-label="Results by shard" tabindex="0">
-      <table class="data-table">
-        <thead>
-          <tr>
-            {#each columns as column (column.name)}
-              <th scope="col" class:n={column.numeric} aria-sort={column === sorted ? (desc ? 'descending' : 'ascending') : undefined}>
-                <button type="button" onclick={() => show({ sort: column.name, desc: column === sorted && !desc })}>
-                  {column.name}{#if column === sorted}<span aria-hidden="true">&nbsp;{desc ? '↓' : '↑'}</span>{/if}
-                </button>
-              </th>
-            {/each}
-          </tr>
-        </thead>
-        <tbody>
-          {#each rows.slice(start, start + PAGE_ROWS) as row, n (n)}
-            <tr aria-current={Number(row[0]) === selected ? 'true' : undefined}>
-              {#each columns as { name, kind, at, numeric } (name)}
-                {@const cell = row[at] ?? ''}
-                <td class={kind} class:n={numeric} class:bad={kind === 'outcome' && cell === 'failed'} title={cell.length > 40 ? cell : undefined}>
-                  {#if kind === 'shard'}<button type="button" aria-label="Select shard {cell}" onclick={() => onchoose(Number(cell))}>{cell}</button>{:else}{cell}{/if}
-                </td>
+    <div class="columns" class:charted={hasChart}>
+      {#if hasChart}<div class="chart"><ResultChart {columns} {rows} /></div>{/if}
+      <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a region that scrolls sideways needs the keyboard too -->
+      <div class="scroll" role="region" aria-label="Results by shard" tabindex="0">
+        <table class="data-table">
+          <thead>
+            <tr>
+              {#each columns as column (column.name)}
+                <th scope="col" class={column.kind} class:n={column.numeric} aria-sort={column === sorted ? (desc ? 'descending' : 'ascending') : undefined}>
+                  <button type="button" onclick={() => show({ sort: column.name, desc: column === sorted && !desc })}>
+                    {column.name}{#if column === sorted}<span aria-hidden="true">&nbsp;{desc ? '↓' : '↑'}</span>{/if}
+                  </button>
+                </th>
               {/each}
             </tr>
-          {/each}
-        </tbody>
-      </table>
-    </div>
-  {/if}
-  {#if rows.length > PAGE_ROWS}
-    {@const end = Math.min(rows.length, start + PAGE_ROWS)}
-    <div class="toolbar">
-      <div class="end">
-        <span class="quiet">{count(start + 1)}–{count(end)} of {count(rows.length)}</span>
-        <Button busy={start === 0} aria-busy="false" onclick={() => (wanted = start - PAGE_ROWS)}>Previous rows</Button>
-        <Button busy={end === rows.length} aria-busy="false" onclick={() => (wanted = end)}>Next rows</Button>
+          </thead>
+          <tbody>
+            {#each rows.slice(start, start + PAGE_ROWS) as row, n (n)}
+              <tr aria-current={Number(row[0]) === selected ? 'true' : undefined}>
+                {#each columns as { name, kind, at, numeric } (name)}
+                  {@const cell = row[at] ?? ''}
+                  <td data-label={name} class={kind} class:n={numeric} class:plain={kind === 'outcome' && !(name === 'error' ? cell !== '' : name === 'state' && cell !== 'done')} class:bad={kind === 'outcome' && cell === 'failed'} title={cell.length > 40 ? cell : undefined}>
+                    {#if kind === 'shard'}<button type="button" aria-label="Select shard {cell}" onclick={() => onchoose(Number(cell))}>{cell}</button>{:else}{cell}{/if}
+                  </td>
+                {/each}
+              </tr>
+            {/each}
+          </tbody>
+        </table>
       </div>
     </div>
   {/if}
+  <Pager noun="rows" {start} size={PAGE_ROWS} total={rows.length} onmove={(next) => (wanted = next)} />
 {:else if !table.problem}
   <Skeleton label="The table is loading" rows={5} />
 {/if}
 
 <style>
+  .columns {
+    gap: var(--sp-4) var(--sp-6);
+  }
   .scroll {
     overflow-x: auto;
   }
@@ -144,14 +167,71 @@
   th:first-child {
     width: 76px;
   }
-  .shard,
-  .outcome {
+  td.shard,
+  td.outcome {
     color: var(--ink-2);
   }
-  .result {
+  td.result {
     font-weight: 560;
   }
   .bad {
     color: var(--signal);
+  }
+  @media (width > 1180px) {
+    .charted {
+      grid-template-columns: minmax(0, 3fr) minmax(0, 2fr);
+    }
+    .chart {
+      order: 1;
+    }
+  }
+  /* On a phone a row wraps, with a name before each value. The headings remain as buttons that sort. */
+  @media (max-width: 640px) {
+    table,
+    thead,
+    tbody {
+      display: block;
+    }
+    tr {
+      display: flex;
+      flex-wrap: wrap;
+      gap: 0 var(--sp-4);
+      align-items: baseline;
+      padding: 6px var(--sp-1) 6px 60px;
+      border-bottom: 1px solid var(--line);
+    }
+    table tr :is(th, td) {
+      width: auto;
+      max-width: 100%;
+      height: auto;
+      padding: 0;
+      border: 0;
+      text-align: left;
+      white-space: normal;
+      overflow-wrap: anywhere;
+    }
+    table tr :is(th, td).shard {
+      width: 56px;
+      margin: 0 calc(-1 * var(--sp-4)) 0 -56px;
+      overflow: visible;
+      white-space: nowrap;
+    }
+    td:not(.shard) {
+      max-height: 6em;
+    }
+    td:not(.shard)::before {
+      content: attr(data-label);
+      margin-right: 6px;
+      color: var(--ink-3);
+      font-weight: normal;
+    }
+    td button {
+      min-height: 24px;
+      text-align: left;
+    }
+    .plain,
+    th.outcome {
+      display: none;
+    }
   }
 </style>

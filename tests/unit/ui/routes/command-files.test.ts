@@ -1,0 +1,87 @@
+import { describe, expect, it } from 'vitest';
+
+import { advisedOutputs, outputAdvice } from '#contract/agent/output-advice.ts';
+import { globMatcher } from '#runtime/files/glob.ts';
+
+import { nameScale, numberScale } from '../../../../ui/src/routes/job/table/chart-scale.ts';
+import { namedInputs, suggestedOutputs, suggestedPatterns } from '../../../../ui/src/routes/jobs/new/command-files.ts';
+import { withAdded, withRestored } from '../../../../ui/src/routes/jobs/new/dropped-files.ts';
+
+describe('the suggested patterns', () => {
+  it.each<[string, string[], string[]]>([
+    ['convert {file} x', ['p/berlin/1.png', 'p/paris/1.png', 'p/paris/2.JPG', 'p/3.png'], []],
+    ['sh run.sh {file}', ['take [1]/a.mov', 'take [1]/{b,c}.mov', 'plain'], ['run.sh', '.git/a', 'lib/util.py', 'README.md']],
+    ['join {file} ./d/rates.csv', ['d/rates1.csv', 'd/may.csv', 'd/r.csv', 'd/2024.csv'], ['d/rates.csv']],
+    ['./tool --config=model {file}', ['a', 'b.txt', 'model2'], ['tool', 'model']],
+    ['python3 {file}', ['a.py', 'b.py'], []],
+  ])('of `%s` match all data files and no others', (script, data, others) => {
+    const paths = [...others, ...data];
+    expect(paths.filter(globMatcher(suggestedPatterns(script, paths)))).toEqual(data);
+  });
+
+  it('stay few for many files', () => {
+    const paths = Array.from({ length: 5_000 }, (_, n) => `d/${n % 50}/part${n}.csv`);
+    expect(suggestedPatterns('wc {file}', paths)).toEqual(['d/**/*.csv']);
+  });
+});
+
+it.each<[string, string[]]>([
+  ['convert {file} -resize 50% {stem}.jpg', ['*.jpg']],
+  ['sh mean.sh {file} 2> errors.log | tee "{stem}.out"', ['*.out']],
+  ['ffmpeg -i {file} frames/{stem}_%03d.tif', ['frames/*_*.tif']],
+  ['gzip -c {file} >{file}.gz', ['**/*.gz']],
+  ['convert {file} {stem}.png', ['{stem}.png']],
+  ['python3 fit.py data/{id}.csv --output=fit.json', ['fit.json']],
+  ['sort a > tmp.txt; wc -l tmp.txt', []],
+  ['wc -l {file} > /dev/null; curl https://example.com/{id}.json; echo {rate}.5', []],
+])('`%s` is taken to create %j', (script, outputs) => {
+  expect(suggestedOutputs(script, ['a.png', 'data/1.csv'])).toEqual(outputs);
+});
+
+it.each<[string, string[]]>([
+  ['sh mean.sh {file} < "rates.csv" | tee all.txt', ['mean.sh', 'rates.csv']],
+  ['cc -o fast fast.c && ./fast; ./slow', ['slow']],
+  ['python3 -c "import os.path" /data/a.csv $HOME/b.csv *.csv; jq .json example.com', []],
+])('`%s` names the files %j', (script, names) => expect(namedInputs(script)).toEqual(names));
+
+it('keeps replaced files and folders under free names', () => {
+  const filesAt = (...paths: string[]) => paths.map((path) => ({ path, file: new File([], path) }));
+  const { all, replaced } = withAdded(filesAt('a.tar.gz', 'a-2.tar.gz', 'in/x', 'in/y'), filesAt('a.tar.gz', 'in/x', 'b', 'b'));
+  const paths = withRestored(all, replaced).map(({ path }) => path);
+  expect(paths).toEqual(['a-2.tar.gz', 'a.tar.gz', 'in/x', 'b', 'a-3.tar.gz', 'in-2/x', 'in-2/y', 'b-2']);
+});
+
+it('reads the advised output patterns from a warning, whatever its files are called', () => {
+  const patterns = ['*.jpg', "it's", 'a --output b', String.raw`\[1\]`, '.'];
+  expect(advisedOutputs(`shard 1: the command wrote '${outputAdvice(1, ['x'])}', ${outputAdvice(2, patterns)}`)).toEqual(patterns);
+  expect(advisedOutputs('shard 1: the command wrote /tmp/a, but /tmp is discarded. Name the file with --output')).toEqual([]);
+});
+
+describe('an axis of the chart', () => {
+  it.each([
+    [
+      ['0.1', '0.35', '0.7'],
+      ['0', '0.2', '0.4', '0.6', '0.8'],
+    ],
+    [
+      ['1e-4', '0.001', '0.01', '0.1'],
+      ['0.0001', '0.001', '0.01', '0.1'],
+    ],
+    [
+      ['-26.5', '70.5'],
+      ['-40', '-20', '0', '20', '40', '60', '80'],
+    ],
+    [
+      ['3', '3'],
+      ['3', '4'],
+    ],
+  ])('covers %j', (cells, ticks) => {
+    const scale = numberScale(cells);
+    expect(scale.ticks.map(({ text }) => text)).toEqual(ticks);
+    for (const cell of cells) expect(Math.abs(scale.positionOf(cell) - 0.5)).toBeLessThan(0.5 + 1e-9);
+  });
+
+  it('gives equal names one position', () => {
+    expect(['a', 'b'].map(nameScale(['a', 'b', 'a']).positionOf)).toEqual([0.25, 0.75]);
+  });
+});
