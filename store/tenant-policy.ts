@@ -26,8 +26,6 @@ export interface TenantMethods extends StorageMethods, JobLimitMethods {
 export const RESERVED_MS = 2 * 86_400_000;
 /** The next measurement of a tenant's storage is due after this time, or after ten times the duration of the last one. */
 export const MEASURED_MS = 1_000;
-/** How many of a tenant's largest jobs, deployments and other items a measurement lists. */
-export const MAX_LARGEST = 5;
 
 /** The last measurement of a tenant with a quota. */
 export interface StorageLevel {

@@ -96,15 +96,15 @@ export const retentionActor = defineActor({
       return adopted;
     }
 
-    async function checkAndRun(): Promise<SweepReport | null> {
+    async function checkAndRun(freesDeleted?: boolean): Promise<SweepReport | null> {
       await clockWatch.check();
       const adopted = await checkEverything();
-      const report = await run(true);
+      const report = await run(true, freesDeleted);
       return report && { ...report, adopted };
     }
 
     /** `early` sweeps although none is due. Returns null if no sweep was started. */
-    async function run(early: boolean): Promise<SweepReport | null> {
+    async function run(early: boolean, freesDeleted?: boolean): Promise<SweepReport | null> {
       await clockWatch.check();
       if (busy) return null;
       busy = true;
@@ -113,18 +113,18 @@ export const retentionActor = defineActor({
           const at = context.clock.wall();
           return store.takeSweep(holder, { at, until: at + HOLD_MS, early });
         };
-        return (await hold()) ? await sweepWhileHolding(hold) : null;
+        return (await hold()) ? await sweepWhileHolding(hold, freesDeleted) : null;
       } finally {
         busy = false;
       }
     }
 
-    async function preview(): Promise<SweepReport> {
+    async function preview(freesDeleted?: boolean): Promise<SweepReport> {
       await clockWatch.check().catch(() => {});
-      return previewSweep({ store, objects, at: context.clock.wall(), agedAt: clockWatch.retentionTime(), keepMs });
+      return previewSweep({ store, objects, at: context.clock.wall(), agedAt: clockWatch.retentionTime(), keepMs, freesDeleted });
     }
 
-    async function sweepWhileHolding(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
+    async function sweepWhileHolding(shouldContinue: () => Promise<boolean>, freesDeleted?: boolean): Promise<SweepReport> {
       let problem: string | undefined;
       const agedAt = clockWatch.retentionTime();
       try {
@@ -136,6 +136,7 @@ export const retentionActor = defineActor({
           keepMs,
           deleted: (jobs) => void feed?.gone(jobs),
           shouldContinue,
+          freesDeleted,
         });
         await store.pruneAuditEvents(agedAt - keepEventsMs, MAX_AUDIT_EVENTS);
         await store.pruneTemporaryTokens(agedAt - keepEventsMs);
@@ -165,9 +166,9 @@ export const retentionActor = defineActor({
     });
 
     return {
-      sweep({ dryRun, full }) {
+      sweep({ dryRun, full, deleted }) {
         return context.answerLater<SweepReport>((reply) => {
-          const work = dryRun ? preview() : full ? checkAndRun() : run(true);
+          const work = dryRun ? preview(deleted) : full ? checkAndRun(deleted) : run(true, deleted);
           context.pipe<SweepReport | null>(work, (result) => {
             if (!result.ok) reply.reject(failureOf(result.error));
             else if (result.value !== null) reply.resolve({ ...result.value, ...clockWatch.hold });

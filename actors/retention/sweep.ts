@@ -22,12 +22,16 @@ export interface Sweeping extends DeletionOptions {
   readonly store: DeletionOptions['store'] &
     Pick<Store, 'countStorage' | 'holdObjects' | 'unwantedObjects' | 'findUnwanted' | 'sweepObjects' | 'pruneCheckpoints'>;
   readonly objects: Pick<Objects, 'delete' | 'endUploads' | 'isShort'>;
+  /** Frees the objects of deleted jobs however recent they are, also if the disk is not short. */
+  readonly freesDeleted?: boolean | undefined;
 }
 
 /** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
-export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, shouldContinue }: Sweeping): Promise<SweepReport> {
+export async function sweep(sweeping: Sweeping): Promise<SweepReport> {
+  const { store, objects, at, agedAt = at, keepMs, deleted, shouldContinue, freesDeleted } = sweeping;
   const before = agedAt - UNWANTED_MS;
-  const withReleased = await objects.isShort?.();
+  const isShort = await objects.isShort?.();
+  const withReleased = freesDeleted === true || isShort;
   const records = await deleteOldJobs({ store, at, agedAt, keepMs, deleted, shouldContinue });
   const checkpoints = await store.pruneCheckpoints(false);
   await countAll(store, at, shouldContinue);
@@ -40,7 +44,7 @@ export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, 
     ...gone,
     sparedBytes,
     checkpoints,
-    uploads: await objects.endUploads(before, withReleased ? agedAt - RESUMABLE_MS : before),
+    uploads: await objects.endUploads(before, isShort ? agedAt - RESUMABLE_MS : before),
     adopted: 0,
   };
 }
@@ -81,9 +85,10 @@ export async function previewSweep({
   at,
   agedAt = at,
   keepMs,
+  freesDeleted,
 }: Omit<Sweeping, 'shouldContinue' | 'deleted'>): Promise<SweepReport> {
   const records = await previewOldJobs({ store, at, agedAt, keepMs });
-  const unwanted = await store.unwantedObjects(agedAt - UNWANTED_MS, await objects.isShort?.());
+  const unwanted = await store.unwantedObjects(agedAt - UNWANTED_MS, freesDeleted === true || (await objects.isShort?.()));
   const checkpoints = await store.pruneCheckpoints(true);
   return { dryRun: true, ...records, ...unwanted, checkpoints, uploads: 0, adopted: 0 };
 }

@@ -15,11 +15,25 @@ export const TenantStorage = z.object({
   /** `uploads` are unfinished, or not yet named by a job. */
   kinds: z.record(z.enum(STORAGE_KINDS), z.number()),
   /** The largest things that the tenant can delete, the largest first. */
-  largest: z.array(z.object({ type: z.enum(['job', 'environment', 'deployment', 'file', 'schedule']), id: z.string(), bytes: z.number() })),
+  largest: z.array(z.object({ type: z.enum(['job', 'environment', 'deployment', 'file', 'schedule']), id: z.string(), bytes: z.number(),
+      /** Only for a key that may read jobs. `finishedAt` is null until the job has ended. */
+      job: z.object({ name: z.string(), submittedBy: z.string(), finishedAt: z.number().nullable() }).optional(),
+ })),
   /** The grid is counting its history, as after an upgrade. `usedBytes` is then its last complete count, and the details are missing. */
   isCounting: z.literal(true).optional(),
 });
 export type TenantStorage = z.infer<typeof TenantStorage>;
+
+/** The most things that `GET /api/storage` lists for a tenant. */
+export const MAX_LARGEST = 25;
+
+/** The response of `GET /api/objects/unused`: the size of the stored objects that nothing refers to. */
+export const UnusedObjects = z.object({
+  /** What a sweep with `deleted` frees now. */
+  freeableBytes: z.number(),
+  /** What stays, because it was uploaded or needed in the last two days. */
+  sparedBytes: z.number(),
+});
 
 export const COUNTING_NOTE = 'the grid is still counting its history, and until then uses the last complete count, or only new uploads if there is none';
 

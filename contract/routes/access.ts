@@ -18,7 +18,7 @@ import { SecretChange, SecretSummary } from '../api/secrets.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '../api/tenant-policy.ts';
 import type { KeyLimits } from '../api/usage.ts';
 import { StoredSecretName } from '../data/bucket-secret.ts';
-import { TenantStorage } from '../data/storage.ts';
+import { MAX_LARGEST, TenantStorage } from '../data/storage.ts';
 import { MAX_RESOURCE_COUNT, ResourceName } from '../jobs/requirements.ts';
 import { Label } from '../primitives.ts';
 import { ById, OfTenant } from './parameters.ts';
@@ -181,7 +181,9 @@ export const ACCESS_ROUTES = {
     id: 'getStorage',
     summary: 'Get the stored bytes of tenants, and the largest things to delete',
     roles: AUDITORS,
-    query: OfTenant,
+    query: OfTenant.extend({
+      largest: z.coerce.number().int().min(0).max(MAX_LARGEST).optional().describe('how many things to list; default: 5'),
+    }),
     response: TenantStorage.array(),
   },
   'DELETE /api/storage/uploads': {

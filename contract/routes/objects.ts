@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { VerifyReport } from '../api/upkeep/object-faults.ts';
 import { SweepOrder, type SweepReport } from '../api/upkeep/sweep-report.ts';
+import { UnusedObjects } from '../data/storage.ts';
 import { MAX_ASKED_OBJECTS, type ObjectOffer, UploadQuery } from '../data/uploads.ts';
 import { ObjectRef, Sha256, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
 import { ADMINS, BINARY, json, NO_KEY, type Routes, SUBMITTERS } from './route.ts';
@@ -121,6 +122,12 @@ export const OBJECT_ROUTES = {
     body: VerifyOrder,
     response: json<VerifyReport>(),
     audit: ['settings', 'verify/verified the stored objects'],
+  },
+  'GET /api/objects/unused': {
+    id: 'measureUnusedObjects',
+    summary: 'Get the size of the stored objects that nothing uses',
+    roles: ADMINS,
+    response: UnusedObjects,
   },
   'POST /api/objects/sweep': {
     id: 'sweepObjects',

@@ -1,3 +1,4 @@
+import { UNWANTED_MS } from '#actors/retention/sweep.ts';
 import { chunkedUploadUrl, UPLOAD_TTL_SECONDS } from '#actors/services/chunks/upload-token.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
@@ -35,6 +36,12 @@ export function objectRoutes(serve: Serve, { services, host, retention }: Gatewa
     const closed = new AbortController();
     whenClosed(reply.raw, () => closed.abort(new GridError('UNREACHABLE', 'the client closed the connection')));
     return verifyObjects(services, { quarantine, signal: closed.signal });
+  });
+
+  serve('GET /api/objects/unused', async () => {
+    const freeable = await services.store.unwantedObjects(host.clock.wall() - UNWANTED_MS, true);
+    const all = await services.store.unwantedObjects(Number.MAX_SAFE_INTEGER);
+    return { freeableBytes: freeable.bytes, sparedBytes: Math.max(0, all.bytes - freeable.bytes) };
   });
 
   serve('POST /api/objects/sweep', ({ body }) => retention.sweep(body, SWEEP_TIMEOUT));

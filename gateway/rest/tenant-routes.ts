@@ -5,7 +5,9 @@ import { measureStorage } from '#actors/services/storage/admit-bytes.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
+import { VIEWERS } from '#contract/routes/route.ts';
 import { GridError } from '#runtime/errors.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 import { poolsField } from '#store/pools.ts';
 import { DEFAULT_POLICY, policyAfter, type TenantPolicy } from '#store/tenant-policy.ts';
 
@@ -16,6 +18,7 @@ import { tenantOf } from './secret-routes.ts';
 
 /** For so long a report helps to count the history, as after an upgrade, before it returns the last complete count instead. */
 const COUNTING_MS = 10_000;
+const DEFAULT_LARGEST = 5;
 
 function summaryOf(name: string, policy: TenantPolicy, pools: readonly string[] | undefined): TenantSummary {
   return { name, ...policy, ...(policy.notify && { notify: shownTargets(policy.notify) }), ...poolsField(pools) };
@@ -50,16 +53,28 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host }:
   }
 
   /** One tenant after the other, so that a report occupies one database connection. */
-  async function storageOf(named: string | undefined, signal?: AbortSignal): Promise<TenantStorage[]> {
+  async function storageOf(named: string | undefined, largest = DEFAULT_LARGEST, signal?: AbortSignal): Promise<TenantStorage[]> {
     const names = [...(await services.store.tenantPolicies()).keys()].filter((name) => name === (named ?? name));
     if (names.length === 0) throw new GridError('NOT_FOUND', `there is no tenant ${named}`, { path: 'tenant' });
     const list = [];
     const until = host.clock.now() + COUNTING_MS;
     for (const name of names) list.push(await measure(name, until, signal));
-    return list;
+    return list.map((storage) => ({ ...storage, largest: storage.largest.slice(0, largest) }));
   }
 
-  serve('GET /api/storage', ({ query: { tenant }, by, reply }) => storageOf(reportScope(by) ?? tenant, untilClosed(reply)));
+  async function withJobs(storage: TenantStorage): Promise<TenantStorage> {
+    const largest = [];
+    for (const thing of storage.largest) {
+      const job = thing.type === 'job' ? await services.store.findJob(thing.id) : null;
+      largest.push(job ? { ...thing, job: { name: job.spec.name, submittedBy: job.submittedBy, finishedAt: job.finishedAt } } : thing);
+    }
+    return { ...storage, largest };
+  }
+
+  serve('GET /api/storage', async ({ query: { tenant, largest }, by, reply }) => {
+    const list = await storageOf(reportScope(by) ?? tenant, largest, untilClosed(reply));
+    return VIEWERS.includes(by.role) ? mapBounded(list, 1, withJobs) : list;
+  });
 
   serve('DELETE /api/storage/uploads', async ({ query, by }) => {
     const tenant = tenantOf(by, query.tenant);

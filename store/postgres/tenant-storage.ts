@@ -1,8 +1,8 @@
 import { type RawBuilder, sql } from 'kysely';
 
-import { STORAGE_KINDS, type TenantStorage } from '#contract/data/storage.ts';
+import { MAX_LARGEST, STORAGE_KINDS, type TenantStorage } from '#contract/data/storage.ts';
 
-import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '../tenant-policy.ts';
+import { MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '../tenant-policy.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
 import { cancelOnAbort } from './cancel-on-abort.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';

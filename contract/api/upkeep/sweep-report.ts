@@ -5,6 +5,8 @@ export const SweepOrder = z.strictObject({
   dryRun: z.boolean().default(false),
   /** Runs the monthly check first, which reads everything. */
   full: z.boolean().optional(),
+  /** Frees the objects of deleted jobs without waiting for two days, as any sweep does when the disk is short. */
+  deleted: z.boolean().optional(),
 });
 export type SweepOrder = z.infer<typeof SweepOrder>;
 

@@ -26,7 +26,8 @@ export function dataRoutes({ call, open }: RouteCalls) {
     /** The list of the objects that a job has read from buckets. It is not parsed, because the job's manifest has its hash. */
     openImported: (id: string) => open('GET /api/jobs/:id/imported', { params: { id } }),
     /** For an admin key all tenants, or the named one; other keys see their own. */
-    tenantStorage: (tenant?: string) => call('GET /api/storage', { query: { tenant } }),
+    tenantStorage: (tenant?: string, largest?: number) => call('GET /api/storage', { query: { tenant, largest } }),
+    unusedObjects: () => call('GET /api/objects/unused', { isSlow: true }),
     previewOldJobs: (query: OldJobsQuery, signal?: AbortSignal) => call('GET /api/old-jobs', { query, isSlow: true, signal }),
     /** Returns the number of deleted jobs, and reports it meanwhile to `onProgress`. */
     async deleteOldJobs(body: OldJobsOrder, onProgress?: (jobs: number) => void): Promise<number> {

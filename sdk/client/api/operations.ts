@@ -14,6 +14,8 @@ export function operationRoutes({ call }: RouteCalls) {
     noticeSecret: (tenant?: string, rotate = false) => call(`${rotate ? 'POST' : 'GET'} /api/notices/secret`, { query: { tenant } }),
     sweepObjects: (dryRun: boolean, full = false) =>
       call('POST /api/objects/sweep', { body: { dryRun, ...(full && { full }) }, isSlow: true }),
+    /** A sweep that also frees the recent objects of deleted jobs. */
+    sweepDeleted: () => call('POST /api/objects/sweep', { body: { dryRun: false, deleted: true }, isSlow: true }),
     verifyObjects: (quarantine: boolean) => call('POST /api/objects/verify', { body: { quarantine }, isSlow: true }),
     logHead: () => call('GET /api/log'),
     /** Proves that the log extends the one that had `from` entries. */

@@ -101,6 +101,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'PUT /uploads/:sha256/batch': chunked,
   'POST /api/objects/missing': { access: 'anyKey', body: ({ job: { spec } }) => ({ objects: [spec.module] }) },
   'POST /api/objects/batch': { access: 'anyKey', body: BATCH },
+  'GET /api/objects/unused': { access: 'admin' },
   'POST /api/objects/sweep': { access: 'admin', body: { dryRun: true } },
   'POST /api/objects/verify': { access: 'admin', body: { quarantine: false } },
 
@@ -163,6 +164,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/shards/:index': job,
   'GET /api/jobs/:id/shards/:index/why': job,
   'GET /api/jobs/:id/shards/:index/output': job,
+  'GET /api/jobs/:id/output-files': { ...job, query: { from: '0', limit: '10' } },
   'GET /api/jobs/:id/output-batch': { ...job, query: { shards: '0' } },
   'GET /api/jobs/:id/shards/:index/chunks': { ...job, status: 404 },
   'GET /api/jobs/:id/shards/:index/failed-files': { ...job, status: 404 },

@@ -1,8 +1,8 @@
-import { STORAGE_KINDS, type StorageKind, type TenantStorage } from '#contract/data/storage.ts';
+import { MAX_LARGEST, STORAGE_KINDS, type StorageKind, type TenantStorage } from '#contract/data/storage.ts';
 import { isServerJob } from '#contract/jobs/private-job.ts';
 
 import { storedInputsOf } from '#store/appended-shards.ts';
-import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '#store/tenant-policy.ts';
+import { MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '#store/tenant-policy.ts';
 import { keepsCheckpoints } from './objects.ts';
 import type { MemoryJob, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';

@@ -33,7 +33,7 @@
     deleted = 0;
     confirm.ask(`Delete ${jobsText(found.jobs)}?`, async () => {
       const jobs = await http.deleteOldJobs({ ...owners, finishedBefore: found.finishedBefore }, (some) => (deleted = some));
-      status = `Deleted ${jobsText(jobs)}. The data leaves the disk with the next sweep.`;
+      status = `Deleted ${jobsText(jobs)}. ${isAdmin ? '“Free space now” removes the files from the disk.' : 'A later sweep removes the files from the disk.'}`;
       await ondeleted();
     });
   }
