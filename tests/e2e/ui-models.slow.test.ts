@@ -206,6 +206,17 @@ function modelAndTrustTests(ui: RealGridUi): void {
     expect(await page.getByRole('log').innerText()).toMatch(/\son dev-/);
   });
 
+  it('lead from a model to a new key, whose snippet calls that model', async () => {
+    const page = await open(`/models/${encodeURIComponent(MODEL)}`);
+    await page.getByRole('link', { name: 'Create a key for this model' }).click();
+    await page.getByLabel('Name', { exact: true }).fill('helpdesk');
+    await button(page, 'Create the key').click();
+    const snippet = await page.getByRole('dialog').locator('pre', { hasText: MODEL }).innerText();
+    await checkView(page, 'key-snippet');
+    const { stdout } = await promisify(execFile)('sh', ['-c', snippet]);
+    expect(JSON.parse(stdout)).toMatchObject({ model: MODEL, object: 'chat.completion' });
+  });
+
   it('filter the usage by the address, and export it without formulas', async () => {
     const page = await open('/usage?find==app');
     await page.getByRole('row', { name: /^=app default/ }).waitFor();

@@ -1,8 +1,8 @@
 <script lang="ts">
   import CopyButton from './CopyButton.svelte';
 
-  /** A command to run, with a button that copies it. `secret` is a part of it that is copied and not shown. */
-  const { text, secret }: { text: string; secret?: string | undefined } = $props();
+  /** A command to run or a link to send, with a button that copies it. `secret` is a part of it that is copied and not shown. */
+  const { text, secret, isLink = false }: { text: string; secret?: string | undefined; isLink?: boolean } = $props();
   /** Nobody reads a line that embeds a script, so it starts folded. */
   const LONG = 400;
   let isUnfolded = $state(false);
@@ -20,9 +20,9 @@
 </script>
 
 <div class="well">
-  <code class:folded={isFolded} {oncopy}><span aria-hidden="true">$&nbsp;</span>{#each shown.split(' ') as word, n}{n === 0 ? '' : ' '}<b>{word}</b>{/each}</code>
+  <code class:folded={isFolded} {oncopy}>{#if !isLink}<span aria-hidden="true">$&nbsp;</span>{/if}{#each shown.split(' ') as word, n}{n === 0 ? '' : ' '}<b>{word}</b>{/each}</code>
   {#if isFolded}<button type="button" class="caption" aria-label="Show the whole command" onclick={() => (isUnfolded = true)}>Show</button>{/if}
-  <CopyButton {text} what="the command: {shown}" bind:failed />
+  <CopyButton {text} what="the {isLink ? 'link' : 'command'}: {shown}" bind:failed />
 </div>
 
 <style>

@@ -107,7 +107,10 @@
           {/if}
         </Section>
         {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
-        <Section title="From a program" hint="any OpenAI client"><RequestCode request={exampleRequest(name, model.kind ?? kindOf(facts))} /></Section>
+        <Section title="From a program" hint="any OpenAI client">
+          {#snippet controls()}{#if may('POST /api/keys')}<a href="/settings?tab=keys&create&model={encodeURIComponent(name)}">Create a key for this model</a>{/if}{/snippet}
+          <RequestCode request={exampleRequest(name, model.kind ?? kindOf(facts))} />
+        </Section>
       </div>
       <div>
         {#if !server}<Section title="File">

@@ -1,12 +1,14 @@
 <script lang="ts">
   import Tabs from '../../parts/Tabs.svelte';
   import CodeBlock from './CodeBlock.svelte';
-  import { type Language, LANGUAGES, requestCode, type ShownRequest } from './request-code.ts';
+  import { type Language, LANGUAGES, requestCode, type ShownRequest, withKey } from './request-code.ts';
 
-  const { request }: { request: ShownRequest } = $props();
+  /** With `key`, the code contains that key. */
+  const { request, origin = location.origin, key }: { request: ShownRequest; origin?: string; key?: string } = $props();
   let language = $state<Language>('curl');
+  const code = $derived(requestCode(language, request, origin));
 </script>
 
 <Tabs label="Language" tabs={LANGUAGES} selected={language} onselect={(value) => (language = value)}>
-  <CodeBlock text={requestCode(language, request, location.origin)} label="Set CORPGRID_KEY to an API key" />
+  <CodeBlock text={key === undefined ? code : withKey(code, key)} label={key === undefined ? 'Set CORPGRID_KEY to an API key' : 'It contains the key'} />
 </Tabs>

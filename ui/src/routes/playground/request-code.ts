@@ -32,6 +32,12 @@ export function requestCode(language: Language, request: ShownRequest, origin: s
   return isAudio(request) ? audioCode(language, request, baseUrl) : { curl, python, javascript }[language](request, baseUrl);
 }
 
+/** The code with a key in place of the variable, for the user who has just created that key. */
+export function withKey(code: string, key: string): string {
+  const inline = code.replace(/os\.environ\["CORPGRID_KEY"\]|process\.env\.CORPGRID_KEY/, () => JSON.stringify(key));
+  return inline.replace('$CORPGRID_KEY', () => key).replace('import os\n', '');
+}
+
 const AUTHORIZATION = '-H "Authorization: Bearer $CORPGRID_KEY"';
 const pythonStart = (baseUrl: string): string =>
   `import os\nfrom openai import OpenAI\n\nclient = OpenAI(base_url="${baseUrl}", api_key=os.environ["CORPGRID_KEY"])\n`;

@@ -8,8 +8,8 @@
 
   /** Opens a dialog through the address, so that the command palette can open it too. */
   const { label, children }: { label: string; children: Snippet<[close: () => void]> } = $props();
-  const query = useQuery({ create: param.flag() });
+  const query = useQuery({ create: param.flag(), model: param.text() });
 </script>
 
 <Button look="solid" onclick={() => query.set({ create: true })}>{label}</Button>
-{#if query.current.create}<Modal title={label} onclose={() => query.set({ create: false })} {children} />{/if}
+{#if query.current.create}<Modal title={label} onclose={() => query.set({ create: false, model: '' })} {children} />{/if}

@@ -1,4 +1,6 @@
 <script lang="ts">
+  import type { Snippet } from 'svelte';
+
   import { type CliSource, loginLines } from '#contract/agent/join-line.ts';
 
   import Command from '../../parts/Command.svelte';
@@ -7,8 +9,8 @@
   import Tabs from '../../parts/Tabs.svelte';
   import TextField from '../../parts/TextField.svelte';
 
-  /** The lines that install the CLI and log in. With `sso`, they contain a download token instead of the key. */
-  const { source, key, sso = false }: { source: CliSource; key: string; sso?: boolean } = $props();
+  /** The lines that install the CLI and log in. With `sso`, they contain a download token instead of the key. `children` come before them. */
+  const { source, key, sso = false, children }: { source: CliSource; key: string; sso?: boolean; children?: Snippet<[url: string]> } = $props();
 
   const TABS = [
     { value: 'sh', text: 'Linux and macOS' },
@@ -33,9 +35,10 @@
   {#if isLoopback(location.origin)}
     <TextField label="Address of the grid" name="url" hint="Only this machine can reach {location.host}. For another, enter the grid’s network address." bind:value={address} />
   {/if}
-  {#if lines === null}
+  {#if url === null || lines === null}
     <Notice tone="warn"><p>Enter an address such as https://grid.example.com:7070.</p></Notice>
   {:else}
+    {@render children?.(url)}
     <Tabs label="Where the line runs" tabs={sso ? TABS.slice(0, -1) : TABS} selected={shell} onselect={(value) => (shell = value)}>
       <Command text={lines[shell]} secret={sso ? source.downloadToken : key} />
     </Tabs>

@@ -4,11 +4,15 @@
 
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
+  import { param } from '../../app/query-params.ts';
+  import { useQuery } from '../../app/query.svelte.ts';
+  import Command from '../../parts/Command.svelte';
   import Form from '../../parts/Form.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
   import EndsWithLogin from './EndsWithLogin.svelte';
+  import KeySnippet from './KeySnippet.svelte';
   import LoginLines from './LoginLines.svelte';
   import { ROLE_DESCRIPTIONS } from './roles.ts';
   import Secret from './Secret.svelte';
@@ -18,11 +22,14 @@
   const id = $props.id();
   const tenants = usePolled(http.tenants, () => [], 60_000);
 
+  /** A model's page links here. */
+  const { model } = useQuery({ model: param.text() }).current;
+
   let name = $state('');
   let tenant = $state('default');
-  let role = $state<Role>('submitter');
+  let role = $state<Role>(model === '' ? 'submitter' : 'inference');
   let days = $state<number | null>(null);
-  let models = $state('');
+  let models = $state(model);
   let pool = $state('');
   let made = $state.raw<{ key: string; source: CliSource; endsAt: number | undefined } | null>(null);
 
@@ -52,7 +59,30 @@
 {:else}
   <Secret what="key" secret={made.key} ondone={onclose}>
     <EndsWithLogin what="key" expiresAt={made.endsAt} />
-    <p class="quiet">Send this line to the key’s owner. It installs the CLI and logs in, and needs only curl. Copy includes the key in full.</p>
-    <LoginLines source={made.source} key={made.key} />
+    {@const { key } = made}
+    <LoginLines source={made.source} {key}>
+      {#snippet children(url)}
+        {#if role === 'inference'}
+          <h3>From a program</h3>
+          <KeySnippet {key} origin={url} />
+        {/if}
+        {#if role !== 'autoscaler'}
+          <h3>In a browser</h3>
+          <p class="quiet">This link signs the key’s owner in. It contains the key, so send it privately.</p>
+          <!-- A browser does not send the fragment to any server. -->
+          <Command text="{url}/#key={key}" secret={key} isLink />
+        {/if}
+        <h3>In a terminal</h3>
+        <p class="quiet">Send this line to the key’s owner. It installs the CLI and logs in, and needs only curl. Copy includes the key in full.</p>
+      {/snippet}
+    </LoginLines>
   </Secret>
 {/if}
+
+<style>
+  h3 {
+    margin-top: var(--sp-2);
+    font-size: var(--fs-2);
+    font-weight: 600;
+  }
+</style>
