@@ -41,7 +41,7 @@ it('a refusal names what to delete, and the deletion makes room at once', async 
   expect(refused.stderr).toContain('the tenant art stores 2 MiB of its quota of 3 MiB, and 2 MiB more do not fit');
   expect(refused.stderr).toContain(`\`corpgrid delete ${id}\` (2 MiB)`);
   expect((await corpgrid('usage', '--storage')).stdout).toMatch(new RegExp(`art +2 MiB +3 MiB.*corpgrid delete ${id}`, 's'));
-  expect((await grid.corpgrid('tenants', 'set', 'art', '--storage', '3.5M')).stdout).toMatch(/2 MiB +4 MiB +none\n/);
+  expect((await grid.corpgrid('tenants', 'set', 'art', '--storage', '3.5M')).stdout).toMatch(/2 MiB +4 MiB +default +none\n/);
   await client.jobs.get(id).then((job) => job.delete());
   expect((await run('b.bin')).stdout).toBe('2097152 b.bin\n');
 });
