@@ -15,6 +15,8 @@ export const ACCESS = {
   public: {},
   anyKey: NO_KEY,
   admin: { ...NO_KEY, outsider: 403, colleague: 403, owner: 403 },
+  /** The request names a whole tenant. Without it, a submitter may use the route. */
+  wholeTenant: { ...NO_KEY, outsider: 403, colleague: 403, owner: 403 },
   tenantOrAdmin: { ...NO_KEY, outsider: 404 },
   /** The request names the owner's tenant. */
   namedTenant: { ...NO_KEY, outsider: 403 },
@@ -110,8 +112,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs': { access: 'anyKey', query: { limit: '100' } },
   'GET /api/jobs/:id': job,
   'DELETE /api/jobs/:id': { ...job, of: the.cancelledJob },
-  'GET /api/old-jobs': { access: 'admin', query: { olderThanSeconds: '86400', tenant: TENANT, allTenants: 'false' } },
-  'POST /api/old-jobs/delete': { access: 'admin', body: { finishedBefore: 1, tenant: TENANT, allTenants: false } },
+  'GET /api/old-jobs': { access: 'wholeTenant', query: { olderThanSeconds: '86400', tenant: TENANT, allTenants: 'false' } },
+  'POST /api/old-jobs/delete': { access: 'wholeTenant', body: { finishedBefore: 1, tenant: TENANT, allTenants: false } },
   'POST /api/jobs/:id/erase': { ...job, of: the.cancelledJob },
   'GET /api/erasures': { access: 'anyKey', query: { limit: '100', open: 'false', tenant: TENANT } },
   'GET /api/erasures/:id': { access: 'tenantOrAdmin', of: the.erasure },
