@@ -15,10 +15,15 @@ export const TenantStorage = z.object({
   /** `uploads` are unfinished, or not yet named by a job. */
   kinds: z.record(z.enum(STORAGE_KINDS), z.number()),
   /** The largest things that the tenant can delete, the largest first. */
-  largest: z.array(z.object({ type: z.enum(['job', 'environment', 'deployment', 'file', 'schedule']), id: z.string(), bytes: z.number(),
+  largest: z.array(
+    z.object({
+      type: z.enum(['job', 'environment', 'deployment', 'file', 'schedule']),
+      id: z.string(),
+      bytes: z.number(),
       /** Only for a key that may read jobs. `finishedAt` is null until the job has ended. */
       job: z.object({ name: z.string(), submittedBy: z.string(), finishedAt: z.number().nullable() }).optional(),
- })),
+    }),
+  ),
   /** The grid is counting its history, as after an upgrade. `usedBytes` is then its last complete count, and the details are missing. */
   isCounting: z.literal(true).optional(),
 });

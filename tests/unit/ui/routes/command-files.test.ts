@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { advisedOutputs, outputAdvice } from '#contract/agent/output-advice.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 
+import { EMPTY_INDEX, extendIndex } from '../../../../ui/src/routes/job/results/output-index.ts';
 import { nameScale, numberScale } from '../../../../ui/src/routes/job/table/chart-scale.ts';
 import { namedInputs, suggestedOutputs, suggestedPatterns } from '../../../../ui/src/routes/jobs/new/command-files.ts';
 import { withAdded, withRestored } from '../../../../ui/src/routes/jobs/new/dropped-files.ts';
@@ -14,6 +15,10 @@ describe('the suggested patterns', () => {
     ['join {file} ./d/rates.csv', ['d/rates1.csv', 'd/may.csv', 'd/r.csv', 'd/2024.csv'], ['d/rates.csv']],
     ['./tool --config=model {file}', ['a', 'b.txt', 'model2'], ['tool', 'model']],
     ['python3 {file}', ['a.py', 'b.py'], []],
+    ['ffprobe {file}', ['cars/license_001.png', 'cars/readme_2.png', 'cars/drive.ts'], ['LICENSE']],
+    ['python3 score.py {file} {stem}.json', ['a.png', 'b.png', 'c.png'], ['a.json', 'b.json', 'score.py']],
+    ['train {file} --labels=labels/{stem}.txt', ['images/a.png'], ['labels/a.txt']],
+    ['convert {file} {stem}.jpg', ['a.png', 'b.png', 'c.png', 'a.jpg'], []],
   ])('of `%s` match all data files and no others', (script, data, others) => {
     const paths = [...others, ...data];
     expect(paths.filter(globMatcher(suggestedPatterns(script, paths)))).toEqual(data);
@@ -32,10 +37,24 @@ it.each<[string, string[]]>([
   ['gzip -c {file} >{file}.gz', ['**/*.gz']],
   ['convert {file} {stem}.png', ['{stem}.png']],
   ['python3 fit.py data/{id}.csv --output=fit.json', ['fit.json']],
+  ['grep -o foo.bar {file}', []],
   ['sort a > tmp.txt; wc -l tmp.txt', []],
   ['wc -l {file} > /dev/null; curl https://example.com/{id}.json; echo {rate}.5', []],
 ])('`%s` is taken to create %j', (script, outputs) => {
   expect(suggestedOutputs(script, ['a.png', 'data/1.csv'])).toEqual(outputs);
+});
+
+it('takes a file beside most inputs for an input', () => {
+  expect(suggestedOutputs('python3 score.py {file} {stem}.json', ['a.png', 'a.json'])).toEqual([]);
+});
+
+it('lists the outputs of a merge first, and once', async () => {
+  const list = async (from, limit) => {
+    const shards = Array.from({ length: Math.min(limit, 150 - from) }, (_, n) => ({ shard: from + n, input: '', files: [{ path: 'x' }] }));
+    return { shards, next: from + limit < 150 ? from + limit : null };
+  };
+  const { outputs } = await extendIndex(await extendIndex(EMPTY_INDEX, list, 149), list, 149);
+  expect(outputs.map(({ shard }) => shard)).toEqual([149, ...Array(149).keys()]);
 });
 
 it.each<[string, string[]]>([

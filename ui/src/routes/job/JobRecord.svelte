@@ -8,7 +8,7 @@
   import { count, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
-  import { namedInputs } from '../jobs/new/command-files.ts';
+  import { looksLikeData, namedInputs } from '../jobs/new/command-files.ts';
   import { namingFields } from '../jobs/new/field-names.ts';
   import { loaded } from './loaded.svelte.ts';
 
@@ -21,12 +21,12 @@
 
   const record = loaded(() => job, () => http.watchRecord(job));
   const notes = $derived(record.value ? recordNotes(record.value, 'turning off “Watch for missing files”') : []);
-  /** Correct programs also look for files that they do not need. A pipe can hide that a file which the command names is missing. */
+  /** Correct programs also look for files that they do not need. A pipe can hide that a file is missing which the command names, or which looks like data. */
   const named = $derived(new Set(namedInputs(commandText(command))));
   const missing = $derived(
     (record.value?.observations ?? [])
       .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^[/~]/.test(subject)) && !WORKER_FILE.test(subject)))
-      .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject))
+      .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject) || looksLikeData(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
 

@@ -9,6 +9,7 @@
   import { useQuery } from '../../../app/query.svelte.ts';
   import { acceptedOf } from '../../../charts/job-segments.ts';
   import { isTransient } from '../../../live/problem.ts';
+  import Button from '../../../parts/Button.svelte';
   import FindField from '../../../parts/FindField.svelte';
   import { count, counted } from '../../../parts/format.ts';
   import Notice from '../../../parts/Notice.svelte';
@@ -35,6 +36,7 @@
   const TABS = [{ value: 'pictures', text: 'Pictures' }, { value: 'files', text: 'Files' }, { value: 'table', text: 'Table' }] as const;
   type View = (typeof TABS)[number]['value'];
   const PAGE_SIZES = { pictures: 24, files: 20, table: 0 };
+  const BROWSED_SHARDS = 5_000;
   const query = useQuery({ results: param.oneOf(['', 'pictures', 'files', 'table'], ''), tab: param.text(), match: param.text() });
   const find = $derived(query.current.match);
 
@@ -49,7 +51,10 @@
   const size = $derived(PAGE_SIZES[view ?? 'files']);
   /** Another search or view starts at its first page. */
   let start = $derived((void [find, view], 0));
-  const needsMore = $derived(index.next !== null && (opening === null || (view !== 'table' && found.length <= start + size)));
+  const lacksMore = $derived(index.next !== null && (opening === null || (view !== 'table' && found.length <= start + size)));
+  /** Without a search, a page that stays short does not read further shards until the user asks. */
+  let browsedShards = $state(BROWSED_SHARDS);
+  const needsMore = $derived(lacksMore && (find !== '' || start > 0 || (index.next ?? 0) < browsedShards));
   const isEmpty = $derived(index.next === null && index.outputs.length === 0 && index.unread.length === 0);
   const only = $derived(summary.shards === 1 && index.outputs.length === 1 ? index.outputs[0] : undefined);
   const missing = $derived(summary.shards - acceptedOf(summary.counts));
@@ -58,7 +63,7 @@
   onDestroy(() => (isClosed = true));
   const isWanted = (): boolean => !isClosed && needsMore;
   const loading = loaded(
-    () => (needsMore ? JSON.stringify([find, view, start]) : null),
+    () => (needsMore ? JSON.stringify([find, view, start, browsedShards]) : null),
     async () => {
       while (isWanted()) {
         index = await extendIndex(index, (from, limit) => http.outputFiles(summary.id, from, limit), summary.hasMerge ? summary.shards - 1 : undefined);
@@ -101,6 +106,7 @@
             <p class="quiet" role="status">
               {counted(found.length, view === 'pictures' ? 'picture' : 'file')}{index.next === null ? '' : ` in the first ${count(index.next)} of ${counted(summary.shards, 'shard')}`}{needsMore && !loading.problem ? '; searching…' : ''}
             </p>
+            {#if lacksMore && !needsMore}<Button onclick={() => (browsedShards = Infinity)}>Look in the other shards</Button>{/if}
           </div>
           {#if found.length > 0}<OutputList job={summary.id} files={found.slice(start, start + size)} isGallery={view === 'pictures'} {onchoose} />{/if}
           <Pager noun={view} {start} {size} total={found.length} isPartial={index.next !== null} onmove={(next) => (start = next)} />

@@ -14,7 +14,8 @@
   let hasFailed = $state(false);
 
   async function load(signal: AbortSignal): Promise<void> {
-    const blob = file.size > MAX_IMAGE_BYTES ? new Blob() : await readFile(http, job, file, file.size, signal);
+    // Hashing a page of photos would block the page. Opening or saving one checks it.
+    const blob = file.size > MAX_IMAGE_BYTES ? new Blob() : await readFile(http, job, file, file.size, signal, { isChecked: false });
     const type = imageTypeOf(new Uint8Array(await blob.slice(0, 16).arrayBuffer()));
     if (type === undefined) hasFailed = true;
     else if (!signal.aborted) url = URL.createObjectURL(new Blob([blob], { type }));

@@ -28,14 +28,16 @@ export interface OutputIndex {
 
 export const EMPTY_INDEX: OutputIndex = { outputs: [], unread: [], next: 0 };
 
-/** Adds the next page. `mergeShard` is the index of the job's merge shard, if it has one. */
+/** Adds the next page. `mergeShard` is the index of the job's merge shard, if it has one. Its outputs come first. */
 export async function extendIndex(
   index: OutputIndex,
   list: (from: number, limit: number) => Promise<OutputFilesPage>,
   mergeShard?: number,
 ): Promise<OutputIndex> {
   if (index.next === null) return index;
-  const { shards, next } = await list(index.next, index.next === 0 ? FIRST_SHARDS : MAX_SHARD_REPORTS);
+  const merged = index.next === 0 && mergeShard !== undefined ? (await list(mergeShard, 1)).shards : [];
+  const page = await list(index.next, index.next === 0 ? FIRST_SHARDS : MAX_SHARD_REPORTS);
+  const shards = [...merged, ...page.shards.filter(({ shard }) => shard !== mergeShard)];
   const added = shards.flatMap(({ shard, input, files }) =>
     files.map((file): Output => {
       const name = file.path ?? stdoutName(shard, shard === mergeShard);
@@ -43,7 +45,7 @@ export async function extendIndex(
     }),
   );
   const unread = shards.flatMap(({ shard, problem }) => (problem === undefined ? [] : { shard, problem }));
-  return { outputs: index.outputs.concat(added), unread: index.unread.concat(unread), next };
+  return { outputs: index.outputs.concat(added), unread: index.unread.concat(unread), next: page.next };
 }
 
 /** The outputs that have every word of the search in their name or their shard's input. */

@@ -14,6 +14,7 @@ export async function readFile(
   file: Output,
   length = file.size,
   signal?: AbortSignal,
+  { isChecked = true } = {},
 ): Promise<Blob> {
   const size = Math.min(length, file.size);
   if (size === 0) return new Blob();
@@ -21,7 +22,7 @@ export async function readFile(
   // The coordinator sends a small output whole.
   const start = response.status === 206 ? 0 : file.offset;
   const blob = (await response.blob()).slice(start, start + size, 'application/octet-stream');
-  if (size < file.size) return blob;
+  if (size < file.size || !isChecked) return blob;
   const hash = createSha256();
   const reader = blob.stream().getReader();
   for (let next = await reader.read(); !next.done; next = await reader.read()) hash.update(next.value);
