@@ -342,7 +342,9 @@ export class BundleCache implements SharedCache {
           () => false,
         ));
       const file = staysCached ? this.#fileOf(cached) : undefined;
-      await receive({ body, listed, copies, file }, transfer, (bytes) => appendObject(body, handle, transfer, bytes));
+      // Peers read the latest chunks from memory.
+      const options = { freesChunks: listed.use === undefined };
+      await receive({ body, listed, copies, file }, transfer, (bytes) => appendObject(body, handle, transfer, bytes, options));
       staysCached &&= fits;
       if (staysCached) await this.#evictSuperseded(cached);
       cached.state = 'complete';

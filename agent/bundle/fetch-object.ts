@@ -44,8 +44,14 @@ export async function* checkedBytes(body: Body, source: AsyncIterable<Uint8Array
 }
 
 /** Appends an object to an open file. */
-export async function appendObject(body: Body, file: FileHandle, transfer: Transfer, bytes = objectBytes(body, transfer)): Promise<void> {
-  await writeChunks(file, withPageEviction(transfer, bytes, [`/proc/self/fd/${file.fd}`])).catch((cause: unknown) =>
+export async function appendObject(
+  body: Body,
+  file: FileHandle,
+  transfer: Transfer,
+  bytes = objectBytes(body, transfer),
+  { freesChunks = false } = {},
+): Promise<void> {
+  await writeChunks(file, withPageEviction(transfer, bytes, [`/proc/self/fd/${file.fd}`]), { freesChunks }).catch((cause: unknown) =>
     throwNamingObject(body, cause),
   );
 }

@@ -26,6 +26,8 @@ export interface JobDescription {
   };
   /** The working directory and the shared inputs. Null if they are missing from the object store. */
   readonly files: { readonly count: number; readonly bytes: number; readonly first: readonly string[] } | null;
+  /** The patterns by which the client chose a file or a folder for each shard, if it has recorded them. */
+  readonly inputPatterns?: readonly string[] | undefined;
   readonly stdinBytes?: number | undefined;
   readonly outputs?: readonly string[] | undefined;
   /** A key that cannot submit jobs gets null for each value. */

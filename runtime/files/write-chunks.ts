@@ -1,6 +1,7 @@
 import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 
+import { freeBytes } from '../chunks/free-bytes.ts';
 import { MEDIUM_FILE_BYTES, shareEventLoop } from './small-files.ts';
 
 /** A chunk from a socket has at most 64 KiB, and one write for each takes longer than hashing it. */
@@ -13,8 +14,9 @@ type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
  * Appends chunks to an open file. The source produces the next ones while a batch is written, so it must not reuse its buffers.
  *
  * @param flushesEarly writes a large file to the disk while it grows, so that the caller's own flush has little left to do
+ * @param freesChunks frees each chunk once it is written
  */
-export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEarly = false } = {}): Promise<void> {
+export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEarly = false, freesChunks = false } = {}): Promise<void> {
   let batch: Uint8Array[] = [];
   let batched = 0;
   let unflushed = 0;
@@ -26,6 +28,7 @@ export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEar
     const { bytesWritten } = await file.writev(buffers);
     // A write that fills the disk is short, and only the next one reports the error.
     if (bytesWritten < size) await file.writeFile(Buffer.concat(buffers).subarray(bytesWritten));
+    if (freesChunks) for (const buffer of buffers) freeBytes(buffer);
     if (!flushesEarly || (unflushed += size) < FLUSH_EVERY_BYTES || flushing !== undefined) return;
     unflushed = 0;
     flushing = file.datasync().then(() => (flushing = undefined));

@@ -74,7 +74,7 @@ export function diskWriter({ folder, uploads, stagedFileOf, maxSize, hasRoom, on
     checkExpectation(ref, maxSize);
     try {
       await checkFreeSpace(ref.size);
-      await writeSynced(file, source, { expected: ref, limit: ref.size, checkFreeSpace });
+      await writeSynced(file, source, { expected: ref, limit: ref.size, checkFreeSpace, freesChunks: true });
       await replace(file, ref.sha256);
       await syncFolder(folderOf(ref.sha256));
     } catch (error) {
@@ -143,13 +143,14 @@ interface WriteChecks {
   readonly expected: Partial<ObjectRef>;
   readonly limit: number;
   readonly checkFreeSpace: (bytes: number) => Promise<void>;
+  readonly freesChunks?: boolean;
 }
 
 /** Streams into a new file, which is synced to disk when this returns. */
 async function writeSynced(
   path: string,
   source: AsyncIterable<Uint8Array> | Uint8Array,
-  { expected, limit, checkFreeSpace }: WriteChecks,
+  { expected, limit, checkFreeSpace, freesChunks = false }: WriteChecks,
 ): Promise<ObjectRef> {
   using hash = new StreamHash();
   let size = 0;
@@ -168,7 +169,7 @@ async function writeSynced(
   }
   const file = await open(path, 'wx', 0o600);
   try {
-    await writeChunks(file, checked(), { flushesEarly: true });
+    await writeChunks(file, checked(), { flushesEarly: true, freesChunks });
     const ref = { sha256: await hash.digest(), size };
     checkReceived(ref, expected);
     await file.sync();

@@ -84,7 +84,7 @@ export interface ResumedUpload {
 }
 
 export interface UploadPart {
-  /** The producer never reuses this buffer, so the store may keep it. */
+  /** The producer never reuses this buffer, so the store may keep it or free it. */
   readonly bytes: Uint8Array;
   /** The bytes came from the uploader, and the store has no other copy. */
   readonly isUploaded: boolean;

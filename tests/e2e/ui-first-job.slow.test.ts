@@ -194,6 +194,25 @@ describeRealGridUi('a user without a terminal', (ui) => {
     expect(await page.title()).toBe('parts · CorpGrid');
   });
 
+  it('is warned if a script missed a file that got a shard of its own', async () => {
+    const files = { 'a.dat': '3', 'factor.dat': '10', 'scale.sh': 'cat factor.dat 2> /dev/null; cat "$1"' };
+    const page = await ui.open(`/jobs/${await run({ run: 'sh scale.sh {file}', shards: { each: '*.dat' } }, files)}`);
+    await page.getByText('The command looked for factor.dat and did not get it').waitFor();
+    await checkView(page, 'results-other-shard');
+  });
+
+  it('gets the earlier key back after opening an invitation', async () => {
+    const { key } = await ui.grid.client.post('/api/keys', { name: 'invited', role: 'submitter' });
+    const page = await ui.open('/jobs');
+    const storedKey = () => page.evaluate('localStorage.getItem("corpgrid.key")');
+    const own = await storedKey();
+    await page.goto(`${ui.grid.url}/jobs#key=${key}`);
+    await button(page, 'Use the earlier key again').waitFor();
+    await checkView(page, 'key-replaced');
+    await button(page, 'Use the earlier key again').click();
+    await expect.poll(storedKey).toBe(own);
+  });
+
   it('loads only the first of 100,000 outputs, until a search needs the others', async () => {
     const script = 'seq -f "s{index}-%g.txt" 5000 | xargs touch';
     const page = await ui.open(`/jobs/${await run({ run: script, shards: { array: '0-19' }, outputs: ['*.txt'] })}`);

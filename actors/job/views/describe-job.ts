@@ -68,6 +68,7 @@ export async function describeJob(objects: Pick<ObjectReader, 'open'>, spec: Job
     command: run ?? [`sha256:${module?.sha256}`, ...args],
     kind: spec.build === undefined ? (run === undefined ? spec.kind : 'command') : 'build',
     calls,
+    inputPatterns: spec.fileRoles?.each,
     shards: await describeShards(spec, firstReports),
     files: await describeFiles(objects, spec, calls !== undefined),
     stdinBytes: spec.stdin?.size,

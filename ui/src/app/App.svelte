@@ -22,6 +22,8 @@
   const keys = createKeyStore(storage);
   const cliStep = signIn.cliStep(location);
   if (cliStep?.request) history.replaceState(null, '', cliSignInLink(cliStep.request));
+  /** The key that a link has replaced, as when an admin opens an invitation. */
+  let replacedKey = $state<string | null>(null);
   const auth = createAuth({
     keys,
     given: takeKey(),
@@ -39,6 +41,7 @@
     const code = keyFromFragment(location.hash, 'code');
     const fragment = code ?? keyFromFragment(location.hash);
     if (fragment) history.replaceState(null, '', location.pathname + location.search + fragment.rest);
+    if (fragment && !code && keys.read() !== fragment.key) replacedKey = keys.read();
     return code ? signIn.withCode(code.key) : (fragment?.key ?? null);
   }
   /** The promise stays pending while the browser leaves for the provider. */
@@ -52,7 +55,12 @@
   function onsignout(): void {
     const key = keys.read();
     if (key !== null) void signIn.end(key);
+    replacedKey = null;
     auth.signOut();
+  }
+  function onrestore(): void {
+    if (replacedKey !== null) auth.signIn(replacedKey);
+    replacedKey = null;
   }
   /** A sign-in link that is opened in this tab changes only the fragment, and does not reload the page. */
   function onhashchange(): void {
@@ -73,7 +81,7 @@
   <CliSignIn step={cliStep} methods={signIn.methods} onconfirm={async (request) => location.assign(await signIn.startCli(request))} />
 {:else if authState.current.phase === 'signed-in'}
   {#key authState.current.session}
-    <Shell session={authState.current.session} {onsignout} />
+    <Shell session={authState.current.session} {onsignout} onrestore={replacedKey === null ? undefined : onrestore} />
   {/key}
 {:else}
   <SignIn verifying={authState.current.phase === 'verifying'} problem={authState.current.phase === 'signed-out' ? authState.current.problem : null} methods={signIn.methods} {onoidc} onkey={(key) => auth.signIn(key)} />

@@ -4,6 +4,7 @@
   import { reactive } from '../live/reactive.svelte.ts';
   import { focusNextField } from '../parts/FindField.svelte';
   import { clock } from '../parts/format.ts';
+  import Button from '../parts/Button.svelte';
   import Notice from '../parts/Notice.svelte';
   import Problem from '../parts/Problem.svelte';
   import CommandPalette from './CommandPalette.svelte';
@@ -20,7 +21,7 @@
   import TopBar from './TopBar.svelte';
 
   /** The frame of every signed-in page: navigation, the connection banner, link handling and shortcuts. */
-  const props: { session: Session; onsignout: () => void } = $props();
+  const props: { session: Session; onsignout: () => void; onrestore?: (() => void) | undefined } = $props();
   // App creates a new shell for each session.
   const session = untrack(() => props.session);
   const may = permissionsOf(session);
@@ -151,6 +152,16 @@
   </div>
 {/if}
 
+{#if props.onrestore}
+  <aside aria-label="Sign-in">
+    <Notice tone="warn" role="status">
+      <div class="toolbar">
+        <p>The link has replaced the key that this browser used.</p>
+        <Button onclick={props.onrestore}>Use the earlier key again</Button>
+      </div>
+    </Notice>
+  </aside>
+{/if}
 <main id="main" bind:this={main} class:stale={connection.current.phase === 'lost'}>
   {#if moved === null}{#key path}<PageView {match} {path} {onshown} />{/key}{/if}
 </main>

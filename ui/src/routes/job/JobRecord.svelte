@@ -2,10 +2,13 @@
   import { recordNotes } from '#contract/agent/watch-record.ts';
   import { commandText } from '#contract/jobs/command-text.ts';
   import type { Run } from '#contract/jobs/process-fields.ts';
+  import { globMatcher } from '#runtime/files/glob.ts';
+  import { listed } from '#sdk/client/pack/amounts.ts';
 
   import { useSession } from '../../app/context.ts';
   import { isTransient } from '../../live/problem.ts';
   import { count, counted } from '../../parts/format.ts';
+  import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import { looksLikeData, namedInputs } from '../jobs/new/command-files.ts';
@@ -13,7 +16,13 @@
   import { loaded } from './loaded.svelte.ts';
 
   /** What the sandboxes observed of a finished command. */
-  const { job, command, isCaptured = false }: { job: string; command: Run; isCaptured?: boolean | undefined } = $props();
+  interface Props {
+    job: string;
+    command: Run;
+    inputPatterns?: readonly string[] | undefined;
+    isCaptured?: boolean | undefined;
+  }
+  const { job, command, inputPatterns = [], isCaptured = false }: Props = $props();
   const { http } = useSession();
   const MAX_PATHS = 200;
   /** What the Python client's worker looks for in every job. */
@@ -29,6 +38,10 @@
       .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject) || looksLikeData(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
+  const fitsInputs = $derived(globMatcher(inputPatterns));
+  const ofOtherShards = $derived([
+    ...new Set((record.value?.observations ?? []).flatMap(({ kind, subject }) => (kind === 'missing' && !subject.startsWith('/') && fitsInputs(subject) ? subject : []))),
+  ]);
 
   /** A machine has chosen the text, and could otherwise hide or reorder its characters. */
   function visible(text: string): string {
@@ -40,6 +53,14 @@
   <Problem problem={record.problem} title="The paths that the command did not find could not be read." />
 {/if}
 {#each notes as note (note)}<p class="quiet"><Sentence text={namingFields(visible(note))} /></p>{/each}
+{#if ofOtherShards.length > 0}
+  <Notice tone="warn">
+    <p>
+      The command looked for <code>{visible(listed(ofOtherShards, 3))}</code> and did not get it, so the results may be wrong. A file that fits “Files that match” goes
+      only to its own shard. To give it to every shard, run the job again with patterns that do not match it.
+    </p>
+  </Notice>
+{/if}
 {#if missing.length > 0}
   <details class="secondary">
     <summary>The command did not find {counted(missing.length, 'path')}{isCaptured ? '' : ' in its working directory'}</summary>

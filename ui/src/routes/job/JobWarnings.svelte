@@ -23,7 +23,8 @@
   const id = randomId();
 
   const lines = $derived(summary.warning?.split('\n') ?? []);
-  const patterns = $derived(lines.flatMap(advisedOutputs));
+  /** The advice is that of one shard, and others may write files of other types. A wildcard takes no unchanged input. */
+  const patterns = $derived([...new Set(lines.flatMap(advisedOutputs).map((pattern) => pattern.replace(/\*\.\w+$/, '*')))]);
   const canRepeat = $derived(summary.finishedAt !== null && summary.open === undefined && summary.session === undefined && may('POST /api/jobs'));
 
   async function runWithFiles(): Promise<void> {

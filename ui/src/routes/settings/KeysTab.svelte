@@ -82,6 +82,7 @@
   }
 </script>
 
+<p class="quiet">To invite a colleague, create a key and send its link.</p>
 <div class="toolbar">
   <Chips label="Keys by state" chips={FILTERS.map((chip) => ({ ...chip, count: polled.value && lists[chip.value].length }))} chosen={query.current.state} href={(state) => query.href({ state })} />
   <FindField label="Find a key" value={query.current.find} onfind={(find) => query.set({ find })} />

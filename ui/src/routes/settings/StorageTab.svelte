@@ -28,7 +28,7 @@
   }
 </script>
 
-<p class="quiet">A tenant at its quota can read and delete, but not upload or start work. An admin sets quotas under Tenants.</p>
+<p class="quiet">A tenant at its quota can read and delete, but not upload or start work. An admin sets quotas under Tenants. <a href="/models">Models</a> belong to no tenant, and have their sizes on their own page.</p>
 <ReadState {polled} what="storage" verb="is" />
 {#if polled.value}
   {#if counting.length > 0}<p role="status">The stored size of {counting.join(', ')} is out of date: {COUNTING_NOTE}.</p>{/if}

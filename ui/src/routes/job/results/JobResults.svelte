@@ -48,6 +48,7 @@
   const view = $derived(query.current.results || (linked ?? opening));
   const hasPictures = $derived(view === 'pictures' || index.outputs.some(({ isPicture }) => isPicture));
   const found = $derived(view === 'table' ? [] : findOutputs(index, find, view === 'pictures'));
+  const otherFiles = $derived(view === 'pictures' && find !== '' ? findOutputs(index, find, false).length - found.length : 0);
   const size = $derived(PAGE_SIZES[view ?? 'files']);
   /** Another search or view starts at its first page. */
   let start = $derived((void [find, view], 0));
@@ -106,6 +107,7 @@
             <p class="quiet" role="status">
               {counted(found.length, view === 'pictures' ? 'picture' : 'file')}{index.next === null ? '' : ` in the first ${count(index.next)} of ${counted(summary.shards, 'shard')}`}{needsMore && !loading.problem ? '; searching…' : ''}
             </p>
+            {#if otherFiles > 0}<a href={query.href({ results: 'files' })}>and {counted(otherFiles, 'other file')}</a>{/if}
             {#if lacksMore && !needsMore}<Button onclick={() => (browsedShards = Infinity)}>Look in the other shards</Button>{/if}
           </div>
           {#if found.length > 0}<OutputList job={summary.id} files={found.slice(start, start + size)} isGallery={view === 'pictures'} {onchoose} />{/if}

@@ -26,6 +26,9 @@ export interface OutputIndex {
   readonly next: number | null;
 }
 
+/** macOS decomposes the accents in file names. */
+const folded = (text: string): string => text.normalize().toLowerCase();
+
 export const EMPTY_INDEX: OutputIndex = { outputs: [], unread: [], next: 0 };
 
 /** Adds the next page. `mergeShard` is the index of the job's merge shard, if it has one. Its outputs come first. */
@@ -41,7 +44,7 @@ export async function extendIndex(
   const added = shards.flatMap(({ shard, input, files }) =>
     files.map((file): Output => {
       const name = file.path ?? stdoutName(shard, shard === mergeShard);
-      return { ...file, shard, input, name, isPicture: PICTURE.test(name), text: `${name}\n${input}`.toLowerCase() };
+      return { ...file, shard, input, name, isPicture: PICTURE.test(name), text: folded(`${name}\n${input}`) };
     }),
   );
   const unread = shards.flatMap(({ shard, problem }) => (problem === undefined ? [] : { shard, problem }));
@@ -50,6 +53,6 @@ export async function extendIndex(
 
 /** The outputs that have every word of the search in their name or their shard's input. */
 export function findOutputs({ outputs }: OutputIndex, find: string, onlyPictures: boolean): Output[] {
-  const words = find.toLowerCase().split(/\s+/);
+  const words = folded(find).split(/\s+/);
   return outputs.filter(({ text, isPicture }) => (isPicture || !onlyPictures) && words.every((word) => text.includes(word)));
 }

@@ -17,7 +17,7 @@
     paths: readonly string[];
     /** Describes the shards of the job that is run again, if the form cannot express them. */
     earlierShards: string | null;
-    /** The fields start as those of an earlier job, so its source and its outputs stay. */
+    /** The fields start as those of an earlier job, so its source stays, and so do outputs that were not the suggested ones. */
     isRepeated: boolean;
     showsLimits: boolean;
     /** Shown between the main fields and the folded ones. */
@@ -65,8 +65,8 @@
   const patterns = $derived(form.source === 'each' ? suggestedPatterns(form.script, paths).join('\n') : '');
 
   /** The field shows the suggestion until it has another value, which only the user can give it. */
-  function suggest<Name extends 'source' | 'each' | 'output'>(name: Name, suggestion: () => JobForm[Name]): void {
-    let last = emptyForm()[name];
+  function suggest<Name extends 'source' | 'each' | 'output'>(name: Name, suggestion: () => JobForm[Name], first = emptyForm()[name]): void {
+    let last = first;
     $effect.pre(() => {
       const next = suggestion();
       if (untrack(() => form[name]) !== last) return;
@@ -78,7 +78,7 @@
   if (untrack(() => !isRepeated)) {
     suggest('source', () => (placeholdersIn(form.script).some((name) => name === 'file' || name === 'stem') ? 'each' : 'single'));
     suggest('output', () => outputs);
-  }
+  } else if (untrack(() => outputs !== '' && outputs === initial.output)) suggest('output', () => outputs || initial.output, initial.output);
 </script>
 
 <div class="row">

@@ -49,6 +49,7 @@
     {#if outputs === undefined}The printed text. Files that the command creates are discarded.
     {:else if outputs.includes('.')}All files in the working directory
     {:else}The files that match <code>{listed(outputs)}</code>{/if}
+    {#if outputs !== undefined}<div class="quiet">Printed text goes only to the log.</div>{/if}
   </dd>
 </dl>
 

@@ -12,6 +12,7 @@ const PROJECT_FILE =
 const SETTINGS = /\.(ya?ml|toml|ini|cfg|conf|xml)$/i;
 const EXTENSION = /\.[a-z][a-z\d]*$|\.\d[a-z]\w*$/i;
 const WORD = /\d?>>?|<|[;&|\n()]+|(?:'[^']*'|"[^"]*"|[^\s;&|()<>])+/g;
+const VARIABLE = /\$\w+/g;
 const BEFORE_OUTPUT = /^(1?>>?|tee|-o|--out(put)?(-?file)?)$/;
 
 interface Word {
@@ -29,7 +30,7 @@ function wordsOf(script: string): Word[] {
     const [, option, text = ''] = /^(?:([\w-]+)=)?(.*)$/s.exec(token) ?? [];
     const before = option ?? tokens[n - 1] ?? '';
     const path = text.replace(/^\.\//, '');
-    if (/^([-/~]|\.\.\/)|[$`:;()\\\n]/.test(path) || before.startsWith('2>')) return [];
+    if (/^([-/~$]|\.\.\/)|[`:;()\\\n]|\$(?!\w)/.test(path) || before.startsWith('2>')) return [];
     const isGrepOption = before === '-o' && /(^|\s)([ef]?grep|rg|ps)\s[^;&|\n]*$/.test(tokens.slice(0, n).join(' '));
     return { path, isWritten: BEFORE_OUTPUT.test(before) && !isGrepOption, isStarted: text !== path && /^[;&|\n(]*$/.test(before) };
   });
@@ -61,7 +62,7 @@ export function namedInputs(script: string, known: ReadonlySet<string> = new Set
   const words = wordsOf(script);
   const written = new Set(words.flatMap(({ path, isWritten }) => (isWritten ? path : [])));
   const looksLikeFile = ({ path, isStarted }: Word): boolean =>
-    !/[\s*?[{]|^\./.test(path) && (isStarted || PROGRAM.test(path) || DATA.test(path));
+    !/[\s*?[{$]|^\./.test(path) && (isStarted || PROGRAM.test(path) || DATA.test(path));
   const named = words.filter((word) => !written.has(word.path) && (known.has(word.path) || looksLikeFile(word)));
   return [...new Set(named.map(({ path }) => path))];
 }
@@ -71,14 +72,16 @@ export function suggestedOutputs(script: string, paths: readonly string[]): stri
   const sidecars = sidecarsOf(script, paths);
   const words = wordsOf(script).filter(({ path }) => EXTENSION.test(path) && !/\s/.test(path) && !sidecars.has(path));
   const patterns = words.flatMap(({ path, isWritten }) => {
-    const isPerShard = placeholdersIn(path).length > 0;
-    // A fixed name that occurs again is an intermediate file.
-    if (!isPerShard) return isWritten && words.filter((other) => other.path === path).length === 1 ? path : [];
-    const wildcards = fillPlaceholders(path.replace(/^\{file\}/, '**/*'), () => '*');
+    // A name that occurs again is an intermediate file.
+    if (words.filter((other) => other.path === path).length > 1) return [];
+    if (placeholdersIn(path).length === 0) return isWritten ? path.replaceAll(VARIABLE, '*') : [];
+    const wildcards = fillPlaceholders(path.replace(/^\{file\}/, '**/*').replaceAll(VARIABLE, '*'), () => '*');
     const pattern = wildcards.replaceAll(/%\d*d/g, '*').replaceAll(/\*+(?!\*?\/)/g, '*');
     if (!paths.some(globMatcher([pattern]))) return pattern;
     // The wildcard would return added files too. `data/{id}.csv` is then an input, unlike `{stem}.jpg` among other pictures.
-    return isWritten || /^[^/]*\{(stem|name)\}[^/]*$/.test(path) ? path : [];
+    if (!isWritten && !/^[^/]*\{(stem|name)\}[^/]*$/.test(path)) return [];
+    // A wildcard fails no shard whose files have other names, as the pages of a TIFF file do.
+    return path.replaceAll(VARIABLE, '*').replace(/\}(\.\w+)$/, '}*$1');
   });
   return [...new Set(patterns)];
 }
