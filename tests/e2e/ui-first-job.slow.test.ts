@@ -197,8 +197,10 @@ describeRealGridUi('a user without a terminal', (ui) => {
   it('is warned if a script missed a file that got a shard of its own', async () => {
     const files = { 'a.dat': '3', 'factor.dat': '10', 'scale.sh': 'cat factor.dat 2> /dev/null; cat "$1"' };
     const page = await ui.open(`/jobs/${await run({ run: 'sh scale.sh {file}', shards: { each: '*.dat' } }, files)}`);
-    await page.getByText('The command looked for factor.dat and did not get it').waitFor();
+    await page.getByText('The command looked for factor.dat and did not get').waitFor();
     await checkView(page, 'results-other-shard');
+    const shares = await run({ run: 'cat data/*.csv | wc -c', shards: { each: 'data/*.csv' } }, { 'data/a.csv': '1', 'data/b.csv': '2' });
+    await (await ui.open(`/jobs/${shares}`)).getByText('The command looked for data/* and did not get').waitFor();
   });
 
   it('gets the earlier key back after opening an invitation', async () => {

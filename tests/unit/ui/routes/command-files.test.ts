@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { advisedOutputs, outputAdvice } from '#contract/agent/output-advice.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 
+import { usesOfOtherShards } from '../../../../ui/src/routes/job/other-shards.ts';
 import { EMPTY_INDEX, extendIndex } from '../../../../ui/src/routes/job/results/output-index.ts';
 import { nameScale, numberScale } from '../../../../ui/src/routes/job/table/chart-scale.ts';
 import { namedInputs, suggestedOutputs, suggestedPatterns } from '../../../../ui/src/routes/jobs/new/command-files.ts';
@@ -48,6 +49,18 @@ it.each<[string, string[]]>([
 
 it('takes a file beside most inputs for an input', () => {
   expect(suggestedOutputs('python3 score.py {file} {stem}.json', ['a.png', 'a.json'])).toEqual([]);
+});
+
+it.each([
+  ['missing', 'stop/a.txt', ['stop/a.txt']],
+  ['missing', 'stop/', ['stop']],
+  ['listed', 'texts', ['texts/*']],
+  ['listed', '.', []],
+  ['listed', 'frames', []],
+  ['missing', 'texts/other.txt', []],
+  ['missing', 'a.txt', []],
+])('a shard that has %s %s wanted the inputs of others at %j', (kind, subject, paths) => {
+  expect(usesOfOtherShards([{ kind, subject }], { files: ['stop/a.txt', 'texts/a.txt', 'texts/b.txt'], patterns: [] })).toEqual(paths);
 });
 
 it('lists the outputs of a merge first, and once', async () => {

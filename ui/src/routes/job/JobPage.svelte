@@ -152,7 +152,7 @@
       </Section>
     {/if}
     <JobFailure {summary} {report} />
-    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} command={description.value.command} inputPatterns={description.value.inputPatterns} isCaptured={summary.isCaptured} />{/if}
+    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} command={description.value.command} description={description.value} isCaptured={summary.isCaptured} />{/if}
     <StepGraph {summary} />
     {#if opensOnResults}{@render results()}{/if}
   {/if}

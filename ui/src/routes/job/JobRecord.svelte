@@ -1,8 +1,9 @@
 <script lang="ts">
   import { recordNotes } from '#contract/agent/watch-record.ts';
+  import type { JobDescription } from '#contract/api/job-description.ts';
   import { commandText } from '#contract/jobs/command-text.ts';
   import type { Run } from '#contract/jobs/process-fields.ts';
-  import { globMatcher } from '#runtime/files/glob.ts';
+  import { declaredBy } from '#contract/jobs/results-layout.ts';
   import { listed } from '#sdk/client/pack/amounts.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -14,15 +15,16 @@
   import { looksLikeData, namedInputs } from '../jobs/new/command-files.ts';
   import { namingFields } from '../jobs/new/field-names.ts';
   import { loaded } from './loaded.svelte.ts';
+  import { type ShardInputs, usesOfOtherShards } from './other-shards.ts';
 
   /** What the sandboxes observed of a finished command. */
   interface Props {
     job: string;
     command: Run;
-    inputPatterns?: readonly string[] | undefined;
+    description: Pick<JobDescription, 'shards' | 'inputPatterns' | 'outputs'>;
     isCaptured?: boolean | undefined;
   }
-  const { job, command, inputPatterns = [], isCaptured = false }: Props = $props();
+  const { job, command, description, isCaptured = false }: Props = $props();
   const { http } = useSession();
   const MAX_PATHS = 200;
   /** What the Python client's worker looks for in every job. */
@@ -32,16 +34,24 @@
   const notes = $derived(record.value ? recordNotes(record.value, 'turning off “Watch for missing files”') : []);
   /** Correct programs also look for files that they do not need. A pipe can hide that a file is missing which the command names, or which looks like data. */
   const named = $derived(new Set(namedInputs(commandText(command))));
+  const inputs = loaded(
+    () => (description.shards.per === 'file' && record.value?.observations.some(({ kind }) => kind === 'missing' || kind === 'listed') ? job : null),
+    async (): Promise<ShardInputs> => {
+      const files = (await http.shardReports(job, 0)).flatMap(({ input }) => input.file ?? []);
+      return { files, patterns: files.length < (description.shards.count ?? 0) ? (description.inputPatterns ?? []) : [] };
+    },
+  );
+  const ofOtherShards = $derived(record.value && inputs.value ? usesOfOtherShards(record.value.observations, inputs.value) : []);
+  /** ImageMagick, for one, looks for its output, and for its input without the folder. */
+  const inputNames = $derived(new Set(inputs.value?.files.map((file) => file.slice(file.lastIndexOf('/') + 1))));
+  const isOutput = $derived(declaredBy(description.outputs ?? []));
+  const isData = (path: string): boolean => looksLikeData(path) && !isOutput(path) && !inputNames.has(path) && (description.shards.per !== 'file' || Boolean(inputs.value));
   const missing = $derived(
     (record.value?.observations ?? [])
       .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^[/~]/.test(subject)) && !WORKER_FILE.test(subject)))
-      .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject) || looksLikeData(subject))
+      .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject) || isData(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
-  const fitsInputs = $derived(globMatcher(inputPatterns));
-  const ofOtherShards = $derived([
-    ...new Set((record.value?.observations ?? []).flatMap(({ kind, subject }) => (kind === 'missing' && !subject.startsWith('/') && fitsInputs(subject) ? subject : []))),
-  ]);
 
   /** A machine has chosen the text, and could otherwise hide or reorder its characters. */
   function visible(text: string): string {
@@ -56,8 +66,8 @@
 {#if ofOtherShards.length > 0}
   <Notice tone="warn">
     <p>
-      The command looked for <code>{visible(listed(ofOtherShards, 3))}</code> and did not get it, so the results may be wrong. A file that fits “Files that match” goes
-      only to its own shard. To give it to every shard, run the job again with patterns that do not match it.
+      The command looked for <code>{visible(listed(ofOtherShards, 3))}</code> and did not get the inputs of other shards there, so the results may be wrong. A file
+      that fits “Files that match” goes only to its own shard. To give it to every shard, run the job again with patterns that do not match it.
     </p>
   </Notice>
 {/if}

@@ -40,7 +40,7 @@
   {#if patterns.length > 0 && canRepeat}
     <div class="toolbar">
       <Button look="solid" busy={action.busy} onclick={() => action.run(runWithFiles)}>Run again and keep the files</Button>
-      <p class="caption">Other shards may have written such files too. Every shard runs again, and returns <code>{listed(patterns)}</code>.</p>
+      <p class="caption">Other shards may have written such files too. Every shard runs again, and returns <code>{listed(patterns)}</code>.{summary.hasOutputs ? '' : ' Printed text then goes only to the log.'}</p>
     </div>
   {/if}
 </Notice>

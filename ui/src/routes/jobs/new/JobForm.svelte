@@ -221,7 +221,7 @@
         <Notice tone="note"><p>{lowered.note}</p></Notice>
         <CheckField label="Cancel the waiting job when this one is submitted" bind:checked={cancelsEarlier} />
       {/if}
-      <FileDrop {files} onchange={setFiles} hint={'jobFile' in request ? 'A job file and the files that it names.' : isRepeated ? 'New or corrected files. An added file replaces the one with the same path.' : 'Programs and inputs. Every shard starts with them.'} />
+      <FileDrop {files} onchange={setFiles} hint={'jobFile' in request ? 'A job file and the files that it names.' : isRepeated ? 'New or corrected files. An added file replaces the one with the same path.' : 'Programs and inputs. A file with a shard of its own goes only to that shard.'} />
       {#if 'jobFile' in request}
         <SelectField label="Job file" options={jobFiles.length === 0 ? [{ value: '', text: 'Add a YAML or JSON file above' }] : jobFiles.map((path) => ({ value: path, text: path }))} bind:value={jobFile} />
         {@render whatWillRun()}
