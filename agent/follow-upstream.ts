@@ -1,9 +1,12 @@
+import { setMaxListeners } from 'node:events';
+
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
 import { termsOf, type UpstreamOffers } from '#agent/models/upstream-offers.ts';
+import { isRetryable } from '#contract/inference/generation-end.ts';
 import { Label } from '#contract/primitives.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -14,9 +17,12 @@ import type { AgentOptions } from './agent-options.ts';
 const POLL_MS = 5_000;
 /** A query may load a model, so one that keeps failing is not repeated for ever. */
 const MAX_QUERIES = 4;
+/** A server has stopped if its connection fails in this many polls in a row. */
+const MAX_UNREACHED = 2;
 
 /**
- * Offers the models of one `--upstream`, and follows its list until it is cancelled. A server that does not answer keeps its last list.
+ * Offers the models of one `--upstream`, and follows its list until it is cancelled. A server that does not answer keeps its last list,
+ * so that clients are told to try again, but its replicas end once it cannot be reached.
  *
  * @throws GridError BAD_CONFIGURATION if the server refuses the first request
  */
@@ -34,6 +40,8 @@ export async function followUpstream(
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
+  let stopped = newStop();
+  let unreached = 0;
 
   function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
     log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
@@ -42,20 +50,25 @@ export async function followUpstream(
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
       ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
-      engine: upstream({ host, url, key, model: id, traits }),
+      engine: upstream({ host, url, key, model: id, traits, stopped: stopped.signal }),
     };
   }
 
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
+    unreached = 0;
     if (JSON.stringify(cards) === listed) return;
     const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
     models = described.map((model) => (isComplete ? model : (models.find(({ id }) => id === model.id) ?? model)));
     queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
     listed = queries === 0 ? JSON.stringify(cards) : '';
     // Only a withdrawal makes the grid load a changed model anew.
-    const kept = models.flatMap((model) => known.get(JSON.stringify(model)) ?? []);
+    const kept = stopped.signal.aborted ? [] : models.flatMap((model) => known.get(JSON.stringify(model)) ?? []);
     if (kept.length < known.size) offers.set(url, kept.filter(hasValidName));
+    if (stopped.signal.aborted) {
+      known.clear();
+      stopped = newStop();
+    }
     known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
     const named = [...known.values()].filter(hasValidName);
     offers.set(url, named);
@@ -66,6 +79,10 @@ export async function followUpstream(
   function failed(error: unknown): void {
     if (listed !== null) log.warn({ url, reason: messageOf(error) }, 'the upstream does not list its models; the agent waits for it');
     listed = null;
+    // A server that only answers late may be busy with the grid's requests.
+    const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
+    unreached = isUnreached ? unreached + 1 : 0;
+    if (unreached >= MAX_UNREACHED) stopped.abort();
   }
 
   function readLater(): void {
@@ -89,6 +106,13 @@ export async function followUpstream(
   };
 }
 
+/** Each loaded model of the server listens to it. */
+function newStop(): AbortController {
+  const stop = new AbortController();
+  setMaxListeners(0, stop.signal);
+  return stop;
+}
+
 function hasValidName({ name }: OfferedUpstream): boolean {
   return Label.safeParse(name).success;
 }
@@ -97,7 +121,7 @@ function hasValidName({ name }: OfferedUpstream): boolean {
 async function describe(root: HttpClient, cards: Parameters<typeof describeCards>[1]) {
   let isComplete = true;
   function note(error: unknown): never {
-    isComplete &&= error instanceof ServedError && ((error.status ?? 500) < 500 || error.code === 'UNSUPPORTED');
+    isComplete &&= error instanceof ServedError && ((error.status ?? 500) < 500 || !isRetryable(error.code));
     throw error;
   }
   const noting: HttpClient = {

@@ -304,6 +304,7 @@ export class ModelCatalog {
         layers: _layers,
         largeBatches: _batches,
         takesPrefill: _takesPrefill,
+        takesTokenTypes: _takesTokenTypes,
         images,
         kind,
         keepsSpaces: withSpaces,
@@ -364,9 +365,10 @@ export class ModelCatalog {
     return stored !== null && (whole.length === 0 || settings.split !== undefined) ? available : whole;
   }
 
-  #takesPrefill(model: ModelRow): boolean | undefined {
+  #allServers(model: ModelRow, trait: 'takesPrefill' | 'takesTokenTypes'): boolean | undefined {
+    if (model.size !== UPSTREAM_SIZE) return undefined;
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
-    return offered.length === 0 ? undefined : offered.every(({ takesPrefill }) => takesPrefill);
+    return offered.length === 0 ? undefined : offered.every((offer) => offer[trait]);
   }
 
   #foundOf(entry: Entry): FoundModel {
@@ -380,7 +382,8 @@ export class ModelCatalog {
       keepsSpaces: keepsSpaces(entry),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
-      takesPrefill: model.size === UPSTREAM_SIZE ? this.#takesPrefill(model) : undefined,
+      takesPrefill: this.#allServers(model, 'takesPrefill'),
+      takesTokenTypes: this.#allServers(model, 'takesTokenTypes'),
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),

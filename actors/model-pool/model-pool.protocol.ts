@@ -327,6 +327,7 @@ export interface OfferedModel extends ModelRow {
   readonly keepsSpaces?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
   readonly takesPrefill?: true | undefined;
+  readonly takesTokenTypes?: true | undefined;
 }
 
 /** The devices that lack a feature, and the number of those that have it and may hold a model. */
@@ -354,6 +355,8 @@ export interface FoundModel {
   readonly isContextAssumed?: true | undefined;
   /** Whether all of its servers are known to continue a last message of the assistant. Undefined while none offers the model. */
   readonly takesPrefill?: boolean | undefined;
+  /** The same for the token types of a reranker's pairs. */
+  readonly takesTokenTypes?: boolean | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;
   /** The architecture of a stored file. */

@@ -74,8 +74,9 @@ export const modelsRouterActor = defineActor({
       const createdAt = Math.min(...same.map((one) => one.createdAt));
       // Only the coordinator of a server's device learns its context and kind at once.
       const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
-      const takesPrefill = [false, true].find((value) => same.some((one) => one.takesPrefill === value));
-      const traits = { model, isContextAssumed, takesPrefill, kind: same.find((one) => one.kind)?.kind };
+      const ofAll = (trait: 'takesPrefill' | 'takesTokenTypes') => [false, true].find((value) => same.some((one) => one[trait] === value));
+      const takes = { takesPrefill: ofAll('takesPrefill'), takesTokenTypes: ofAll('takesTokenTypes') };
+      const traits = { model, isContextAssumed, ...takes, kind: same.find((one) => one.kind)?.kind };
       return { ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt };
     }
 

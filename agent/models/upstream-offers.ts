@@ -11,7 +11,8 @@ export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUps
   const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages, modelKind: kind } = traits;
   const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
   const prefill = traits.kind !== 'other' && { takesPrefill: true as const };
-  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages, ...observed, ...prefill };
+  const pairs = traits.mayLoseTokenTypes !== true && { takesTokenTypes: true as const };
+  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages, ...observed, ...prefill, ...pairs };
 }
 
 /** The models that this machine reaches over HTTP now. */

@@ -1,6 +1,5 @@
 import { ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
-
-import { type AnswerPart, ToolCallReader } from './tool-calls.ts';
+import { type AnswerPart, ToolCallReader } from '#contract/inference/tool-call-reader.ts';
 
 /** The maximum trailing whitespace of the reasoning that is held back until more follows. Longer runs are sent. */
 const MAX_SPACE = 64;

@@ -32,6 +32,7 @@ import { type Reply, type ReplySink, startReply } from './reply.ts';
 import { mayCallTools } from './request/chat-request.ts';
 import { defaultsFor, withDefaults, givenFieldsOf } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
+import { serverDifferences } from './server-differences.ts';
 import { coalescing } from './slow-reader.ts';
 
 /** The path of a completion request in every dialect: admit, parse, generate, render, and settle the usage. */
@@ -130,14 +131,15 @@ async function accept<Parsed extends WholeCompletion>(
     ...(givenFields && { givenFields }),
     ...(request.toolUse && mayCallTools(request) && { toolUse: { ...request.toolUse, freeArguments: true as const } }),
   }));
-  const { model, n, quorum, tier, scoring, schemaNotes = [], prompt = call.body } = completion;
+  const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
   const images = fitting.flatMap(imagesOf);
   if (images.length > 0 && quorum > 1)
     throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
-  const hasPrefill = requests.some(({ messages }) => messages?.at(-1)?.role === 'assistant');
-  if (hasPrefill && found.model.size === UPSTREAM_SIZE && found.takesPrefill !== true) ignored.unshift('unverified=prefill');
+  const differences = serverDifferences(found, requests);
+  ignored.unshift(...differences.ignored);
+  const schemaNotes = [...differences.schemaNotes, ...(completion.schemaNotes ?? [])];
   const choices = requests.length * n;
   const receipts = receiptIds(context, call, choices);
   const headers = {

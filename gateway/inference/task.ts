@@ -2,6 +2,7 @@ import type { TaskValues } from '#actors/generation/generation-sink.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import { type GenerationRequest, promptForm } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
 import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
@@ -39,7 +40,9 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
   if (task.task.kind === 'embedding') checkServerKind(named, 'embeddings');
   const { found, admitted } = await admitToModel(context, call, named, 0);
   const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
-  const headers = { ...admitted.headers, ...ignoredHeader(task.ignored) };
+  const mayLoseTypes = task.task.kind === 'rerank' && found.model.size === UPSTREAM_SIZE && found.takesTokenTypes !== true;
+  const ignored = [...(mayLoseTypes ? ['unverified=token_types'] : []), ...(task.ignored ?? [])];
+  const headers = { ...admitted.headers, ...ignoredHeader(ignored) };
   const lastResorts = task.task.kind === 'detokenize' ? losingSpaces(found) : [];
   let device: string | undefined;
   const fail = (error: unknown): void => {
@@ -62,11 +65,11 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
     sink: {
       started(where) {
         device ??= where;
-        if (lastResorts.includes(where)) Object.assign(headers, ignoredHeader([EXACT_TEXT, ...(task.ignored ?? [])]));
+        if (lastResorts.includes(where)) Object.assign(headers, ignoredHeader([EXACT_TEXT, ...ignored]));
         task.started?.();
       },
       downgraded() {
-        if ('instruction' in task.task) Object.assign(headers, ignoredHeader(['instruction', ...(task.ignored ?? [])]));
+        if ('instruction' in task.task) Object.assign(headers, ignoredHeader(['instruction', ...ignored]));
       },
       text: () => {},
       values: (values) => task.values(values),

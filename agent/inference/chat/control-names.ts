@@ -89,3 +89,18 @@ export function createShields({ controlNames, isSpaced }: Vocabulary): () => Shi
     };
   };
 }
+
+const IMAGE_URL = /^data:image\/\w+;base64,[\w+/=]*$/;
+const ZERO_WIDTH_SPACE = '\u200b';
+
+/** A server turns any occurrence of a control token's name into that token. An invisible character inside the name prevents that. */
+export function withBrokenNames(value: unknown, names: readonly string[]): unknown {
+  const pattern = new RegExp(`(?=${anyOf(names)}).`, 'gs');
+  const copy = (item: unknown): unknown => {
+    if (typeof item === 'string') return IMAGE_URL.test(item) ? item : item.replaceAll(pattern, `$&${ZERO_WIDTH_SPACE}`);
+    if (Array.isArray(item)) return item.map(copy);
+    if (!isRecord(item)) return item;
+    return Object.fromEntries(Object.entries(item).map(([key, inner]) => [copy(key), copy(inner)]));
+  };
+  return copy(value);
+}

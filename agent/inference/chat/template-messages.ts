@@ -1,5 +1,6 @@
-import type { ChatMessage, ToolSpec } from '#contract/inference/generation.ts';
+import type { ChatMessage, ToolCall, ToolSpec } from '#contract/inference/generation.ts';
 import { toolInstructions } from '#contract/inference/tool-text.ts';
+import { isRecord, parseJson } from '#contract/json-value.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { HERMES } from './call-formats.ts';
@@ -49,10 +50,16 @@ export function serverMessages(conversation: Omit<Conversation, 'parse'>, traits
   const given = withSystemRole(withOneCallPerMessage(instructed, traits), traits).map(({ toolCalls, ...message }): ChatMessage => {
     const { role, content } = message;
     if (role === 'tool' && !traits.showsResults) return resultMessage(message);
-    if (toolCalls === undefined || traits.showsCalls) return { ...message, ...(toolCalls && { toolCalls }) };
+    if (toolCalls === undefined || traits.showsCalls)
+      return { ...message, ...(toolCalls && { toolCalls: toolCalls.map(withObjectArguments) }) };
     return { ...message, content: withCalls(content, writeCalls(traits.calls ?? HERMES, toolCalls)) };
   });
   return alternates ? withAlternatingRoles(given) : given;
+}
+
+/** Servers refuse arguments that are not a JSON object, such as those of a call that the token limit has cut. */
+function withObjectArguments(call: ToolCall): ToolCall {
+  return isRecord(parseJson(call.arguments)) ? call : { ...call, arguments: JSON.stringify(argumentsOf(call.arguments)) };
 }
 
 const withCalls = (content: string, calls: string): string => (content === '' ? calls : `${content}\n${calls}`);

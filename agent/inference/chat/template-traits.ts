@@ -34,7 +34,7 @@ export interface TemplateTraits {
 /** The traits by which the messages for a server are repaired. */
 export type ServerTemplate = Pick<
   TemplateTraits,
-  'calls' | 'showsTools' | 'showsCalls' | 'showsResults' | 'showsSystem' | 'showsLaterSystem'
+  'calls' | 'showsTools' | 'showsCalls' | 'showsResults' | 'showsSystem' | 'showsLaterSystem' | 'reasoning'
 >;
 
 export interface MessageShape {

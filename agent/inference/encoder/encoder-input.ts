@@ -22,8 +22,8 @@ export interface EncoderText {
   join(query: Segment, document: Segment): Tokens | Promise<Tokens>;
 }
 
-interface InputOptions {
-  readonly model: EncoderText;
+interface InputOptions<Model = Omit<EncoderText, 'join'>> {
+  readonly model: Model;
   /** Undefined: an input that exceeds the context fails. */
   readonly truncation: Truncation | undefined;
 }
@@ -53,7 +53,10 @@ export async function embeddingInput(input: string | readonly number[], name: st
  *
  * @throws Failure, and so does the function
  */
-export async function pairInputs(query: string, options: InputOptions): Promise<(document: string, name: string) => Promise<Tokens>> {
+export async function pairInputs(
+  query: string,
+  options: InputOptions<EncoderText>,
+): Promise<(document: string, name: string) => Promise<Tokens>> {
   const { model, truncation } = options;
   const cut = (segment: Segment, length = Infinity): Segment =>
     segment.tokens.length <= length ? segment : { tokens: cutTokens(segment.tokens, length, truncation?.side), text: null };

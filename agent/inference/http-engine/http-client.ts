@@ -23,6 +23,11 @@ export class ServedError extends Error {
   }
 }
 
+export function undefinedIfUnsupported(error: unknown): undefined {
+  if (error instanceof ServedError && error.code === 'UNSUPPORTED') return undefined;
+  throw error;
+}
+
 const Message = z.union([z.string(), z.object({ message: z.string() }).transform(({ message }) => message)]);
 /** Most servers report an error in `error`. SGLang uses `message`, and FastAPI `detail`. */
 const ErrorBody = z.object({ error: Message, message: Message, detail: Message }).partial();
@@ -154,9 +159,12 @@ export function codeOf(status: number, reason: string): GenerationFailure {
   if (status === 429) return 'BUSY';
   // llama-server reports an input that exceeds an encoder's context as its own error.
   if (status === 500 && reason.includes('is too large to process')) return 'CONTEXT_LENGTH';
-  // That is also how it reports a chat with an embedding model, and how servers report the refusal of a template.
-  if (UNSUPPORTED_STATUSES.has(status) || (status === 500 && reason.includes('logits computation'))) return 'UNSUPPORTED';
-  if (status === 500 && /jinja|TemplateError|roles must alternate/i.test(reason)) return 'PROMPT';
+  // That is also how it reports a chat with an embedding model or an image without a projector, and how servers report the refusal of a template.
+  if (UNSUPPORTED_STATUSES.has(status) || (status === 500 && /logits computation|input is not supported/.test(reason)))
+    return 'UNSUPPORTED';
+  if (status === 500 && /jinja|TemplateError|roles must alternate|parse tool call arguments/i.test(reason)) return 'PROMPT';
+  // The reply has left the format that llama-server should have enforced.
+  if (status === 500 && reason.includes('Failed to parse input at pos')) return 'GRAMMAR';
   if (status !== 400 && status !== 413 && status !== 422) return 'UPSTREAM';
   if (/context|too (long|many tokens)|maximum.*tokens/i.test(reason)) return 'CONTEXT_LENGTH';
   if (/grammar|schema/i.test(reason)) return 'GRAMMAR';

@@ -4,7 +4,8 @@ import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import { unitVector } from '#agent/inference/unit-vector.ts';
 import type { ModelTask, Truncation } from '#contract/inference/model-task.ts';
 
-import { type HttpClient, ServedError } from './http-client.ts';
+import { type HttpClient, ServedError, undefinedIfUnsupported } from './http-client.ts';
+import { cannotTruncate, embeddingInputs, refuseUncutPairs, type ServerTokenizer } from './served-inputs.ts';
 
 /** The number of inputs per request. Long lists are split, because a server that is silent for a minute is considered dead. */
 const INPUTS_PER_REQUEST = 16;
@@ -32,6 +33,8 @@ export interface TaskCall {
   readonly prefix: '' | '/v1';
   /** Maps the server's relevance score to the range 0 to 1. Default: unchanged. */
   readonly scoreOf?: (score: number) => number;
+  /** Undefined if the server has no route for it. */
+  readonly tokenizer?: ServerTokenizer | undefined;
 }
 
 /**
@@ -41,24 +44,35 @@ export interface TaskCall {
  * @throws ServedError
  */
 export async function computeByHttp(http: HttpClient, call: TaskCall, { task, values, onProgress, signal }: ServedTask): Promise<number> {
-  const { model, prefix, scoreOf = (score) => score } = call;
+  const { model, prefix, tokenizer, scoreOf = (score) => score } = call;
+  const truncation = 'truncation' in task ? task.truncation : undefined;
   let promptTokens = 0;
-  async function ask<T extends { usage?: z.infer<typeof Usage> }>(path: string, body: object, schema: z.ZodType<T>): Promise<T> {
+  async function ask<T extends { usage?: z.infer<typeof Usage> }>(
+    path: string,
+    body: object,
+    count: number,
+    schema: z.ZodType<T>,
+  ): Promise<T> {
     const post = (more: object): Promise<T> => http.post(`${prefix}${path}`, { model, ...body, ...more }, schema, signal);
-    const answer = await truncating(post, 'truncation' in task ? task.truncation : undefined).catch(unsupported);
-    promptTokens += answer.usage?.prompt_tokens ?? answer.usage?.total_tokens ?? 0;
+    const answer = await truncating(post, truncation).catch(unsupported);
+    const used = answer.usage?.prompt_tokens ?? answer.usage?.total_tokens ?? 0;
+    if (tokenizer?.truncates !== true && used > count * (truncation?.maxTokens ?? Infinity)) throw cannotTruncate();
+    promptTokens += used;
     onProgress();
     return answer;
   }
   if (task.kind === 'embedding') {
-    for (const { from, items: input } of portions(task.inputs)) {
-      const { data } = await ask('/embeddings', { input, encoding_format: 'float' }, Embeddings);
+    for (const { from, items } of portions(task.inputs)) {
+      const prepared = tokenizer && (await embeddingInputs({ from, items }, truncation, tokenizer).catch(undefinedIfUnsupported));
+      const input = prepared ?? items;
+      const { data } = await ask('/embeddings', { input, encoding_format: 'float' }, input.length, Embeddings);
       values({ from, vectors: inOrder(data, input.length).map(({ embedding }) => unitVector(embedding)) });
     }
   } else if (task.kind === 'rerank') {
     if (task.instruction !== undefined) throw new ServedError('UNSUPPORTED', "the server behind this model takes no 'instruction'");
     for (const { from, items: documents } of portions(task.documents)) {
-      const { results } = await ask('/rerank', { query: task.query, documents }, Ranks);
+      if (tokenizer && truncation) await refuseUncutPairs(task.query, documents, truncation, tokenizer);
+      const { results } = await ask('/rerank', { query: task.query, documents }, documents.length, Ranks);
       values({ from, scores: inOrder(results, documents.length).map(({ relevance_score: score }) => scoreOf(score)) });
     }
   } else throw new ServedError('UNSUPPORTED', `the server behind this model does not offer the task '${task.kind}'`);

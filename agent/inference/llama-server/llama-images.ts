@@ -1,10 +1,9 @@
 import { crc32 } from 'node:zlib';
 
-import { anyOf } from '#agent/inference/chat/call-patterns.ts';
+import { withBrokenNames } from '#agent/inference/chat/control-names.ts';
 import type { AnswerProof } from '#agent/inference/host-protocol.ts';
 import { imagesOf } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { isRecord } from '#contract/json-value.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
@@ -37,20 +36,6 @@ export interface ImageServer {
 
 /** The same samplers as for text, without the server's own defaults. */
 const SAMPLER_DEFAULTS = { samplers: ['penalties', 'top_k', 'top_p', 'min_p', 'temperature'], top_k: 0, min_p: 0, repeat_penalty: 1 };
-const IMAGE_URL = /^data:image\/\w+;base64,[\w+/=]*$/;
-const ZERO_WIDTH_SPACE = '\u200b';
-
-/** The endpoint turns any occurrence of a control token's name into that token. An invisible character inside the name prevents that. */
-export function withBrokenNames(value: unknown, names: readonly string[]): unknown {
-  const pattern = new RegExp(`(?=${anyOf(names)}).`, 'gs');
-  const copy = (item: unknown): unknown => {
-    if (typeof item === 'string') return IMAGE_URL.test(item) ? item : item.replaceAll(pattern, `$&${ZERO_WIDTH_SPACE}`);
-    if (Array.isArray(item)) return item.map(copy);
-    if (!isRecord(item)) return item;
-    return Object.fromEntries(Object.entries(item).map(([key, inner]) => [copy(key), copy(inner)]));
-  };
-  return copy(value);
-}
 
 /** Stands in for the prompt's tokens when a slot is chosen: one number per message, negative so that it equals no token. */
 function fingerprintOf({ messages = [] }: GenerationRequest): number[] {

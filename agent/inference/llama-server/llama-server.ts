@@ -34,7 +34,7 @@ import { freePort } from './free-port.ts';
 import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
 import { completeByLlama, traitsOf } from './llama-completion.ts';
 import { completeWithImages, type ImageServer } from './llama-images.ts';
-import { checkedValues, runTokenizerTask } from './llama-tokens.ts';
+import { checkedValues, runTokenizerTask, tokenize } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
 import { checkVocabulary, type VocabularySample } from './vocabulary-check.ts';
@@ -86,6 +86,7 @@ function createBackend(
   let http: HttpClient | undefined;
   let closed = false;
   const exitCause = new ExitCause();
+  let loadedContext: number | undefined;
   let traits: LlamaTraits | undefined;
   let slots: ServerSlots | undefined;
   /** Undefined without a projector. */
@@ -182,6 +183,7 @@ function createBackend(
       if (vocabulary !== undefined) await checkVocabulary(http, vocabulary, signal);
       const props = await http.get('/props', Props, signal);
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
+      loadedContext = props.default_generation_settings.n_ctx;
       traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
       imageServer = load.projector && { host, http, slots, ping: checkHealth, controlNames, proof, traits, marker: props.media_marker };
@@ -214,8 +216,10 @@ function createBackend(
       }
       const scoreOf = (output: number): number => relevanceOf(output, file.header.architecture);
       const client = http;
+      const read = (text: string, special: boolean, begin: boolean) => tokenize(client, text, { special, begin }, task.signal);
+      const tokenizer = { read, contextSize: loadedContext, truncates: false };
       return tolerateSilence({ host, ping: checkHealth }, task, (watched) =>
-        computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf }, watched),
+        computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf, tokenizer }, watched),
       );
     },
     close(how) {

@@ -10,6 +10,7 @@ import type { UpstreamTraits } from './upstream-traits.ts';
 const USUAL: KnownTemplate = {
   isHidden: true,
   calls: undefined,
+  reasoning: undefined,
   showsTools: true,
   showsCalls: true,
   showsResults: true,

@@ -1,10 +1,9 @@
 import { hasImages } from '#contract/inference/chat-image.ts';
 
-import { ServedError } from '../http-engine/http-client.ts';
+import { ServedError, undefinedIfUnsupported } from '../http-engine/http-client.ts';
 import type { Completion } from '../http-engine/served-engine.ts';
 import { Turns } from '../http-engine/turns.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
-import { undefinedIfUnsupported } from './upstream-infill.ts';
 import { promptLength } from './upstream-tokens.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 

@@ -7,7 +7,7 @@ import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { type PingedServer, tolerateSilence } from '../http-engine/long-silence.ts';
 import type { Completion, CompletionEnd, ServedBackend } from '../http-engine/served-engine.ts';
-import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
+import { computeByHttp, type ServedTask, type TaskCall } from '../http-engine/served-tasks.ts';
 import { StallWatch } from '../http-engine/stall-watch.ts';
 import { createTokenBatcher } from '../token-batcher.ts';
 import { templateSource, type TemplateSource } from './hidden-template.ts';
@@ -17,7 +17,8 @@ import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { inAcceptedForm } from './upstream-conversation.ts';
 import { UpstreamInfill } from './upstream-infill.ts';
 import { isLikeVllm } from './upstream-request.ts';
-import { tokenizeByUpstream, withinContext } from './upstream-tokens.ts';
+import { shielded } from './upstream-shield.ts';
+import { tokenizeByUpstream, tokenReader, withinContext } from './upstream-tokens.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** The part of an engine that does not depend on who runs the server. */
@@ -84,7 +85,8 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
       const sendForm = (request: GenerationRequest): Promise<CompletionEnd> =>
         context.run({ ...watched, request }, () => sendWithinContext({ ...watched, request }));
       const template = await templateFor(watched.request, watched.signal);
-      return inAcceptedForm(await infill.prepare(watched.request, watched.signal), template, sendForm, () => !hasBegun);
+      const request = await shielded(root, await infill.prepare(watched.request, watched.signal), watched.signal);
+      return inAcceptedForm(request, template, sendForm, () => !hasBegun);
     }
     // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
     const mayBeSilent = (): boolean => !hasBegun || kind === 'ollama' || completion.request.toolUse !== undefined;
@@ -99,21 +101,25 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
 
 function computer(
   server: Server,
-  { kind, modelKind, isCausal }: UpstreamTraits,
+  { kind, modelKind, isCausal, contextSize }: UpstreamTraits,
   watch: StallWatch,
   templateFor: TemplateSource,
 ): ServedBackend['compute'] {
   const { host, http, model } = server;
   const root = { host, http: server.root, model, kind };
   const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
-  const send = (work: ServedTask): Promise<number> => computeByHttp(http, { model, prefix: '', scoreOf }, work);
+  const tokenizerFor = ({ signal }: ServedTask): TaskCall['tokenizer'] =>
+    kind === 'ollama' || kind === 'other' ? undefined : { read: tokenReader(root, signal), contextSize, truncates: isLikeVllm(kind) };
+  const send = (work: ServedTask): Promise<number> =>
+    computeByHttp(http, { model, prefix: '', scoreOf, tokenizer: tokenizerFor(work) }, work);
 
   async function tokenize(work: ServedTask): Promise<number> {
     const { task } = work;
     if (kind === 'ollama' || kind === 'other') return send(work);
     if (task.kind !== 'tokenize-prompt') return tokenizeByUpstream(root, work);
     const template = await templateFor(task.request, work.signal);
-    return inAcceptedForm(task.request, template, (request) => tokenizeByUpstream(root, { ...work, task: { ...task, request } }));
+    const asked = await shielded(root, task.request, work.signal);
+    return inAcceptedForm(asked, template, (request) => tokenizeByUpstream(root, { ...work, task: { ...task, request } }));
   }
 
   return async (work) => {

@@ -1,11 +1,14 @@
+import { isRetryable } from '#contract/inference/generation-end.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
 import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
+import { CALL_OPEN } from '#contract/inference/tool-text.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
+import { isCallForced, ReplyCheck } from './reply-check.ts';
 import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
 import { logprobsOf } from './upstream-logprobs.ts';
@@ -21,23 +24,31 @@ const USAGE_TIMEOUT_MS = 1_000;
 /** The finish reasons of a completion that the server could not finish. */
 const ABORTED: ReadonlySet<string> = new Set(['error', 'abort']);
 
-function isCallForced({ toolUse }: GenerationRequest): boolean {
-  return toolUse !== undefined && toolUse.choice !== 'auto' && toolUse.choice !== 'none';
-}
-
 /** The stop string that ended the completion, if the request wants it in the text and the server names it. */
 function includedStop({ stop, includeStop }: SamplingOptions, choice: Choice): string {
   return includeStop === true ? (stop.find((text) => text === (choice.stop_reason ?? choice.matched_stop)) ?? '') : '';
 }
 
+/** A client that forces a call must not receive prose in its place, so the text before a call in the generic format is dropped. */
+function fromFirstCall(): (text: string) => string {
+  const mark = CALL_OPEN.trimEnd();
+  let held: string | undefined = '';
+  return (text) => {
+    if (held === undefined) return text;
+    const all = held + text;
+    const at = all.indexOf(mark);
+    held = at < 0 ? all.slice(-mark.length) : undefined;
+    return at < 0 ? '' : all.slice(at);
+  };
+}
+
 /** Turns each event into text, with reasoning between `<think>` tags. Reasoning after the first content is dropped. */
 function textWriter(request: GenerationRequest): (choice: Choice) => string {
   let phase: 'before' | 'thought' | 'answer' = request.thinking === undefined ? 'answer' : 'before';
-  const isForced = isCallForced(request);
+  const shown = isCallForced(request) ? fromFirstCall() : (text: string) => text;
   return (choice) => {
     const { delta, text, finish_reason: finish } = choice;
-    // A client that forces a call must not receive prose in its place.
-    const answer = isForced ? '' : (delta?.content ?? text ?? '') + includedStop(request.sampling, choice);
+    const answer = shown((delta?.content ?? text ?? '') + includedStop(request.sampling, choice));
     const reasoning = phase === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
     const opened = reasoning !== '' && phase === 'before' ? REASONING_OPEN : '';
     if (opened !== '') phase = 'thought';
@@ -56,18 +67,13 @@ function outcomeOf(finish: string | undefined): 'stop' | 'length' {
   return finish === 'length' ? 'length' : 'stop';
 }
 
-/** Another replica may obey `tool_choice`, unless this one's reasoning has reached the client. */
-function missingCall(hasOutput: boolean): ServedError {
-  const reason = 'its server did not make the tool call that tool_choice requires; use "auto", or a server that enforces the choice';
-  return new ServedError(hasOutput ? 'UPSTREAM' : 'UNSUPPORTED', reason);
-}
-
 /** `cachedTokens` of the result is the server's own count. @throws ServedError */
 export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
   const { request, batcher, take, onProgress, signal } = completion;
   const calls = new UpstreamCalls(request.toolUse);
   const { logprobs: alternatives } = request.sampling;
   const written = textWriter(request);
+  const check = new ReplyCheck(request);
   let pieces = 0;
   let finish: string | undefined;
   let usage: Chunk['usage'];
@@ -80,6 +86,7 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
       for (const choice of chunk.choices) {
         const text = calls.add(written(choice), choice.delta?.tool_calls ?? []);
         const logprobs = choice.logprobs && alternatives !== undefined ? logprobsOf(choice.logprobs, alternatives) : [];
+        check.push(text);
         if (text !== '' || logprobs.length > 0) {
           await take();
           pieces += 1;
@@ -97,13 +104,15 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
     }
   } catch (error) {
     // A stream that breaks after the finish reason has delivered the whole completion.
-    if (finish === undefined || signal.aborted) throw error;
+    if (finish === undefined || signal.aborted || (error instanceof ServedError && !isRetryable(error.code))) throw error;
   } finally {
     timeout?.cancel();
   }
   const outcome = outcomeOf(finish);
-  batcher.addText(calls.end(outcome));
-  if (calls.count === 0 && outcome === 'stop' && isCallForced(request)) throw missingCall(pieces > 0);
+  const rest = calls.end(outcome);
+  check.push(rest);
+  batcher.addText(rest);
+  if (outcome === 'stop') check.end();
   return { outcome, ...countsOf(usage, pieces) };
 }
 

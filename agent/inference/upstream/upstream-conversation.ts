@@ -7,12 +7,12 @@ import { serverMessages } from '../chat/template-messages.ts';
 import type { ServerTemplate } from '../chat/template-traits.ts';
 import { ServedError } from '../http-engine/http-client.ts';
 import type { KnownTemplate } from './hidden-template.ts';
-import { withDocumentsAsText } from './upstream-request.ts';
+import { type RequestForm, withDocumentsAsText } from './upstream-request.ts';
 
 /** Repairs a conversation for a server's chat template, in the steps that `ModelChat.prompt` takes for the agent's own engines. */
 
 /** The forms of a request, from the closest to the one that most templates take. */
-function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<GenerationRequest> {
+function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<RequestForm> {
   const request = withDocumentsAsText(asked);
   const { messages, toolUse, plainResults } = request;
   if (messages === undefined) return yield request;
@@ -21,13 +21,25 @@ function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<
     ...request,
     messages: serverMessages({ messages, tools, plainResults }, traits, alternates),
   });
-  yield formOf(template, false);
+  const closest = formOf(template, false);
   const alternating = formOf(template, true);
+  // Only llama-server reveals its template. The request's grammar knows neither reasoning nor a model's own syntax of calls.
+  const isGeneric = tools.length === 0 || (!template.showsTools && template.calls === undefined);
+  if (request.grammar !== undefined && template.isHidden !== true && template.reasoning === undefined && isGeneric)
+    for (const form of [closest, alternating]) yield { ...form, sendsGrammar: true };
+  yield closest;
   yield alternating;
   if (template.isHidden === true) yield formOf({ ...template, showsSystem: false }, true);
   // The server builds its grammar from the schemas that it gets, so a strict tool keeps its own.
   if (toolUse !== undefined)
     yield { ...alternating, toolUse: { ...toolUse, tools: toolUse.tools.map((tool) => (tool.strict ? tool : withFlatSchema(tool))) } };
+}
+
+/** The gateway attributes `GRAMMAR` to `response_format`, which a request with tools need not have. */
+function blamed(error: unknown, { jsonSchema, toolUse }: GenerationRequest): unknown {
+  if (!(error instanceof ServedError) || error.code !== 'GRAMMAR' || jsonSchema !== undefined) return error;
+  const subject = toolUse === undefined ? "read the model's reply" : "enforce the schemas of 'tools'";
+  return new ServedError('PROMPT', `its server cannot ${subject}: ${error.message}`, { cause: error });
 }
 
 /**
@@ -49,9 +61,9 @@ export async function inAcceptedForm<T>(
     error instanceof ServedError && error.status === 500 && error.code === 'UPSTREAM' && template.isHidden === true;
   let doubtful: GenerationRequest | undefined;
   const checkRefusal = (error: unknown): void => {
-    const mayBeRefusal = (error instanceof ServedError && error.code === 'PROMPT') || isUnexplained(error);
-    if (!mayBeRefusal || !mayRepeat()) throw error;
-    refusal ??= error;
+    const mayBeRefusal = (error instanceof ServedError && ['PROMPT', 'GRAMMAR'].includes(error.code)) || isUnexplained(error);
+    if (!mayBeRefusal || !mayRepeat()) throw blamed(error, request);
+    refusal ??= blamed(error, request);
   };
   for (const form of formsOf(request, template)) {
     if (refused.some((other) => isDeepStrictEqual(other, form))) continue;

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
-import { ServedError } from '../http-engine/http-client.ts';
+import { ServedError, undefinedIfUnsupported } from '../http-engine/http-client.ts';
 import { infillTokens, namedInfillMarks, type ReadTokens } from '../llama-server/llama-tokens.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
 import { tokenReader } from './upstream-tokens.ts';
@@ -57,9 +57,4 @@ export class UpstreamInfill {
     const { http, model } = this.#server;
     return (await http.post('/completions', { model, prompt: BEFORE, suffix, max_tokens: 1 }, Usage, signal)).usage?.prompt_tokens ?? 0;
   }
-}
-
-export function undefinedIfUnsupported(error: unknown): undefined {
-  if (error instanceof ServedError && error.code === 'UNSUPPORTED') return undefined;
-  throw error;
 }

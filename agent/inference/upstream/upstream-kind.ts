@@ -27,6 +27,17 @@ export async function llamaServerKind(root: HttpClient, signal: AbortSignal): Pr
   return text instanceof ServedError && text.code === 'UNSUPPORTED' ? { modelKind: 'embeddings' } : {};
 }
 
+/**
+ * The context that is left by the batch, in which llama-server must read the whole input of most encoders. It names that limit only when it
+ * refuses an input. This one exceeds the context, so the server computes nothing.
+ */
+export async function withinBatch(root: HttpClient, contextSize: number, signal: AbortSignal): Promise<number> {
+  const input = Array.from({ length: contextSize + 1 }, () => 0);
+  const outcome = await root.post('/v1/embeddings', { input }, z.unknown(), signal).catch((error: unknown) => error);
+  const batch = outcome instanceof ServedError ? /current batch size: (\d+)/.exec(outcome.message)?.[1] : undefined;
+  return Math.min(contextSize, Number(batch ?? Infinity));
+}
+
 /** vLLM registers only the routes that its model supports, except in older releases. An embedding model also reranks. */
 export async function vllmKind(root: HttpClient, signal: AbortSignal): Promise<Observed> {
   const { paths } = await root.get('/openapi.json', OpenApi, signal).catch(() => ({ paths: {} }));

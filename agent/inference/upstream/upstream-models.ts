@@ -5,12 +5,15 @@ import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 import { ModelChat } from '../chat/model-chat.ts';
 import type { HttpClient } from '../http-engine/http-client.ts';
 import { ollamaModels } from './ollama-models.ts';
-import { llamaServerKind, vllmKind } from './upstream-kind.ts';
+import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
 /** Lists the models of an upstream, and finds out what kind of server it is. */
 
 const QUERY_TIMEOUT_MS = 10_000;
+
+/** llama.cpp's number for the vocabulary of BERT. */
+const WORDPIECE = 3;
 
 const Tokens = z.int().positive().optional().catch(undefined);
 const Card = z.object({
@@ -25,7 +28,12 @@ const Card = z.object({
   /** Another grid lists it. */
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   /** The context size of each slot in llama-server. */
-  meta: z.object({ n_ctx: Tokens }).optional().catch(undefined),
+  meta: z.object({ n_ctx: Tokens, vocab_type: z.unknown().optional() }).optional().catch(undefined),
+  /** llama-server's router lists it. */
+  architecture: z
+    .object({ input_modalities: z.array(z.string()) })
+    .optional()
+    .catch(undefined),
 });
 type Card = z.infer<typeof Card>;
 export const ModelList = z.object({ data: z.array(Card).max(10_000) });
@@ -48,16 +56,21 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
   const { efforts = [] } = template ?? {};
   // A server with several models would load each one that is asked.
   const observed = cards.length === 1 && (await llamaServerKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
-  return cards.map(({ id, meta }) => ({
+  const contextOf = ({ meta }: Card): number | undefined => meta?.n_ctx ?? props?.default_generation_settings?.n_ctx;
+  const whole = observed && observed.modelKind !== 'chat' ? cards.map(contextOf)[0] : undefined;
+  const inputLimit = whole && (await withinBatch(root, whole, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
+  return cards.map((card) => ({
     ...UNKNOWN_TRAITS,
-    id,
+    id: card.id,
     kind: 'llama-server',
     template,
     ...observed,
     ...(efforts.length > 0 && { efforts }),
-    contextSize: meta?.n_ctx ?? props?.default_generation_settings?.n_ctx,
+    contextSize: inputLimit ?? contextOf(card),
     sequences: props?.total_slots,
-    takesImages: props?.modalities?.vision ?? true,
+    takesImages: card.architecture?.input_modalities.includes('image') ?? props?.modalities?.vision ?? true,
+    // The router does not reveal the vocabulary.
+    ...((card.meta?.vocab_type ?? WORDPIECE) === WORDPIECE && { mayLoseTokenTypes: true }),
   }));
 }
 

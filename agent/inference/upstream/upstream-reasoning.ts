@@ -4,6 +4,7 @@ import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
 import type { ChunkStream } from './upstream-chunks.ts';
+import { stoppingInAnswer } from './upstream-stops.ts';
 
 /** Applies a request's reasoning effort and reasoning token budget on a server whose template and tokens the agent does not see. */
 
@@ -33,7 +34,8 @@ function atFirstAccepted(request: GenerationRequest, start: Start, efforts: read
  *
  * @param levels the efforts that the model is expected to have; the one nearest to the request's is tried first
  */
-export function controlledChunks(request: GenerationRequest, start: Start, levels: readonly EffortLevel[] = COMMON_LEVELS): ChunkStream {
+export function controlledChunks(request: GenerationRequest, send: Start, levels: readonly EffortLevel[] = COMMON_LEVELS): ChunkStream {
+  const start: Start = (each) => stoppingInAnswer(each, send);
   const { reasoningBudget: budget, thinking } = request;
   const efforts = isLevel(thinking) ? [...nearestLevels(thinking, levels).slice(0, 1), ...nearestLevels(thinking, EFFORT_LEVELS)] : [];
   const first = efforts.length === 0 ? start(request) : atFirstAccepted(request, start, [...new Set(efforts)]);

@@ -13,6 +13,11 @@ import { ServedError } from '../http-engine/http-client.ts';
 
 export type ServerKind = 'vllm' | 'sglang' | 'llama-server' | 'ollama' | 'other';
 
+export interface RequestForm extends GenerationRequest {
+  /** The server gets `grammar` in place of the tools and the schema, of which it would enforce less. */
+  readonly sendsGrammar?: true;
+}
+
 /** SGLang follows vLLM's extensions of OpenAI's API. */
 export const isLikeVllm = (kind: ServerKind): boolean => kind === 'vllm' || kind === 'sglang';
 
@@ -96,10 +101,10 @@ export function callableTools({ tools, choice }: ToolUse): object[] {
     }));
 }
 
-function toolsOf(request: GenerationRequest, kind: ServerKind): object {
+function toolsOf(request: RequestForm, kind: ServerKind): object {
   const { toolUse } = request;
   const obeysChoice = isLikeVllm(kind);
-  if (toolUse === undefined || (toolUse.choice === 'none' && !obeysChoice)) return {};
+  if (toolUse === undefined || request.sendsGrammar || (toolUse.choice === 'none' && !obeysChoice)) return {};
   const { choice, parallel } = toolUse;
   // llama-server treats the choice of a named tool as `auto`. It gets only that tool, and `required`.
   const named = (name: string): unknown => (kind === 'llama-server' ? 'required' : { type: 'function', function: { name } });
@@ -182,7 +187,7 @@ export interface UpstreamCall {
 }
 
 /** The path below `/v1`, and the body, of a streamed completion. */
-export function upstreamCall(model: string | undefined, request: GenerationRequest, kind: ServerKind = 'other'): UpstreamCall {
+export function upstreamCall(model: string | undefined, request: RequestForm, kind: ServerKind = 'other'): UpstreamCall {
   const { prompt, suffix, sampling, jsonSchema } = request;
   // llama-server reports no log-probabilities without an alternative.
   const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
@@ -190,7 +195,7 @@ export function upstreamCall(model: string | undefined, request: GenerationReque
   const common = { model, stream: true, stream_options: { include_usage: true }, ...progress, ...samplingOf(request, kind) };
   const limit = request.hasServerLimit === true ? undefined : sampling.maxTokens;
   if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: limit, prompt, suffix, logprobs } };
-  const schema = jsonSchema === undefined ? undefined : parseExactJson(jsonSchema);
+  const schema = jsonSchema === undefined || request.sendsGrammar ? undefined : parseExactJson(jsonSchema);
   return {
     path: '/chat/completions',
     body: {
@@ -199,6 +204,7 @@ export function upstreamCall(model: string | undefined, request: GenerationReque
       ...(sampling.maxTokens !== NO_TOKEN_LIMIT && { max_tokens: sampling.maxTokens }),
       ...conversationOf(request, kind),
       ...(logprobs !== undefined && { logprobs: true, top_logprobs: logprobs }),
+      ...(request.sendsGrammar && { grammar: request.grammar }),
       ...(schema !== undefined && { response_format: { type: 'json_schema', json_schema: { name: 'answer', strict: true, schema } } }),
     },
   };

@@ -20,6 +20,8 @@ export interface UpstreamTraits {
   readonly modelKind?: ServerModelKind | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;
+  /** llama-server gives both texts of a pair the same token type, which changes the scores of a BERT reranker. */
+  readonly mayLoseTokenTypes?: boolean | undefined;
   /** Whether the server's slots share one context, if its command is known. */
   readonly sharesContext?: boolean | undefined;
 }

@@ -16,6 +16,8 @@ export interface UpstreamOptions {
   readonly model: string;
   /** From `describeCards`. */
   readonly traits?: UpstreamTraits;
+  /** Aborted when the server has stopped, which ends a running engine. */
+  readonly stopped?: AbortSignal;
 }
 
 /** A model of an OpenAI-compatible server, such as vLLM, Ollama or another grid. It takes no memory of this machine. */
@@ -24,12 +26,19 @@ export function upstream(options: UpstreamOptions): StartEngine {
 }
 
 function createBackend(
-  { host, url, key, model, traits = UNKNOWN_TRAITS }: UpstreamOptions,
+  { host, url, key, model, traits = UNKNOWN_TRAITS, stopped }: UpstreamOptions,
   onExit: (reason: string) => void,
 ): ServedBackend {
   const http = createHttpClient(url, key);
   const ping = (signal: AbortSignal) => http.get('/models', ModelList, signal);
   const requests = upstreamRequests({ host, ping, http, root: createHttpClient(rootOf(url), key), model, onStall: onExit }, traits);
+  function end(reason: string): void {
+    stopped?.removeEventListener('abort', onStopped);
+    requests.cancelProbe();
+    host.scheduler.microtask(() => onExit(reason));
+  }
+  const onStopped = (): void => end(`the upstream at ${url} has stopped`);
+  stopped?.addEventListener('abort', onStopped);
   return {
     ...requests,
     async open({ contextSize }, signal) {
@@ -37,9 +46,6 @@ function createBackend(
       if (!data.some(({ id }) => id === model)) throw new Error(`the upstream at ${url} does not have the model ${model} any more`);
       return { memoryBytes: 0, contextSize };
     },
-    close() {
-      requests.cancelProbe();
-      host.scheduler.microtask(() => onExit('the upstream is not used any more'));
-    },
+    close: () => end('the upstream is not used any more'),
   };
 }

@@ -6,7 +6,7 @@ import { AnswerReader } from '#gateway/inference/answer-reader.ts';
 import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import { StopReader } from '#gateway/inference/stop-reader.ts';
-import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
+import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
 
 /** What determines the events of a message. Agents hold it for resumable streams and hand it to later releases, so only add fields. */
 export const MessageFormat = z.object({

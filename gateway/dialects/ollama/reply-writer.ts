@@ -3,7 +3,7 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import { isRecord } from '#contract/json-value.ts';
 import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
-import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
+import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 
 import { contextOf } from './context.ts';

@@ -1,6 +1,6 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
-import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
+import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
 
 import type { Tier } from '#gateway/inference/tier.ts';
 

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
 import { Text } from '#gateway/inference/request/schema-parts.ts';
-import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
+import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
 
 /**
  * A custom tool takes free text instead of JSON. Chat templates know only functions, so the model sees a function with one string parameter,

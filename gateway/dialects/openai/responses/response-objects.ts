@@ -1,7 +1,7 @@
 import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
-import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
+import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
 
 import { type CallKinds, CallReader } from '../custom-tools.ts';
 import type { OpenAiErrorBody } from '../errors.ts';

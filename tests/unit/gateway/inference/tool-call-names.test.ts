@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { ToolCallReader } from '#gateway/inference/tool-calls.ts';
+import { ToolCallReader } from '#contract/inference/tool-call-reader.ts';
 
 it.each(['get\\_x', 'get\nx', 'get\\u12'])('a tool call whose name %j is no JSON string stays text', (name) => {
   const text = `<tool_call>\n{"name": "${name}", "arguments": {}}\n</tool_call>`;

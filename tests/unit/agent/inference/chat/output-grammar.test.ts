@@ -8,7 +8,7 @@ import { outputOf, type OutputRequest } from '#agent/inference/chat/output-gramm
 import { OutputReader } from '#agent/inference/chat/output-reader.ts';
 import { REASONING_FORMATS } from '#agent/inference/chat/reasoning-formats.ts';
 import type { ToolChoice } from '#contract/inference/generation.ts';
-import { ToolCallReader } from '#gateway/inference/tool-calls.ts';
+import { ToolCallReader } from '#contract/inference/tool-call-reader.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { matches, wordOf } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import type { Completion } from '#agent/inference/http-engine/served-engine.ts';
-import { withBrokenNames } from '#agent/inference/llama-server/llama-images.ts';
+import { withBrokenNames } from '#agent/inference/chat/control-names.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByOllama } from '#agent/inference/upstream/ollama-chat.ts';
 import { UpstreamCalls } from '#agent/inference/upstream/upstream-calls.ts';
@@ -153,7 +153,7 @@ describe('the completion of an upstream', () => {
   it('fails without any text if a forced call did not come', async () => {
     expect(await relayed([{ content: 'No.' }], { toolUse: tools('required') })).toEqual({ text: '', end: 'UNSUPPORTED' });
     expect(await relayed([calling('a', 0)], { toolUse: tools({ name: 'b' }) })).toEqual({ text: '', end: 'UNSUPPORTED' });
-    expect(await relayed([{ reasoning: 'Hm' }], { toolUse: tools('required'), thinking: 'auto' })).toMatchObject({ end: 'UPSTREAM' });
+    expect(await relayed([{ reasoning: 'Hm' }], { toolUse: tools('required'), thinking: 'auto' })).toMatchObject({ end: 'PROMPT' });
     expect(await relayed([{ content: 'No' }], { toolUse: tools('required') }, 'length')).toEqual({ text: '', end: 'length' });
   });
 

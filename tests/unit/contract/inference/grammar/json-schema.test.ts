@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { MAX_GRAMMAR } from '#contract/inference/generation.ts';
 import { answerGrammar, type ToolSchema } from '#contract/inference/grammar/answer-grammar.ts';
 import { UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
-import { ToolCallReader } from '#gateway/inference/tool-calls.ts';
+import { ToolCallReader } from '#contract/inference/tool-call-reader.ts';
 import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 
 import { matches } from './gbnf-matcher.ts';

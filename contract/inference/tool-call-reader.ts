@@ -1,5 +1,5 @@
-import { overlap } from '#contract/inference/reasoning-text.ts';
-import { CALL_OPEN } from '#contract/inference/tool-text.ts';
+import { overlap } from './reasoning-text.ts';
+import { CALL_OPEN } from './tool-text.ts';
 
 /** A parsed piece of a completion's text. */
 export type AnswerPart =
@@ -18,7 +18,7 @@ const HEAD_END = ',"arguments":';
 const MAX_BUFFERED_LENGTH = 400;
 
 /**
- * Finds tool calls (contract/inference/tool-text.ts) in streamed text. The joined parts do not depend on how the text was split. Text that
+ * Finds tool calls (tool-text.ts) in streamed text. The joined parts do not depend on how the text was split. Text that
  * only resembles a call stays text.
  */
 export class ToolCallReader {

@@ -1,0 +1,23 @@
+import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
+
+import { mayCallTools } from './request/chat-request.ts';
+
+/** How a server's reply may differ from the built-in engine's, as entries of `x-corpgrid-ignored` and `x-corpgrid-schema`. */
+export function serverDifferences(found: FoundModel, requests: readonly GenerationRequest[]): { ignored: string[]; schemaNotes: string[] } {
+  const entryIf = (entry: string, applies: (request: GenerationRequest) => boolean | undefined): string[] =>
+    found.model.size === UPSTREAM_SIZE && requests.some(applies) ? [entry] : [];
+  return {
+    ignored: [
+      ...entryIf('unverified=prefill', ({ messages }) => found.takesPrefill !== true && messages?.at(-1)?.role === 'assistant'),
+      ...entryIf('unverified=control_tokens', (request) => usualControlNames(quotedText(request)).length > 0),
+    ],
+    // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.
+    schemaNotes: entryIf(
+      'unenforced=parameters',
+      (request) => mayCallTools(request) && request.toolUse?.tools.some(({ strict }) => !strict),
+    ),
+  };
+}
