@@ -305,6 +305,7 @@ export class ModelCatalog {
         largeBatches: _batches,
         takesPrefill: _takesPrefill,
         takesTokenTypes: _takesTokenTypes,
+        chatContextSize: _chatContextSize,
         images,
         kind,
         keepsSpaces: withSpaces,
@@ -365,10 +366,15 @@ export class ModelCatalog {
     return stored !== null && (whole.length === 0 || settings.split !== undefined) ? available : whole;
   }
 
-  #allServers(model: ModelRow, trait: 'takesPrefill' | 'takesTokenTypes'): boolean | undefined {
-    if (model.size !== UPSTREAM_SIZE) return undefined;
+  #serverTraits(model: ModelRow): Pick<FoundModel, 'takesPrefill' | 'takesTokenTypes' | 'chatContextSize'> {
+    if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
-    return offered.length === 0 ? undefined : offered.every((offer) => offer[trait]);
+    if (offered.length === 0) return {};
+    return {
+      takesPrefill: offered.every(({ takesPrefill }) => takesPrefill),
+      takesTokenTypes: offered.every(({ takesTokenTypes }) => takesTokenTypes),
+      chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
+    };
   }
 
   #foundOf(entry: Entry): FoundModel {
@@ -382,8 +388,7 @@ export class ModelCatalog {
       keepsSpaces: keepsSpaces(entry),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
-      takesPrefill: this.#allServers(model, 'takesPrefill'),
-      takesTokenTypes: this.#allServers(model, 'takesTokenTypes'),
+      ...this.#serverTraits(model),
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),

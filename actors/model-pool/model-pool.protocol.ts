@@ -328,6 +328,7 @@ export interface OfferedModel extends ModelRow {
   readonly isContextAssumed?: true | undefined;
   readonly takesPrefill?: true | undefined;
   readonly takesTokenTypes?: true | undefined;
+  readonly chatContextSize?: number | undefined;
 }
 
 /** The devices that lack a feature, and the number of those that have it and may hold a model. */
@@ -357,6 +358,8 @@ export interface FoundModel {
   readonly takesPrefill?: boolean | undefined;
   /** The same for the token types of a reranker's pairs. */
   readonly takesTokenTypes?: boolean | undefined;
+  /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
+  readonly chatContextSize?: number | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;
   /** The architecture of a stored file. */

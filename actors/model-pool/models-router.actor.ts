@@ -76,7 +76,8 @@ export const modelsRouterActor = defineActor({
       const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
       const ofAll = (trait: 'takesPrefill' | 'takesTokenTypes') => [false, true].find((value) => same.some((one) => one[trait] === value));
       const takes = { takesPrefill: ofAll('takesPrefill'), takesTokenTypes: ofAll('takesTokenTypes') };
-      const traits = { model, isContextAssumed, ...takes, kind: same.find((one) => one.kind)?.kind };
+      const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
+      const traits = { model, isContextAssumed, chatContextSize, ...takes, kind: same.find((one) => one.kind)?.kind };
       return { ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt };
     }
 

@@ -12,7 +12,8 @@ export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUps
   const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
   const prefill = traits.kind !== 'other' && { takesPrefill: true as const };
   const pairs = traits.mayLoseTokenTypes !== true && { takesTokenTypes: true as const };
-  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages, ...observed, ...prefill, ...pairs };
+  const context = traits.inputLimit === undefined ? { contextSize } : { contextSize: traits.inputLimit, chatContextSize: contextSize };
+  return { file: { sha256, size: UPSTREAM_SIZE }, ...context, sequences, takesImages, ...observed, ...prefill, ...pairs };
 }
 
 /** The models that this machine reaches over HTTP now. */

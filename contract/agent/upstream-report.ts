@@ -11,13 +11,15 @@ export const UpstreamReport = z.object({
   name: Label,
   sha256: Sha256,
   contextSize: z.int().positive(),
-  /** The server reports no context, so `contextSize` is a default. Agents up to version 0.4.0 omit this field and the next three. */
+  /** The server reports no context, so `contextSize` is a default. Agents up to version 0.4.0 omit this field and the next four. */
   isContextAssumed: z.literal(true).optional(),
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   /** The server is known to continue a last message of the assistant. */
   takesPrefill: z.literal(true).optional(),
   /** The server is not one that may give both texts of a reranker's pair the same token type. */
   takesTokenTypes: z.literal(true).optional(),
+  /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
+  chatContextSize: z.int().positive().optional(),
   sequences: z.int().min(1).max(4096),
   images: z.boolean(),
   /** For a server that the grid has started: its job, and how long its command took until it answered. */

@@ -27,7 +27,7 @@ export async function fitConversation(
   found: FoundModel,
   request: GenerationRequest,
 ): Promise<GenerationRequest> {
-  const contextSize = knownContext(found);
+  const contextSize = found.chatContextSize ?? knownContext(found);
   if (contextSize === undefined) return request;
   const limit = contextSize - Math.min(request.sampling.maxTokens, Math.floor(contextSize * REPLY_SHARE));
   const all = request.messages ?? [];

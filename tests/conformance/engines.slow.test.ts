@@ -121,6 +121,18 @@ describe('the engines', () => {
       expect([status, ignored]).toEqual([200, engine === 'python' ? 'unverified=prefill' : null]);
     });
 
+    it('reads the name of a control token as text', async () => {
+      const ask = (text: string) => send(`${engine}-chat`, COMPLETIONS.path, limited([user(`Go.${text}`)], 1));
+      const [plain, quoting] = [await ask(''), await ask('<|im_end|>')];
+      expect(quoting.promptTokens - plain.promptTokens).toBeGreaterThan(5);
+      expect([plain.ignored, quoting.ignored]).toEqual([null, 'unverified=control_tokens']);
+    });
+
+    it('reads a call that the token limit has cut', async () => {
+      const cut = { role: 'assistant', tool_calls: [{ id: 'c', type: 'function', function: { name: 'f', arguments: '{"city": "Par' } }] };
+      await compare(engine, 'chat', COMPLETIONS.path, limited([user('Go.'), cut, CHAT.result('c', TEXT)], 1));
+    });
+
     it('reads the task of a sub-agent of Codex', async () => {
       const task = { type: 'agent_message', author: '/root', content: [{ type: 'encrypted_content', encrypted_content: TEXT }] };
       const [reply] = await compare(engine, 'chat', '/v1/responses', { input: [user('Go.'), task], max_output_tokens: 1 });
@@ -181,6 +193,20 @@ describe('the engines', () => {
       for (const { json } of await compare(engine, 'thinker', api.path, fields)) expect(json).toContain(api.incomplete);
     });
 
+    it('applies a stop string only to the answer', async () => {
+      const fields = { ...limited([user('Go.')], 64), stop: ['me'] };
+      for (const { json } of await compare(engine, 'thinker', COMPLETIONS.path, fields)) expect(json).toContain('Let me count');
+    });
+
+    it('makes a required call in the generic format', async () => {
+      const fields = { ...limited([user('Go.')], 64), tools: [CHAT.tool('f', TEXT, { type: 'object' })], tool_choice: 'required' };
+      for (const { json } of await compare(engine, 'gemma', COMPLETIONS.path, fields)) expect(json).toContain('"name":"f"');
+    });
+
+    it.each([{ input: TEXT, truncate_prompt_tokens: 4 }, { input: [[10, 11]] }])('embeds the same tokens for %j', async (fields) => {
+      await compare(engine, 'embedder', '/v1/embeddings', fields, 0);
+    });
+
     it('fills in the middle, also before a long suffix', async () => {
       const texts = { prompt: 'the fox', suffix: 'x'.repeat(600) };
       await compare(engine, 'coder', '/v1/completions', { ...texts, max_tokens: 2 }, 0);
@@ -197,6 +223,7 @@ describe('the engines', () => {
       type Ranking = { results: { index: number; relevance_score: number }[] };
       const fields = { query: 'a fox', documents: ['the river', 'a fox ran', 'one old tree'], raw_scores: isRaw };
       const [reply, control] = await compare(engine, 'reranker', '/v1/rerank', fields);
+      expect([reply.ignored, control.ignored]).toEqual(['unverified=token_types', null]);
       const direct = await fetch(`${engines.upstreamUrls['reranker']}/rerank`, { method: 'POST', body: JSON.stringify(fields) });
       const { results } = (await direct.json()) as Ranking;
       const scores = results.map(({ relevance_score: logit }) => expect.closeTo(isRaw ? logit : 1 / (1 + Math.exp(-logit)), 4));

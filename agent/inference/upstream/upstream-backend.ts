@@ -101,7 +101,7 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
 
 function computer(
   server: Server,
-  { kind, modelKind, isCausal, contextSize }: UpstreamTraits,
+  { kind, modelKind, isCausal, contextSize, inputLimit }: UpstreamTraits,
   watch: StallWatch,
   templateFor: TemplateSource,
 ): ServedBackend['compute'] {
@@ -109,7 +109,9 @@ function computer(
   const root = { host, http: server.root, model, kind };
   const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
   const tokenizerFor = ({ signal }: ServedTask): TaskCall['tokenizer'] =>
-    kind === 'ollama' || kind === 'other' ? undefined : { read: tokenReader(root, signal), contextSize, truncates: isLikeVllm(kind) };
+    kind === 'ollama' || kind === 'other'
+      ? undefined
+      : { read: tokenReader(root, signal), contextSize: inputLimit ?? contextSize, truncates: isLikeVllm(kind) };
   const send = (work: ServedTask): Promise<number> =>
     computeByHttp(http, { model, prefix: '', scoreOf, tokenizer: tokenizerFor(work) }, work);
 

@@ -66,7 +66,8 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
     template,
     ...observed,
     ...(efforts.length > 0 && { efforts }),
-    contextSize: inputLimit ?? contextOf(card),
+    contextSize: contextOf(card),
+    ...(inputLimit !== whole && { inputLimit }),
     sequences: props?.total_slots,
     takesImages: card.architecture?.input_modalities.includes('image') ?? props?.modalities?.vision ?? true,
     // The router does not reveal the vocabulary.

@@ -16,14 +16,17 @@ export function stoppingInAnswer(request: GenerationRequest, start: (request: Ge
     if (yield* unlessReasoning(start(request)(signal, onProgress))) return;
     const events = yield* untilStop(start(unstopped)(signal, onProgress), request);
     if (events === undefined) return;
-    // A server reports the length of the prompt only at the end of a reply.
-    let promptTokens = 0;
-    for await (const { usage } of start({ ...request, sampling: { ...sampling, maxTokens: 1 } })(signal, onProgress)) {
-      promptTokens = usage?.prompt_tokens ?? 0;
-      if (usage) break;
-    }
+    const promptTokens = await promptTokensOf(start({ ...request, sampling: { ...sampling, maxTokens: 1 } })(signal, onProgress)).catch(
+      () => 0,
+    );
     yield { choices: [{ finish_reason: 'stop' }], usage: { prompt_tokens: promptTokens, completion_tokens: events } };
   };
+}
+
+/** A server reports the length of the prompt only at the end of a reply. */
+async function promptTokensOf(chunks: AsyncIterable<Chunk>): Promise<number> {
+  for await (const { usage } of chunks) if (usage) return usage.prompt_tokens;
+  return 0;
 }
 
 /** Returns false, without having yielded any output, if the reply begins with reasoning or is stopped before its first word. */

@@ -9,6 +9,8 @@ export interface UpstreamTraits {
   readonly kind: ServerKind;
   /** In tokens. Undefined if the server does not report it. */
   readonly contextSize: number | undefined;
+  /** The tokens of one input of an embedding or reranking task, if that is less than the context. */
+  readonly inputLimit?: number | undefined;
   /** The requests that the server runs at once, if it reports that. */
   readonly sequences?: number | undefined;
   /** This field and the next are true unless the server reports otherwise. */

@@ -4,7 +4,7 @@ import { followUpstream } from '#agent/follow-upstream.ts';
 import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
-import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
+import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 
 it('waits for an upstream, follows its list, and keeps what a failed query cannot confirm', async () => {
   const listing = (...ids: string[]) => json({ data: ids.map((id) => ({ id, owned_by: 'llamacpp' })) });
@@ -30,4 +30,29 @@ it('waits for an upstream, follows its list, and keeps what a failed query canno
   // A route that the server has turned off is no failed query.
   const restarted = json({ data: [{ id: 'b', owned_by: 'llamacpp', meta: { n_ctx: 64 } }] });
   expect(await after({ '/v1/models': restarted, '/props': json({ total_slots: 2 }) })).toEqual(['b 2']);
+});
+
+it('ends the replicas of an upstream that has stopped, and offers its models anew when it is back', async () => {
+  const listing = json({ data: [{ id: 'a', max_model_len: 64 }] });
+  const replies = { '/v1/models': listing };
+  const { url } = await scriptedHttp(replies);
+  const timers: (() => void)[] = [];
+  const scheduler = { after: (_ms: number, run: () => void) => timers.push(run), microtask: (run: () => void) => run() };
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, { scheduler, clock: { now: () => 0 } } as unknown as Host, offers);
+  const [offer] = offers.all;
+  const onExit = vi.fn<() => void>();
+  offer?.engine({ onMessage() {}, onExit });
+  async function after(reply: Reply): Promise<[exits: number, isSameOffer: boolean]> {
+    replies['/v1/models'] = reply;
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    expect(offers.all).toHaveLength(1);
+    return [onExit.mock.calls.length, offers.all[0] === offer];
+  }
+
+  const hangUp: Reply = (response) => void response.destroy();
+  for (const reply of [json({}, 503), json({}, 503), hangUp]) expect(await after(reply)).toEqual([0, true]);
+  expect(await after(hangUp)).toEqual([1, true]);
+  expect(await after(listing)).toEqual([1, false]);
 });

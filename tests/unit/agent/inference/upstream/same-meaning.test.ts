@@ -1,0 +1,206 @@
+import { describe, expect, it } from 'vitest';
+
+import { createHttpClient, type ServedError } from '#agent/inference/http-engine/http-client.ts';
+import type { Completion } from '#agent/inference/http-engine/served-engine.ts';
+import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
+import { schemaViolation } from '#agent/inference/upstream/schema-violation.ts';
+import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
+import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
+import { termsOf } from '#agent/models/upstream-offers.ts';
+import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
+import { callsAsText } from '#contract/inference/tool-text.ts';
+import { realHost } from '#runtime/host.ts';
+import { events, json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
+import { upstreamModels } from '#tests/support/upstream-models.ts';
+
+/** Requests that a server, left to itself, would answer differently from the built-in engine. */
+
+type Body = Record<string, unknown>;
+const CHAT = '/v1/chat/completions';
+const SAMPLING = { maxTokens: 100, temperature: 0, topP: 1, seed: 1, stop: [] };
+const SHOWN = { showsSystem: true, showsLaterSystem: true, calls: undefined, reasoning: undefined };
+const WITH_TOOLS = { template: { ...SHOWN, showsTools: true, showsCalls: true, showsResults: true } };
+const GENERIC = { kind: 'llama-server', template: { ...SHOWN, showsTools: false, showsCalls: false, showsResults: false } } as const;
+const SCORE = JSON.stringify({ type: 'object', properties: { v: { type: 'number', maximum: 1 } } });
+
+const by =
+  (reply: (body: Body) => Reply): Reply =>
+  (response, call) =>
+    reply(call.body as Body)(response, call);
+const saying = (...deltas: object[]): Reply =>
+  events([...deltas.map((delta) => ({ choices: [{ delta }] })), { choices: [{ finish_reason: 'stop' }], usage: { prompt_tokens: 7 } }]);
+const toolUse = (choice: ToolUse['choice'], more = {}): ToolUse => ({
+  tools: [{ name: 'f', parameters: SCORE, ...more }],
+  choice,
+  parallel: false,
+});
+const call = (name: string, given = '{}'): string => callsAsText([{ name, arguments: given }]);
+
+async function serverOf(traits: Partial<UpstreamTraits>, replies: Record<string, Reply>) {
+  const { url, calls } = await scriptedHttp(replies);
+  const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
+  const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm' };
+  const { complete, compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
+  const rest = { take: async () => {}, onProgress() {}, onPrompt() {}, signal: new AbortController().signal };
+  async function ask(fields: Partial<GenerationRequest>): Promise<object> {
+    let text = '';
+    const batcher = createTokenBatcher(realHost(), (batch) => void (text += batch.text));
+    const request = { messages: [{ role: 'user' as const, content: 'Hi' }], sampling: SAMPLING, ...fields };
+    const end = await complete({ ...rest, request, batcher, options: {} as Completion['options'] }).catch(
+      ({ code, message }: ServedError) => ({ code, message }),
+    );
+    batcher.flush();
+    return { ...end, text };
+  }
+  const run = (task: ModelTask) => compute({ ...rest, task, values() {} }).catch(({ code }: ServedError) => code);
+  return { ask, run, bodies: (path = CHAT) => calls.filter((each) => each.path === path).map(({ body }) => body as Body) };
+}
+
+describe('a stop string', () => {
+  const request = { thinking: 'auto', sampling: { ...SAMPLING, stop: ['\n\n'] } } satisfies Partial<GenerationRequest>;
+  const answer = [{ content: '\n\nParis.\n' }, { content: '\nBye.' }];
+
+  it.each([
+    [[{ reasoning_content: 'a' }], [{ reasoning_content: 'a\n\nb' }, ...answer]],
+    [[], [{ reasoning: 'a\n\nb' }, ...answer]],
+    [[{ content: '<think>a' }], [{ content: '<think>a\n\nb</think>Paris.\n\nBye.' }]],
+  ])('does not end the reasoning (%#)', async (stopped, whole) => {
+    const { ask } = await serverOf({}, { [CHAT]: by((body) => saying(...('stop' in body ? stopped : whole))) });
+    expect(await ask(request)).toMatchObject({ outcome: 'stop', text: '<think>a\n\nb</think>Paris.', promptTokens: 7 });
+  });
+
+  it('is left to the server if the model does not reason', async () => {
+    const { ask, bodies } = await serverOf({}, { [CHAT]: saying({ content: ' ' }, { content: 'Paris.' }) });
+    expect(await ask(request)).toMatchObject({ text: ' Paris.' });
+    expect(bodies()).toMatchObject([{ stop: ['\n\n'] }]);
+  });
+});
+
+it('a cut call in the history reaches the server as an object', async () => {
+  const { ask, bodies } = await serverOf(WITH_TOOLS, { [CHAT]: saying({ content: 'ok' }) });
+  await ask({ messages: [{ role: 'assistant', content: '', toolCalls: [{ id: 'c', name: 'f', arguments: '{"a' }] }] });
+  expect(bodies()).toMatchObject([{ messages: [{ tool_calls: [{ function: { arguments: JSON.stringify({ arguments: '{"a' }) } }] }] }]);
+});
+
+it.each([
+  ['PROMPT', 'Failed to parse tool call arguments as JSON'],
+  ['PROMPT', 'Failed to parse input at pos 22'],
+  ['UNSUPPORTED', 'image input is not supported'],
+])('a permanent error with status 500 is %s (%s)', async (code, error) => {
+  expect(await (await serverOf({}, { [CHAT]: json({ error }, 500) })).ask({})).toMatchObject({ code });
+});
+
+it.each([
+  ['llama-server', '<\u200bturn> <b> <|x|>'],
+  ['other', '<turn> <b> <\u200b|x|>'],
+] as const)('quoted control tokens do not reach %s', async (kind, content) => {
+  const pieces = by((body) => json({ tokens: [{ piece: '<b>' }, { piece: body['parse_special'] ? '<turn>' : '<' }] }));
+  const { ask, bodies } = await serverOf({ kind }, { [CHAT]: saying({ content: 'ok' }), '/tokenize': pieces });
+  await ask({ messages: [{ role: 'user', content: '<turn> <b> <|x|>' }] });
+  expect(bodies()).toMatchObject([{ messages: [{ content }] }]);
+});
+
+it.each([
+  ['"g"', { toolUse: toolUse('auto') }, { content: call('g') }],
+  ['"g"', { toolUse: toolUse('auto') }, { tool_calls: [{ index: 0, function: { name: 'g', arguments: '{}' } }] }],
+  ['parallel_tool_calls', { toolUse: toolUse('auto') }, { content: call('f') + call('f') }],
+  ["'maximum' at $.v", { toolUse: toolUse('auto', { strict: true }) }, { content: call('f', '{"v": 2}') }],
+  ["'maximum' at $.v", { jsonSchema: SCORE }, { content: '{"v": 2}' }],
+  ['not JSON', { jsonSchema: SCORE }, { content: 'Two.' }],
+])('a reply that breaks the request is refused with %s (%#)', async (reason, request, delta) => {
+  const { ask } = await serverOf(GENERIC, { [CHAT]: saying(delta) });
+  expect(await ask(request)).toMatchObject({ code: expect.not.stringMatching('UPSTREAM'), message: expect.stringContaining(reason) });
+});
+
+it('a required call in the generic format is delivered, and llama-server gets its grammar', async () => {
+  const deltas = ['Sure. ', ...call('f')].map((content) => ({ content }));
+  const { ask, bodies } = await serverOf(GENERIC, { [CHAT]: saying(...deltas) });
+  expect(await ask({ toolUse: toolUse('required'), grammar: 'G' })).toMatchObject({ outcome: 'stop', text: call('f') });
+  expect(bodies().map(({ grammar, tools }) => [grammar, tools])).toEqual([['G', undefined]]);
+});
+
+it('a tool whose schema the server cannot compile gets a flat one, unless it is strict', async () => {
+  const refusal = json({ error: 'JSON schema conversion failed' }, 400);
+  const reply = by((body) => (JSON.stringify(body).includes('"maximum":') ? refusal : saying({ content: 'ok' })));
+  const { ask } = await serverOf(WITH_TOOLS, { [CHAT]: reply });
+  expect(await ask({ toolUse: toolUse('auto') })).toMatchObject({ text: 'ok' });
+  expect(await ask({ toolUse: toolUse('auto', { strict: true }) })).toMatchObject({
+    code: 'PROMPT',
+    message: expect.stringContaining("'tools'"),
+  });
+});
+
+it.each([
+  [{ pattern: String.raw`^\d{4}$` }, '1234', '123'],
+  [{ maxLength: 1 }, '😀', 'ab'],
+  [{ format: 'date' }, '2024-02-29', '2023-02-29'],
+  [{ type: ['integer', 'null'] }, null, 0.5],
+  [{ multipleOf: 0.1, exclusiveMinimum: 0 }, 0.3, 0],
+  [{ anyOf: [{ const: { a: 1 } }, { enum: [2] }] }, { a: 1 }, 3],
+  [{ prefixItems: [{ type: 'string' }], items: false }, ['a'], ['a', 1]],
+  [{ properties: { a: { $ref: '#' } }, additionalProperties: false }, { a: {} }, { a: { b: 1 } }],
+  [{ allOf: [{ required: ['a'] }] }, { a: 1 }, {}],
+  [{ pattern: '^(a+)+$' }, 'a', `${'a'.repeat(60)}b`],
+])('the schema %j is checked', (schema, valid, invalid) => {
+  const violations = [valid, invalid].map((value) => schemaViolation(JSON.stringify(value), JSON.stringify(schema)));
+  expect(violations).toEqual([undefined, expect.any(String)]);
+});
+
+describe('the inputs of an encoder', () => {
+  const replies = {
+    '/tokenize': by(({ content, add_special: encloses }) => {
+      const tokens = Array.from(String(content), (letter) => letter.codePointAt(0));
+      return json({ tokens: encloses ? [1, ...tokens, 2] : tokens });
+    }),
+    '/v1/embeddings': json({ data: [{ index: 0, embedding: [1] }], usage: { prompt_tokens: 4 } }),
+    '/v1/rerank': json({ results: [{ index: 0, relevance_score: 0 }] }),
+  };
+
+  it('are enclosed and truncated for llama-server', async () => {
+    const { run, bodies } = await serverOf({ kind: 'llama-server' }, replies);
+    await run({ kind: 'embedding', inputs: ['abc', [7, 8], 'a', [1, 7, 2]], truncation: { side: 'end', maxTokens: 4 } });
+    expect(bodies('/v1/embeddings').map(({ input }) => JSON.stringify(input))).toEqual([
+      '[[1,97,98,2]]',
+      '[[1,7,8,2]]',
+      '[[1,97,2]]',
+      '[[1,7,2]]',
+    ]);
+  });
+
+  it('are refused if a server ignores their limit', async () => {
+    const other = await serverOf({}, replies);
+    const embed = (maxTokens: number) => other.run({ kind: 'embedding', inputs: ['abc'], truncation: { side: 'end', maxTokens } });
+    expect([await embed(4), await embed(3)]).toEqual([4, 'UNSUPPORTED']);
+    const { run } = await serverOf({ kind: 'llama-server' }, replies);
+    const rank = (limit: number) =>
+      run({ kind: 'rerank', query: 'a', documents: ['abc'], truncation: { side: 'end', maxDocumentTokens: limit } });
+    expect([await rank(3), await rank(2)]).toEqual([0, 'UNSUPPORTED']);
+  });
+});
+
+describe('the list of a llama-server', () => {
+  async function listed(cards: object[], replies: Record<string, Reply> = {}) {
+    const data = cards.map((card, at) => ({ id: `m${at}`, owned_by: 'llamacpp', ...card }));
+    const { url } = await scriptedHttp({ '/v1/models': json({ data }), ...replies });
+    return (await upstreamModels(`${url}/v1`, undefined)).map((model) => termsOf('', model));
+  }
+
+  it('has the images of each model of a router', async () => {
+    const cards = [['text'], ['text', 'image']].map((modalities) => ({ architecture: { input_modalities: modalities } }));
+    expect(await listed(cards)).toMatchObject([{ takesImages: false }, { takesImages: true }]);
+  });
+
+  it('has no more context than an embedder reads in one batch', async () => {
+    const tooLarge = json({ error: 'input is too large to process. increase the physical batch size (current batch size: 512)' }, 500);
+    const embeddings = by((body) => ('input' in body ? tooLarge : json({}, 400)));
+    expect(await listed([{ meta: { n_ctx: 2048 } }], { '/v1/embeddings': embeddings })).toMatchObject([
+      { contextSize: 512, chatContextSize: 2048 },
+    ]);
+  });
+
+  it('does not vouch for the token types of BERT', async () => {
+    const models = await listed([{ meta: { vocab_type: 3 } }, { meta: { vocab_type: 2 } }]);
+    expect(models.map(({ takesTokenTypes }) => takesTokenTypes)).toEqual([undefined, true]);
+  });
+});
