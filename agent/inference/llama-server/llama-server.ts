@@ -34,7 +34,7 @@ import { freePort } from './free-port.ts';
 import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
 import { completeByLlama, traitsOf } from './llama-completion.ts';
 import { completeWithImages, type ImageServer } from './llama-images.ts';
-import { checkedValues, runTokenizerTask, tokenize } from './llama-tokens.ts';
+import { checkedValues, runTokenizerTask, serverTokenizer } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
 import { checkVocabulary, type VocabularySample } from './vocabulary-check.ts';
@@ -187,10 +187,7 @@ function createBackend(
       traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
       imageServer = load.projector && { host, http, slots, ping: checkHealth, controlNames, proof, traits, marker: props.media_marker };
-      return {
-        memoryBytes: memoryOf(load),
-        contextSize: props.default_generation_settings.n_ctx,
-      };
+      return { memoryBytes: memoryOf(load), contextSize: loadedContext };
     },
     complete(completion) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server is not running');
@@ -216,8 +213,7 @@ function createBackend(
       }
       const scoreOf = (output: number): number => relevanceOf(output, file.header.architecture);
       const client = http;
-      const read = (text: string, special: boolean, begin: boolean) => tokenize(client, text, { special, begin }, task.signal);
-      const tokenizer = { read, contextSize: loadedContext, truncates: false };
+      const tokenizer = serverTokenizer(http, loadedContext, task.signal);
       return tolerateSilence({ host, ping: checkHealth }, task, (watched) =>
         computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf, tokenizer }, watched),
       );

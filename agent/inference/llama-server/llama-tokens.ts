@@ -4,6 +4,7 @@ import type { TokenizerTask } from '#contract/inference/model-task.ts';
 
 import type { TaskValues } from '../host-protocol.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import type { ServerTokenizer } from '../http-engine/served-inputs.ts';
 import type { ServedTask } from '../http-engine/served-tasks.ts';
 import { sizeProblem } from '../tokenizer-limits.ts';
 
@@ -31,6 +32,10 @@ export async function tokenize(
 ): Promise<number[]> {
   const body = { content, parse_special: special, add_special: begin };
   return (await http.post('/tokenize', body, Tokenized, signal)).tokens;
+}
+
+export function serverTokenizer(http: HttpClient, contextSize: number | undefined, signal: AbortSignal): ServerTokenizer {
+  return { read: (text, special, begin) => tokenize(http, text, { special, begin }, signal), contextSize, truncates: false };
 }
 
 export async function detokenize(http: HttpClient, tokens: readonly number[], signal: AbortSignal): Promise<string> {

@@ -114,7 +114,7 @@ it.each([
 });
 
 it('a required call in the generic format is delivered, and llama-server gets its grammar', async () => {
-  const deltas = ['Sure. ', ...call('f')].map((content) => ({ content }));
+  const deltas = ['Sure. ', ...Array.from(call('f'))].map((content) => ({ content }));
   const { ask, bodies } = await serverOf(GENERIC, { [CHAT]: saying(...deltas) });
   expect(await ask({ toolUse: toolUse('required'), grammar: 'G' })).toMatchObject({ outcome: 'stop', text: call('f') });
   expect(bodies().map(({ grammar, tools }) => [grammar, tools])).toEqual([['G', undefined]]);
