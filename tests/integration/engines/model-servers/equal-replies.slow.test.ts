@@ -45,6 +45,9 @@ describe.skipIf(LLAMA_SERVER === undefined)('a llama-server that starts after it
         logprob.toFixed(3),
         top_logprobs.length,
       ]);
+      // The grid sends its own grammar for a schema, which allows less white space than the server's.
+      if ('response_format' in fields)
+        return { text: JSON.stringify(JSON.parse(choice?.message.content ?? '')), end: choice?.finish_reason };
       return { text: choice?.message.content, end: choice?.finish_reason, logprobs, tokens: usage?.total_tokens };
     });
     const [direct, relayed] = await Promise.all(replies);
