@@ -34,7 +34,7 @@ import { freePort } from './free-port.ts';
 import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
 import { completeByLlama, traitsOf } from './llama-completion.ts';
 import { completeWithImages, type ImageServer } from './llama-images.ts';
-import { checkedValues, runTokenizerTask } from './llama-tokens.ts';
+import { checkedValues, runTokenizerTask, serverTokenizer } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
 import { checkVocabulary, type VocabularySample } from './vocabulary-check.ts';
@@ -86,6 +86,7 @@ function createBackend(
   let http: HttpClient | undefined;
   let closed = false;
   const exitCause = new ExitCause();
+  let loadedContext: number | undefined;
   let traits: LlamaTraits | undefined;
   let slots: ServerSlots | undefined;
   /** Undefined without a projector. */
@@ -182,13 +183,11 @@ function createBackend(
       if (vocabulary !== undefined) await checkVocabulary(http, vocabulary, signal);
       const props = await http.get('/props', Props, signal);
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
+      loadedContext = props.default_generation_settings.n_ctx;
       traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
       imageServer = load.projector && { host, http, slots, ping: checkHealth, controlNames, proof, traits, marker: props.media_marker };
-      return {
-        memoryBytes: memoryOf(load),
-        contextSize: props.default_generation_settings.n_ctx,
-      };
+      return { memoryBytes: memoryOf(load), contextSize: loadedContext };
     },
     complete(completion) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server is not running');
@@ -214,8 +213,9 @@ function createBackend(
       }
       const scoreOf = (output: number): number => relevanceOf(output, file.header.architecture);
       const client = http;
+      const tokenizer = serverTokenizer(http, loadedContext, task.signal);
       return tolerateSilence({ host, ping: checkHealth }, task, (watched) =>
-        computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf }, watched),
+        computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf, tokenizer }, watched),
       );
     },
     close(how) {

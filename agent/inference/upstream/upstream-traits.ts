@@ -9,6 +9,8 @@ export interface UpstreamTraits {
   readonly kind: ServerKind;
   /** In tokens. Undefined if the server does not report it. */
   readonly contextSize: number | undefined;
+  /** The tokens of one input of an embedding or reranking task, if that is less than the context. */
+  readonly inputLimit?: number | undefined;
   /** The requests that the server runs at once, if it reports that. */
   readonly sequences?: number | undefined;
   /** This field and the next are true unless the server reports otherwise. */
@@ -20,6 +22,8 @@ export interface UpstreamTraits {
   readonly modelKind?: ServerModelKind | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;
+  /** llama-server gives both texts of a pair the same token type, which changes the scores of a BERT reranker. */
+  readonly mayLoseTokenTypes?: boolean | undefined;
   /** Whether the server's slots share one context, if its command is known. */
   readonly sharesContext?: boolean | undefined;
 }
