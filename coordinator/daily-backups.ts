@@ -13,7 +13,7 @@ export interface DailyBackupsOptions {
   readonly log: Pick<Log, 'info' | 'warn'>;
   /** The time of the newest backup, which another coordinator may have made. */
   readonly readLast: () => Promise<number | null>;
-  readonly backUp: (signal: AbortSignal) => Promise<BackupReport | null>;
+  readonly backUp: (signal: AbortSignal, lastAt: number | null) => Promise<BackupReport | null>;
 }
 
 /** Makes a backup when the newest is a day old, or is dated in the future. */
@@ -65,9 +65,9 @@ export class DailyBackups {
     const ageMs = host.clock.wall() - (lastAt ?? -Infinity);
     if ((ageMs > -HOUR_MS && ageMs < EVERY_MS) || host.clock.now() < this.#notBefore) return;
     try {
-      const report = await backUp(this.#stopped.signal);
-      if (report === null) return;
+      const report = await backUp(this.#stopped.signal, lastAt);
       await this.#read();
+      if (report === null) return;
       log.info({ file: report.file, copiedBytes: report.copiedBytes }, 'made a backup');
       const lost = report.damaged.length + report.missing.length;
       if (lost > 0) this.#failure = `it lacks ${lost} damaged or missing objects, which \`corpgrid objects verify\` names`;

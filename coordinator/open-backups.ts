@@ -12,7 +12,7 @@ import type { Storage } from './open-storage.ts';
 import type { Startup } from './startup.ts';
 
 /** It has secrets, so the process gets it as a message and not as an argument. */
-export interface BackupRequest extends Pick<BackupOptions, 'folder' | 'key' | 'at'>, Pick<Startup, 'dataFolder' | 's3'> {
+export interface BackupRequest extends Pick<BackupOptions, 'folder' | 'key' | 'at' | 'lastAt'>, Pick<Startup, 'dataFolder' | 's3'> {
   readonly databaseUrl: string;
 }
 
@@ -31,7 +31,8 @@ export async function openBackups(startup: Startup, { database, services }: Stor
     host,
     log,
     readLast: async () => (await openBackupFolder(folder, key.publicKey))?.at ?? null,
-    backUp: (signal) => backUpInProcess({ folder, key, at: host.clock.wall(), dataFolder, s3, databaseUrl: database.url }, host, signal),
+    backUp: (signal, lastAt) =>
+      backUpInProcess({ folder, key, at: host.clock.wall(), lastAt, dataFolder, s3, databaseUrl: database.url }, host, signal),
   });
   await backups.checkFolder();
   shutdown.add('backups', () => backups.stop());

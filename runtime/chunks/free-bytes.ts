@@ -6,5 +6,5 @@ const MAX_POOL_BYTES = 8 * 1024;
  */
 export function freeBytes({ buffer, byteLength }: Uint8Array): void {
   // Node 20 has no `transfer`. A smaller buffer may be Node's pool.
-  if (byteLength > MAX_POOL_BYTES && buffer.byteLength === byteLength) (buffer as Partial<ArrayBuffer>).transfer?.(0);
+  if (byteLength > MAX_POOL_BYTES && buffer.byteLength === byteLength) (buffer as { transfer?(length: number): unknown }).transfer?.(0);
 }

@@ -25,8 +25,10 @@ export async function* inLargePieces(stream: Readable): AsyncGenerator<Buffer> {
   });
   stream.on('data', onData);
   try {
-    while (chunks.length > 0 || ending === undefined) {
+    for (;;) {
       if (chunks.length === 0) {
+        if (ending?.error) throw ending.error;
+        if (ending !== undefined) return;
         stream.resume();
         await new Promise<void>((resolve) => (wake = resolve));
         continue;
@@ -36,7 +38,6 @@ export async function* inLargePieces(stream: Readable): AsyncGenerator<Buffer> {
       chunks.length = size = 0;
       yield piece;
     }
-    if (ending.error) throw ending.error;
   } finally {
     // Another reader may have begun to drain the stream.
     if (stream.off('data', onData).listenerCount('data') === 0) stream.pause();

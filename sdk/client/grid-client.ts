@@ -10,6 +10,7 @@ import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
+import { uploadNeedsKey } from './api/data.ts';
 import { signInRoutes } from './api/sign-in.ts';
 import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { Coordinators } from './coordinators.ts';
@@ -255,8 +256,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = withFetch, s
   /** Loaded on demand, because most commands upload nothing. */
   function loadUploader(): Promise<NodeUploader> {
     async function request(at: string, init: NodeRequestInit): Promise<Reply> {
-      // Signed URLs need no key, and may be those of S3.
-      const headers = { ...(init.headers as object), ...(at.startsWith('/api/') && { authorization: `Bearer ${checkedKey()}` }) };
+      const headers = { ...(init.headers as object), ...(uploadNeedsKey(at) && { authorization: `Bearer ${checkedKey()}` }) };
       return send<Reply>(jsonWith, at, { ...init, headers }, { isSlow: init.body !== undefined, isText: true });
     }
     return (uploader ??= import('./node-uploader.ts').then(({ createNodeUploader }) =>

@@ -11,7 +11,7 @@ import type { NodeRequestInit, Reply } from '#runtime/net/node-request.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 
-import { BATCH_UPLOADS } from './api/data.ts';
+import { BATCH_UPLOADS, wholeUploadPath } from './api/data.ts';
 import { awaitRestart, type RestartOptions } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
 import { objectIn, type PackedObject } from './pack/packed-object.ts';
@@ -90,7 +90,7 @@ export function createNodeUploader({ api, request, jsonOf, restarts }: Connectio
       if (missing !== null) return uploadBatch(batches, [object], onProgress).then(() => ref.size);
       // On a fast link, resuming it or sending only its changes would save less time than its chunks cost.
       if (object.isShardInput === true && ref.size > MAX_BATCH_BYTES && ref.size <= MAX_WHOLE_BYTES && !uplink.isSlow) {
-        const url = `/api/objects/${ref.sha256}?size=${ref.size}`;
+        const url = wholeUploadPath(ref);
         await sendChecked(batches, [object], () =>
           send({ method: 'PUT', url, body: { size: ref.size, bytes: object.open() } }, uncompressed, signal),
         );

@@ -32,6 +32,8 @@ class LockTaken extends Error {}
 
 export interface BackupOptions extends Omit<ExportOptions, 'file' | 'withObjects'> {
   readonly folder: string;
+  /** The time of the newest backup when this one became due. It is not made if there is another by now. */
+  readonly lastAt?: number | null;
 }
 
 export interface BackupReport extends ExportReport {
@@ -43,9 +45,10 @@ export interface BackupReport extends ExportReport {
 export async function backUpGrid(options: BackupOptions): Promise<BackupReport | null> {
   const { orm, folder, key, signal } = options;
   const header = await headerOf({ ...options, withObjects: false });
-  async function backUp(connection: DumpConnection): Promise<BackupReport> {
+  async function backUp(connection: DumpConnection): Promise<BackupReport | null> {
     await connection.begin('read committed');
-    await openBackupFolder(folder, key.publicKey);
+    const newestAt = (await openBackupFolder(folder, key.publicKey))?.at ?? null;
+    if (options.lastAt !== undefined && options.lastAt !== newestAt) return null;
     const copies = await openCopies(folder);
     async function removeExpired(): Promise<void> {
       // This fails if the lock was lost with its connection.

@@ -77,7 +77,8 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
 
     it('receives a stream only with the right bytes, and does not touch the stored object', async () => {
       const bytes = randomBytes(5_000_000);
-      const receive = async (given: Uint8Array) => (objects.receive ?? objects.put)(chunksOf(given, 700_000), refOf(bytes));
+      const receive = async (given: Uint8Array) =>
+        objects[objects.receive === undefined ? 'put' : 'receive'](chunksOf(given, 700_000), refOf(bytes));
       await receive(bytes);
       expect(await codeOf(receive(randomBytes(bytes.length)))).toBe('HASH_MISMATCH');
       expect(await codeOf(receive(bytes.subarray(1)))).toBe('HASH_MISMATCH');

@@ -24,7 +24,7 @@ it('on S3, an input or an output of up to 32 MiB is written once and read once',
     incoming.on('data', ({ length }) => (moved.written += length)).pipe(outgoing.on('error', () => response.destroy()));
   }).listen(0, '127.0.0.1');
   await once(proxy, 'listening');
-  onTestFinished(() => void proxy.close().closeAllConnections());
+  onTestFinished(() => proxy.close().closeAllConnections());
   const keys = { S3_BUCKET: bucket, S3_REGION: region, S3_ACCESS_KEY_ID: accessKeyId, S3_SECRET_ACCESS_KEY: secretAccessKey };
   const grid = await startGrid({ environment: { S3_ENDPOINT: `http://127.0.0.1:${proxy.address().port}`, ...keys } });
   onTestFinished(() => grid.end());

@@ -5,6 +5,10 @@ import type { ApiRequest, RouteCalls } from './transport.ts';
 
 /** Where clients send a batch. Its body is a stream, which the typed routes cannot send. */
 export const BATCH_UPLOADS = '/api/objects/batch';
+/** Likewise for one object. */
+export const wholeUploadPath = ({ sha256, size }: ObjectRef): string => `/api/objects/${sha256}?size=${size}`;
+/** Signed URLs need no key, and may be those of S3. */
+export const uploadNeedsKey = (url: string): boolean => url.startsWith('/api/');
 
 /** Uploads, chunk lists, buckets and storage. */
 export function dataRoutes({ call, open, download }: RouteCalls) {

@@ -90,7 +90,7 @@ export function badInputSuite(sceneOf: () => Scene, runs: number): void {
     it.each(Object.entries(ROUTES).toReversed())('never makes %s fail or hang', async (route, row) => {
       const scene = sceneOf();
       const valid = await requestOf(scene, route, route === 'POST /api/jobs' ? { ...row, body: submission } : row);
-      const key = row.access === 'admin' ? scene.keys.admin : scene.keys.owner;
+      const key = row.access === 'admin' || row.access === 'wholeTenant' ? scene.keys.admin : scene.keys.owner;
       const property = fc.asyncProperty(await variantsOf(valid, row), async ({ body, ...request }) => {
         expectNoFailure(await send(scene, key, { ...request, body: typeof body === 'string' ? renamed(body, valid.body) : body }));
       });

@@ -76,7 +76,11 @@ describe('the OpenAPI document', () => {
     const used = path.startsWith('/v1/') || isOllamaUrl(path) ? [] : [params, query, body].filter((schema) => schema !== undefined);
     const spies = used.map((schema) => vi.spyOn(schema, 'safeParse'));
     onTestFinished(() => spies.forEach((spy) => spy.mockRestore()));
-    const { status, text } = await send(scene, scene.keys[row.access === 'admin' ? 'admin' : 'owner'], request);
+    const { status, text } = await send(
+      scene,
+      scene.keys[row.access === 'admin' || row.access === 'wholeTenant' ? 'admin' : 'owner'],
+      request,
+    );
     for (const spy of spies) expect(spy, 'the handler parses with the described schema').toHaveBeenCalled();
 
     expect(status, text.slice(0, 300)).toBe(row.status ?? success);

@@ -102,7 +102,7 @@ class Connection:
         return self._send(method, path, headers, body, timeout)
 
     def upload_parts(self, parts: Sequence[Part], is_of_call: bool = False) -> str:
-        """Stores these parts end to end as one object, and returns its SHA-256 in hex. `is_of_call`: no later object will share chunks with it."""
+        """Stores these parts end to end as one object, and returns its SHA-256 in hex. `is_of_call`: they are the arguments of a call."""
         if (size := sum(map(size_of, parts))) > OBJECT_LIMIT:
             raise TooLargeError("TOO_LARGE", f"{size:,} bytes exceed the limit of 1 TiB for one object", fix="send the data in parts")
         content = Content(parts)
@@ -184,7 +184,9 @@ class Connection:
                 if self._closed.wait(1):
                     raise
 
-    def _send_measured(self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview, may_compress: bool = True) -> bytes:
+    def _send_measured(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview, may_compress: bool = True
+    ) -> bytes:
         """Compresses the body if the link has been slow."""
         if may_compress and self._uplink.is_slow_for(len(body)) and (blocks := to_blocks(body)):
             headers, body = {**headers, **IS_IN_BLOCKS}, blocks

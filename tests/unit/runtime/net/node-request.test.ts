@@ -22,7 +22,7 @@ async function serve(listener: RequestListener) {
   const sockets = [];
   server.on('connection', (socket) => sockets.push(socket));
   await once(server, 'listening');
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   return { url: new URL(`http://127.0.0.1:${server.address().port}`), sockets };
 }
 
