@@ -8,6 +8,7 @@ import type { ServerTraits } from '#contract/inference/model-server.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
+import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -305,6 +306,8 @@ export class ModelCatalog {
         largeBatches: _batches,
         takesPrefill: _takesPrefill,
         takesTokenTypes: _takesTokenTypes,
+        showsControlTokens: _showsControlTokens,
+        showsEnclosingTokens: _showsEnclosingTokens,
         chatContextSize: _chatContextSize,
         images,
         kind,
@@ -366,13 +369,12 @@ export class ModelCatalog {
     return stored !== null && (whole.length === 0 || settings.split !== undefined) ? available : whole;
   }
 
-  #serverTraits(model: ModelRow): Pick<FoundModel, 'takesPrefill' | 'takesTokenTypes' | 'chatContextSize'> {
+  #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize'> {
     if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
     if (offered.length === 0) return {};
     return {
-      takesPrefill: offered.every(({ takesPrefill }) => takesPrefill),
-      takesTokenTypes: offered.every(({ takesTokenTypes }) => takesTokenTypes),
+      ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
     };
   }

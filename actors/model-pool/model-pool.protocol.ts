@@ -15,6 +15,7 @@ import type { ModelReplica } from '#contract/inference/models.ts';
 import type { SavedUse } from '#contract/inference/saved-states.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rules.ts';
+import type { ServerAbilities } from '#contract/inference/server-abilities.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -311,7 +312,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
 export interface ModelPoolRef extends Ref<typeof ModelPoolProtocol> {}
 
 /** A model that a device offers, and how many completions it runs at once. */
-export interface OfferedModel extends ModelRow {
+export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   readonly sequences?: number | undefined;
   /**
    * The device's memory estimate and the model's layer count. Agents of data format 1 omit the count, and those from before the first
@@ -326,8 +327,6 @@ export interface OfferedModel extends ModelRow {
   readonly kind?: ModelKind | undefined;
   readonly keepsSpaces?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
-  readonly takesPrefill?: true | undefined;
-  readonly takesTokenTypes?: true | undefined;
   readonly chatContextSize?: number | undefined;
 }
 
@@ -337,8 +336,8 @@ export interface AgentVersions {
   readonly newerCount: number;
 }
 
-/** A model that accepts requests. */
-export interface FoundModel {
+/** A model that accepts requests. It has an ability if all of its servers are known to, and none is defined while no server offers it. */
+export interface FoundModel extends ServerAbilities<boolean> {
   readonly pool: ModelPoolRef;
   readonly model: ModelRow;
   /** Milliseconds since 1970 when the grid first saw this file under this name. */
@@ -354,10 +353,6 @@ export interface FoundModel {
   readonly keepsSpaces?: boolean | undefined;
   /** The context in `model` is only a default; see `knownContext`. */
   readonly isContextAssumed?: true | undefined;
-  /** Whether all of its servers are known to continue a last message of the assistant. Undefined while none offers the model. */
-  readonly takesPrefill?: boolean | undefined;
-  /** The same for the token types of a reranker's pairs. */
-  readonly takesTokenTypes?: boolean | undefined;
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   /** The grid starts the model's server. */

@@ -2,6 +2,7 @@ import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { IMAGE_INPUTS } from '#contract/inference/chat-image.ts';
+import { abilitiesFrom } from '#contract/inference/server-abilities.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
 import { childId } from './child-id.ts';
@@ -74,10 +75,9 @@ export const modelsRouterActor = defineActor({
       const createdAt = Math.min(...same.map((one) => one.createdAt));
       // Only the coordinator of a server's device learns its context and kind at once.
       const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
-      const ofAll = (trait: 'takesPrefill' | 'takesTokenTypes') => [false, true].find((value) => same.some((one) => one[trait] === value));
-      const takes = { takesPrefill: ofAll('takesPrefill'), takesTokenTypes: ofAll('takesTokenTypes') };
+      const abilities = abilitiesFrom((ability) => [false, true].find((value) => same.some((one) => one[ability] === value)));
       const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
-      const traits = { model, isContextAssumed, chatContextSize, ...takes, kind: same.find((one) => one.kind)?.kind };
+      const traits = { model, isContextAssumed, chatContextSize, ...abilities, kind: same.find((one) => one.kind)?.kind };
       return { ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt };
     }
 

@@ -6,6 +6,7 @@ import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory, type LargeBatch, largeBatchesOf } from '#contract/gguf/memory-estimate.ts';
 import { type AdapterPart, modelIdentityOf } from '#contract/inference/adapted-model.ts';
+import type { ServerAbility } from '#contract/inference/server-abilities.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 /** A model whose files are on this machine. */
@@ -21,10 +22,7 @@ export interface OfferedModel {
 }
 
 /** A model of an upstream server. Its hash is derived from its upstream name, so equal names count as the same model. */
-export interface OfferedUpstream extends Pick<
-  UpstreamReport,
-  'isContextAssumed' | 'kind' | 'takesPrefill' | 'takesTokenTypes' | 'chatContextSize'
-> {
+export interface OfferedUpstream extends Pick<UpstreamReport, 'isContextAssumed' | 'kind' | ServerAbility | 'chatContextSize'> {
   readonly name: string;
   readonly file: Pick<ModelFile, 'sha256' | 'size'>;
   readonly adapter?: undefined;

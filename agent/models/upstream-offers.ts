@@ -1,7 +1,9 @@
+import { hasTokenizer } from '#agent/inference/upstream/upstream-request.ts';
 import type { UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { MAX_OFFERED_MODELS, type UpstreamReport } from '#contract/agent/upstream-report.ts';
 import { UPSTREAM_CONTEXT, UPSTREAM_SEQUENCES, UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
 
 import type { CrashRecords } from './crash-guard.ts';
 import type { OfferedUpstream } from './offered-model.ts';
@@ -10,10 +12,15 @@ import type { OfferedUpstream } from './offered-model.ts';
 export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUpstream, 'name' | 'engine'> {
   const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages, modelKind: kind } = traits;
   const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
-  const prefill = traits.kind !== 'other' && { takesPrefill: true as const };
-  const pairs = traits.mayLoseTokenTypes !== true && { takesTokenTypes: true as const };
+  const known: Record<ServerAbility, boolean> = {
+    takesPrefill: traits.kind !== 'other',
+    takesTokenTypes: traits.mayLoseTokenTypes !== true,
+    showsControlTokens: traits.kind === 'llama-server',
+    showsEnclosingTokens: hasTokenizer(traits.kind),
+  };
+  const abilities = abilitiesFrom((ability) => known[ability] || undefined);
   const context = traits.inputLimit === undefined ? { contextSize } : { contextSize: traits.inputLimit, chatContextSize: contextSize };
-  return { file: { sha256, size: UPSTREAM_SIZE }, ...context, sequences, takesImages, ...observed, ...prefill, ...pairs };
+  return { file: { sha256, size: UPSTREAM_SIZE }, ...context, sequences, takesImages, ...observed, ...abilities };
 }
 
 /** The models that this machine reaches over HTTP now. */

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { SERVER_KINDS } from '../inference/model-kind.ts';
+import { abilitiesFrom } from '../inference/server-abilities.ts';
 import { JobId, Label, Sha256 } from '../primitives.ts';
 
 export const MAX_OFFERED_MODELS = 256;
@@ -11,13 +12,10 @@ export const UpstreamReport = z.object({
   name: Label,
   sha256: Sha256,
   contextSize: z.int().positive(),
-  /** The server reports no context, so `contextSize` is a default. Agents up to version 0.4.0 omit this field and the next four. */
+  /** The server reports no context, so `contextSize` is a default. Agents up to version 0.4.0 omit this field and those up to `chatContextSize`. */
   isContextAssumed: z.literal(true).optional(),
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
-  /** The server is known to continue a last message of the assistant. */
-  takesPrefill: z.literal(true).optional(),
-  /** The server is not one that may give both texts of a reranker's pair the same token type. */
-  takesTokenTypes: z.literal(true).optional(),
+  ...abilitiesFrom(() => z.literal(true).optional()),
   /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
   chatContextSize: z.int().positive().optional(),
   sequences: z.int().min(1).max(4096),

@@ -5,6 +5,12 @@ import type { GenerationRequest } from './generation.ts';
  * and Mistral. `<s>` is not among them, because it is also a tag of HTML.
  */
 const USUAL = /<[|｜][^<>\s]{1,60}>|<[^<>\s]{1,60}[|｜]>|<(?:start|end)_of_turn>|\[\/?(?:INST|SYSTEM_PROMPT|TOOL_CALLS|TOOL_RESULTS)\]/g;
+const BRACKETED = /<[^<>\s"\\]{1,60}>|\[[^[\]\s"\\]{1,60}\]/g;
+
+/** The names that some vocabulary may have as control tokens. */
+export function possibleControlNames(text: string): string[] {
+  return [...new Set([...(text.match(BRACKETED) ?? []), ...usualControlNames(text)])];
+}
 
 export function usualControlNames(text: string): string[] {
   return [...new Set(text.match(USUAL))];

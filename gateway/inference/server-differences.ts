@@ -1,7 +1,8 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
-import { quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
+import { possibleControlNames, quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
 
 import { mayCallTools } from './request/chat-request.ts';
 
@@ -9,10 +10,11 @@ import { mayCallTools } from './request/chat-request.ts';
 export function serverDifferences(found: FoundModel, requests: readonly GenerationRequest[]): { ignored: string[]; schemaNotes: string[] } {
   const entryIf = (entry: string, applies: (request: GenerationRequest) => boolean | undefined): string[] =>
     found.model.size === UPSTREAM_SIZE && requests.some(applies) ? [entry] : [];
+  const doubtfulNames = found.showsControlTokens === true ? usualControlNames : possibleControlNames;
   return {
     ignored: [
       ...entryIf('unverified=prefill', ({ messages }) => found.takesPrefill !== true && messages?.at(-1)?.role === 'assistant'),
-      ...entryIf('unverified=control_tokens', (request) => usualControlNames(quotedText(request)).length > 0),
+      ...entryIf('unverified=control_tokens', (request) => doubtfulNames(quotedText(request)).length > 0),
     ],
     // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.
     schemaNotes: entryIf(
@@ -20,4 +22,12 @@ export function serverDifferences(found: FoundModel, requests: readonly Generati
       (request) => mayCallTools(request) && request.toolUse?.tools.some(({ strict }) => !strict),
     ),
   };
+}
+
+/** How a server's values may differ from the built-in engine's, as entries of `x-corpgrid-ignored`. */
+export function taskDifferences(found: FoundModel, task: ModelTask): string[] {
+  if (found.model.size !== UPSTREAM_SIZE) return [];
+  if (task.kind === 'rerank' && found.takesTokenTypes !== true) return ['unverified=token_types'];
+  const hasTokens = task.kind === 'embedding' && task.inputs.some((input) => typeof input !== 'string');
+  return hasTokens && found.showsEnclosingTokens !== true ? ['unverified=enclosing_tokens'] : [];
 }

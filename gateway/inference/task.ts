@@ -2,7 +2,6 @@ import type { TaskValues } from '#actors/generation/generation-sink.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import { type GenerationRequest, promptForm } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
 import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
@@ -10,6 +9,7 @@ import type { Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
 import { admitToModel, checkServerKind, type EndpointCall, type InferenceContext, requireModel } from './intake.ts';
 import { EXACT_TEXT, losingSpaces } from './older-agents.ts';
+import { taskDifferences } from './server-differences.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
 
 /** Work on a model whose result is numbers, such as embeddings and rerank scores, with the dialect's renderers. */
@@ -40,8 +40,7 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
   if (task.task.kind === 'embedding') checkServerKind(named, 'embeddings');
   const { found, admitted } = await admitToModel(context, call, named, 0);
   const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
-  const mayLoseTypes = task.task.kind === 'rerank' && found.model.size === UPSTREAM_SIZE && found.takesTokenTypes !== true;
-  const ignored = [...(mayLoseTypes ? ['unverified=token_types'] : []), ...(task.ignored ?? [])];
+  const ignored = [...taskDifferences(found, task.task), ...(task.ignored ?? [])];
   const headers = { ...admitted.headers, ...ignoredHeader(ignored) };
   const lastResorts = task.task.kind === 'detokenize' ? losingSpaces(found) : [];
   let device: string | undefined;

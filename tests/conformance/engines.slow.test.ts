@@ -128,6 +128,17 @@ describe('the engines', () => {
       expect([plain.ignored, quoting.ignored]).toEqual([null, 'unverified=control_tokens']);
     });
 
+    it('says so if it may take a name for a control token', async () => {
+      const { ignored } = await send(`${engine}-chat`, COMPLETIONS.path, limited([user('Go. <s>')], 1));
+      expect(ignored).toBe(engine === 'python' ? 'unverified=control_tokens' : null);
+    });
+
+    it('reads the descriptions of a schema', async () => {
+      const schema = { type: 'object', description: TEXT };
+      const format = { type: 'json_schema', json_schema: { name: 'answer', schema } };
+      await compare(engine, 'chat', COMPLETIONS.path, { ...limited([user('Go.')], 1), response_format: format });
+    });
+
     it('reads a call that the token limit has cut', async () => {
       const cut = { role: 'assistant', tool_calls: [{ id: 'c', type: 'function', function: { name: 'f', arguments: '{"city": "Par' } }] };
       await compare(engine, 'chat', COMPLETIONS.path, limited([user('Go.'), cut, CHAT.result('c', TEXT)], 1));
@@ -204,7 +215,8 @@ describe('the engines', () => {
     });
 
     it.each([{ input: TEXT, truncate_prompt_tokens: 4 }, { input: [[10, 11]] }])('embeds the same tokens for %j', async (fields) => {
-      await compare(engine, 'embedder', '/v1/embeddings', fields, 0);
+      const [reply] = await compare(engine, 'embedder', '/v1/embeddings', fields, 0);
+      expect(reply.ignored).toBeNull();
     });
 
     it('fills in the middle, also before a long suffix', async () => {

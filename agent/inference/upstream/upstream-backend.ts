@@ -16,7 +16,7 @@ import { SharedContext } from './shared-context.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { inAcceptedForm } from './upstream-conversation.ts';
 import { UpstreamInfill } from './upstream-infill.ts';
-import { isLikeVllm } from './upstream-request.ts';
+import { hasTokenizer, isLikeVllm } from './upstream-request.ts';
 import { shielded } from './upstream-shield.ts';
 import { tokenizeByUpstream, tokenReader, withinContext } from './upstream-tokens.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
@@ -109,9 +109,9 @@ function computer(
   const root = { host, http: server.root, model, kind };
   const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
   const tokenizerFor = ({ signal }: ServedTask): TaskCall['tokenizer'] =>
-    kind === 'ollama' || kind === 'other'
-      ? undefined
-      : { read: tokenReader(root, signal), contextSize: inputLimit ?? contextSize, truncates: isLikeVllm(kind) };
+    hasTokenizer(kind)
+      ? { read: tokenReader(root, signal), contextSize: inputLimit ?? contextSize, truncates: isLikeVllm(kind) }
+      : undefined;
   const send = (work: ServedTask): Promise<number> =>
     computeByHttp(http, { model, prefix: '', scoreOf, tokenizer: tokenizerFor(work) }, work);
 

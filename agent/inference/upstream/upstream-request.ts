@@ -21,6 +21,8 @@ export interface RequestForm extends GenerationRequest {
 /** SGLang follows vLLM's extensions of OpenAI's API. */
 export const isLikeVllm = (kind: ServerKind): boolean => kind === 'vllm' || kind === 'sglang';
 
+export const hasTokenizer = (kind: ServerKind): boolean => kind === 'llama-server' || isLikeVllm(kind);
+
 const UNREADABLE_IMAGE: Partial<Record<ServerKind, ImageType>> = { 'llama-server': 'image/webp', ollama: 'image/gif' };
 
 function templateArgumentsOf({ templateArguments = '{}' }: GenerationRequest): Record<string, unknown> {

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
+import { possibleControlNames, quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
 
 import { withBrokenNames } from '../chat/control-names.ts';
 import { undefinedIfUnsupported } from '../http-engine/http-client.ts';
@@ -10,13 +10,12 @@ import { isLikeVllm } from './upstream-request.ts';
 import { tokenReader } from './upstream-tokens.ts';
 
 const MAX_QUERIES = 32;
-const BRACKETED = /<[^<>\s"\\]{1,60}>|\[[^[\]\s"\\]{1,60}\]/g;
 /** A piece that is not valid UTF-8 is a list of bytes. */
 const Pieces = z.object({ tokens: z.array(z.object({ piece: z.unknown() }).catch({ piece: '' })) });
 
 /** The control tokens in a text are those that llama-server finds only when it parses their names. */
 async function observedNames({ http, model }: UpstreamModel, text: string, signal: AbortSignal): Promise<string[]> {
-  const candidates = [...new Set(text.match(BRACKETED))];
+  const candidates = possibleControlNames(text);
   if (candidates.length === 0) return [];
   async function piecesOf(special: boolean): Promise<Set<unknown>> {
     const body = { model, content: candidates.join('\n'), parse_special: special, with_pieces: true };

@@ -11,8 +11,8 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 /** `POST /v1/chat/completions`. */
 export const chatDialect: Dialect = {
   formatError,
-  parse(call, { created, newSeed, modelHash, images, isUpstream }) {
-    const parsed = parseChatRequest(call.body, newSeed, images, isUpstream);
+  parse(call, { created, newSeed, modelHash, images }) {
+    const parsed = parseChatRequest(call.body, newSeed, images);
     const { model, request, n, quorum, stream, calls, customTools, ignored, logprobs, includeUsage: withUsage } = parsed;
     const id = `chatcmpl-${call.requestId}`;
     const tier = tierFor(call, parsed.tier);

@@ -197,15 +197,9 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
  * @param body the parsed JSON of the request
  * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that has none
  * @param images whether the model can read images
- * @param isUpstream the model's server decides whether the prompt shows the schema
  * @throws BadChatRequest that names the first field that is invalid or not supported
  */
-export function parseChatRequest(
-  body: unknown,
-  randomSeed: () => number,
-  images: ImageInput = 'accepted',
-  isUpstream = false,
-): ChatRequest {
+export function parseChatRequest(body: unknown, randomSeed: () => number, images: ImageInput = 'accepted'): ChatRequest {
   const { data, ignored } = parseBody(body);
   ignored.push(...overriddenIn(data));
   const streaming = streamOf(data, ignored);
@@ -216,7 +210,7 @@ export function parseChatRequest(
   const format = { param: 'response_format.json_schema.schema', schema: schemaOf(data.response_format), isStrict };
   const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
   const { schemaNotes, ...request } = {
-    messages: withSchema(withOneSystem(messagesOf(data, { images, ignored })), isUpstream ? null : data.response_format),
+    messages: withSchema(withOneSystem(messagesOf(data, { images, ignored })), data.response_format),
     sampling: samplingOf(data, {
       maxTokens: data.max_completion_tokens ?? data.max_tokens ?? NO_TOKEN_LIMIT,
       logprobs: data.logprobs === true ? (data.top_logprobs ?? 0) : undefined,

@@ -1,0 +1,18 @@
+/** What only some model servers are known to do as the built-in engine does. A reply that needs a missing one says so. */
+export const SERVER_ABILITIES = [
+  // It continues a last message of the assistant.
+  'takesPrefill',
+  // It gives the two texts of a reranker's pair different token types.
+  'takesTokenTypes',
+  // It shows which names are control tokens.
+  'showsControlTokens',
+  // It shows which tokens the model expects around a text.
+  'showsEnclosingTokens',
+] as const;
+
+export type ServerAbility = (typeof SERVER_ABILITIES)[number];
+export type ServerAbilities<T> = { readonly [Ability in ServerAbility]?: T | undefined };
+
+export function abilitiesFrom<T>(valueOf: (ability: ServerAbility) => T): Record<ServerAbility, T> {
+  return Object.fromEntries(SERVER_ABILITIES.map((ability) => [ability, valueOf(ability)])) as Record<ServerAbility, T>;
+}
