@@ -2,6 +2,7 @@ import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
 import { hashChunk } from '../chunks/hash-chunk.ts';
+import { GridError } from '../errors.ts';
 import type { HashRequest } from './stream-hash.main.ts';
 
 /** A shorter stream is hashed in one call on Node's thread pool, which cannot continue a hash. A longer one needs a worker thread. */
@@ -14,6 +15,19 @@ type Block = Uint8Array<ArrayBuffer>;
 const threads = new Set<HashThread>();
 let lastId = 0;
 
+/** Callers must not take a system error of the thread for one of their own files. */
+function threadFailure(cause: NodeJS.ErrnoException): Error {
+  if (cause.syscall !== 'uv_cwd') return new Error(`the hashing thread has failed: ${cause.message}`, { cause });
+  return new GridError(
+    'BAD_CONFIGURATION',
+    'the process that hashes this file cannot start a thread, because its current folder was deleted',
+    {
+      fix: 'restart it in a folder that exists; for an upload, that process is the coordinator',
+      cause,
+    },
+  );
+}
+
 class HashThread {
   /** The number of unfinished hashes. */
   users = 0;
@@ -24,7 +38,7 @@ class HashThread {
 
   constructor() {
     threads.add(this);
-    this.#worker.on('error', (error: Error) => this.#end(error));
+    this.#worker.on('error', (error: Error) => this.#end(threadFailure(error)));
     this.#worker.on('message', (reply: Block | string) => {
       this.#pending.shift()?.resolve(reply);
       if (typeof reply === 'string') this.users -= 1;

@@ -1,4 +1,8 @@
+import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
+import { mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 
 import { expect, it } from 'vitest';
 
@@ -30,4 +34,15 @@ it('an MD5 leaves its bytes usable', async () => {
   const bytes = seededBytes(100_000);
   expect(await md5Of(bytes)).toBe(hash('md5', bytes, 'base64'));
   expect(bytes).toHaveLength(100_000);
+});
+
+it('names a deleted current folder that keeps its thread from starting', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'corpgrid-deleted-'));
+  const program = `
+    const { hashStream } = await import(process.argv[1]);
+    (await import('node:fs')).rmdirSync(process.argv[2]);
+    await hashStream([new Uint8Array(${2 * HASH_BLOCK_BYTES})]).catch(({ code, message }) => console.log(code, message));`;
+  const module = new URL('../../../../runtime/objects/stream-hash.ts', import.meta.url).href;
+  const output = execFileSync(process.execPath, ['--input-type=module', '-e', program, module, folder], { cwd: folder, encoding: 'utf8' });
+  expect(output).toMatch(/^BAD_CONFIGURATION .* current folder was deleted/);
 });
