@@ -45,6 +45,9 @@ export class AddressError extends TransferError {}
 /** The temporary credentials that signed the URL have ended. A new URL works once the coordinator has renewed them. */
 export class ExpiredCredentialsError extends AddressError {}
 
+/** The uploaded bytes arrived with another hash. */
+export class MismatchError extends TransferError {}
+
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
@@ -113,6 +116,7 @@ export async function expectOk(response: Reply, what: string): Promise<void> {
     throw new TransferError(`${message}; ${bodyLimitText('the store')}: ${BODY_LIMIT_FIX}`, options);
   }
   if (/<Code>(?:ExpiredToken|TokenRefreshRequired)</.test(body)) throw new ExpiredCredentialsError(message, options);
+  if (response.status === 422) throw new MismatchError(message, options);
   // Garage reports an expired address with 400, other stores with 403.
   const isAddress = response.status === 403 || body.includes('Date is too old');
   throw new (isAddress ? AddressError : TransferError)(message, options);

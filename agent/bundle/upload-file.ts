@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 
 import { evictionOf, interruptible, throttled, throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
 import { rethrowAsFailedFetch } from '#contract/agent/legacy/failure-texts.ts';
-import { isChunkedUpload, MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
+import { isChunkedUpload, MAX_WHOLE_BYTES, MISMATCH_TRIES } from '#contract/data/uploads.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
@@ -21,7 +21,7 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { hashFile } from './fetch-object.ts';
 import { DamagedFileError } from './file-snapshot.ts';
 import { MIN_PART_BYTES, openOutput } from './output-parts.ts';
-import { AddressError, expectOk, OutageError, retryPolicy, type Transfer } from './transfer.ts';
+import { AddressError, expectOk, MismatchError, OutageError, retryPolicy, type Transfer } from './transfer.ts';
 
 /**
  * The timeout for the response to an upload. A store writes the object to disk first, which takes long for gigabytes and looks like a dead
@@ -73,11 +73,16 @@ export function uploadFile(file: string | ByteFile, put: SignedRequest, transfer
 /** Like `uploadFile`, for a result that has waited on the disk. @throws DamagedFileError if the file no longer has the signed bytes */
 export async function uploadOutput(file: string, output: ObjectRef, put: SignedRequest, transfer: Transfer): Promise<void> {
   if ((await stat(file).catch(nullIfMissing))?.size !== output.size) throw new DamagedFileError(file);
-  await uploadFile(file, put, transfer).catch(async (error: unknown) => {
-    if (transfer.signal.aborted || error instanceof OutageError || error instanceof AddressError) throw error;
-    const found = await describeUpload(file, transfer).catch(nullIfMissing);
-    throw found?.sha256 === output.sha256 ? error : new DamagedFileError(file);
-  });
+  for (let tries = 1; ; tries++) {
+    try {
+      return await uploadFile(file, put, transfer);
+    } catch (error) {
+      if (transfer.signal.aborted || error instanceof OutageError || error instanceof AddressError) throw error;
+      const found = await describeUpload(file, transfer).catch(nullIfMissing);
+      if (found?.sha256 !== output.sha256) throw new DamagedFileError(file);
+      if (!(error instanceof MismatchError) || tries === MISMATCH_TRIES) throw error;
+    }
+  }
 }
 
 /** An output that waits in the journal. */

@@ -45,3 +45,6 @@ export type ObjectOffer =
 
 /** Within this time a connected agent repeats the offer of an output that it could not upload. */
 export const OFFER_AGAIN_MS = 3 * 60_000;
+
+/** How often bytes are sent that arrive with another hash. Damage on the way does not repeat, unlike a change of their file. */
+export const MISMATCH_TRIES = 3;

@@ -1,4 +1,4 @@
-import { MAX_ASKED_OBJECTS } from '#contract/data/uploads.ts';
+import { MAX_ASKED_OBJECTS, MISMATCH_TRIES } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { ChunkedUpload } from '#runtime/chunks/upload-chunks.ts';
 import { GridError, nullIfNotFound } from '#runtime/errors.ts';
@@ -65,15 +65,18 @@ export async function uploadBatch(
   await sendChecked(transport, objects, () => transport.sendBatch({ size, bytes: encoded() }));
 }
 
-/** Repeats the request with these objects' bytes through outages. @throws as `uploadBatch` */
+/** Repeats the request with these objects' bytes through outages and damage on the way. @throws as `uploadBatch` */
 export async function sendChecked(
   transport: BatchTransport,
   objects: readonly PackedObject[],
   send: () => Promise<unknown>,
 ): Promise<void> {
-  try {
-    await throughOutages(transport, send);
-  } catch (error) {
-    throw error instanceof GridError && error.code === 'HASH_MISMATCH' ? changedDuringUpload(objects, error) : error;
+  for (let tries = 1; ; tries++) {
+    try {
+      return void (await throughOutages(transport, send));
+    } catch (error) {
+      if (!(error instanceof GridError && error.code === 'HASH_MISMATCH')) throw error;
+      if (tries === MISMATCH_TRIES) throw changedDuringUpload(objects, error);
+    }
   }
 }

@@ -259,3 +259,19 @@ def test_a_download_outlasts_outages_only_while_it_advances_and_is_verified_whol
     server.fault = fault
     with pytest.raises(GridError, match=message):
         grid.download(hashlib.sha256(OBJECT).hexdigest(), "/object")
+
+
+@pytest.mark.parametrize("size", [100, 5_000_000])
+def test_bytes_that_arrive_damaged_are_sent_again(monkeypatch: pytest.MonkeyPatch, size: int) -> None:
+    connection = Connection("http://127.0.0.1:1", "key")
+    tries = []
+
+    def upload(_content: object) -> None:
+        tries.append(size)
+        if len(tries) < 3:
+            raise grid_error("HASH_MISMATCH", "damaged")
+
+    monkeypatch.setattr(connection._uplink, "is_slow_for", lambda _size: False)
+    monkeypatch.setattr(connection, "_upload_batch" if size == 100 else "_upload_whole", upload)
+    connection.upload_parts([bytes(size)], is_of_call=True)
+    assert len(tries) == 3

@@ -87,6 +87,13 @@ it('a file that has changed since it was hashed is an error', async () => {
   }
 });
 
+it('bytes that were damaged once are sent again', async () => {
+  const intact = bytesObject(seededBytes(100, 'intact'));
+  const tries = [bytesObject(seededBytes(100, 'damaged')), intact];
+  await grid.client.upload(intact.ref, { ...intact, open: () => tries.shift().open() });
+  expect([tries, await grid.client.missingObjects([intact.ref])]).toEqual([[], { missing: [] }]);
+});
+
 it('the input of one shard goes in chunks until the link has been fast, and then in one request', async () => {
   const requests = [];
   const answer = (value) => Response.json(value);

@@ -38,6 +38,7 @@ _IDLE_SECONDS = 30
 """Less than the time after which the coordinator closes an idle connection, so that no request meets that moment."""
 _PIECE_BYTES = 2**20
 _MAX_WHOLE_BYTES = 32 * 2**20
+_MISMATCH_TRIES = 3
 _BINARY = {"content-type": "application/octet-stream"}
 
 
@@ -108,7 +109,7 @@ class Connection:
         content = Content(parts)
         # On a fast link, resuming it would save less time than its chunks cost.
         if is_of_call and MAX_BATCH_BYTES < size <= _MAX_WHOLE_BYTES and not self._uplink.is_slow_for(size):
-            self._when_free(functools.partial(self._upload_whole, content))
+            self._through_damage(functools.partial(self._upload_whole, content))
         else:
             self.upload_all([content])
         return content.sha256
@@ -119,7 +120,7 @@ class Connection:
             for batch in cut_into_batches({each.sha256: each for each in contents}.values(), lambda each: each.size):
                 if self._takes_batches and batch[0].size <= MAX_BATCH_BYTES:
                     try:
-                        self._when_free(functools.partial(self._upload_batch, batch))
+                        self._through_damage(functools.partial(self._upload_batch, batch))
                         continue
                     except NotFoundError:  # A coordinator up to version 0.3.0.
                         self._takes_batches = False
@@ -174,6 +175,16 @@ class Connection:
                 return False
             raise
         return True
+
+    def _through_damage(self, upload: Callable[[], None]) -> None:
+        """Like `_when_free`, and it also repeats an upload whose bytes arrived with another hash."""
+        for _ in range(_MISMATCH_TRIES - 1):
+            try:
+                return self._when_free(upload)
+            except GridError as error:
+                if error.code != "HASH_MISMATCH":
+                    raise
+        return self._when_free(upload)
 
     def _when_free(self, call: Callable[[], T]) -> T:
         """Like `retrying`, and it also waits while the grid has too many uploads."""

@@ -10,7 +10,7 @@ import { attemptEndOf } from '#actors/device/attempts/attempt-ends.ts';
 import { failureOf } from '#agent/attempt/attempt-failure.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { AddressError, ExpiredCredentialsError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import { uploadFile } from '#agent/bundle/upload-file.ts';
+import { uploadFile, uploadOutput } from '#agent/bundle/upload-file.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -223,4 +223,18 @@ it.each([
 ])('only an expired token makes the status 400 an expired URL: %s', async (code, kind) => {
   const { transfer } = await storeThat(status(400, `<Error><Code>${code}</Code></Error>`));
   await expect(uploadFile(await output(), PUT, transfer)).rejects.toSatisfy((error: Error) => error.constructor === kind);
+});
+
+it('sends an intact output again if it arrived damaged, but not for ever', async () => {
+  const file = path.join(await temporaryFolder('mismatch'), 'output');
+  await writeFile(file, BYTES);
+  const answering =
+    (status: number): Answer =>
+    (request, response) =>
+      request.resume().on('end', () => response.writeHead(status).end());
+  const twice = await storeThat(answering(422), answering(422), answering(200));
+  await uploadOutput(file, BODY, PUT, twice.transfer);
+  const always = await storeThat(answering(422));
+  await expect(uploadOutput(file, BODY, PUT, always.transfer)).rejects.toThrow(TransferError);
+  expect([twice.ranges.length, always.ranges.length]).toEqual([3, 3]);
 });
