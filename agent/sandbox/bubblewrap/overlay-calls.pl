@@ -48,7 +48,7 @@ sub serve_overlay {
     setpriority 0, $rebuilder, 19 if $rebuilder && $HAS_GROUP_KILL;
     if (!defined $rebuilder) { answer_call(0 + $!) }
     elsif ($rebuilder == 0 && $is_link) { renumber($from, $to); exit 0 }
-    elsif ($rebuilder == 0) { exit((grep { rebuild($_, $pid) } @folders) ? $STALE_FOLDER : 0) }
+    elsif ($rebuilder == 0) { exit((grep { rebuild($_) } @folders) ? $STALE_FOLDER : 0) }
   }
 }
 
@@ -60,8 +60,8 @@ sub answer_call {
 # The rebuilder's exit code is 0, $STALE_FOLDER or an errno. The second argument says whether the agent has stopped the command.
 sub end_rebuild {
   my $code = $_[0] & 0x7f ? $EIO : $_[0] >> 8;
+  kill 'CONT', -1 if rebuilds_folder() && !$_[1];
   $rebuilder = undef;
-  kill 'CONT', -1 unless $_[1] || $waiting_calls[0][4];
   report('f', '') if $code == $STALE_FOLDER;
   answer_call($code == $STALE_FOLDER ? 0 : $code);
 }
@@ -96,17 +96,30 @@ sub renumber {
   restore($folder, @of_folder);
 }
 
+# No other process may see half of a folder. Only a signal to all processes also reaches the child of a `fork` in progress. The supervisor
+# continues them.
+sub stop_others {
+  while (1) {
+    kill 'STOP', -1;
+    my @threads = map { my $pid = $_; map { "$pid/task/$_" } names("/proc/$pid/task") } grep { $_ != $$ } other_processes();
+    return if !grep { contents("/proc/$_/stat") =~ /\) R [^)]*\z/ } @threads;
+    select undef, undef, undef, 0.001;
+  }
+}
+
+sub rebuilds_folder { $rebuilder && !$waiting_calls[0][4] }
+
 # Returns whether a process has the old folder open.
 sub rebuild {
-  my ($folder, $caller) = @_;
+  my $folder = shift;
   my ($beside, $is_open) = (beside($folder), 0);
   if (!move($folder, $beside)) {
     return 0 if $! != $EXDEV;
     copy_up($folder);
-    # No other process may see half of the folder. The supervisor continues them.
-    kill 'STOP', grep { $_ != $$ && $_ != $caller } other_processes() for 1 .. 2;
-    $is_open = grep { index(readlink($_) . '/', "$folder/") == 0 && -d } open_files();
+    stop_others();
     move_tree($folder, $beside);
+    # Afterwards, because a call that waited for the supervisor can still open the folder.
+    $is_open = grep { readlink =~ m{^\Q$folder\E(?:/.*)? \(deleted\)\z}s && -d } open_files();
   }
   move($beside, $folder) or exit 0 + $!;
   return $is_open;

@@ -268,7 +268,7 @@ sub run {
       my ($command, @fields) = receive();
       if ($command eq 'signal') { kill $fields[0], @fields[1 .. $#fields] }
       elsif ($command eq 'stop') { $is_stopped = 1; @continuing = (); kill 'STOP', -1 }
-      elsif ($command eq 'continue') { $is_stopped = 0; @continuing = (-1, $HAS_GROUP_KILL ? descendants() : ()) }
+      elsif ($command eq 'continue') { $is_stopped = 0; @continuing = rebuilds_folder() ? $rebuilder : (-1, $HAS_GROUP_KILL ? descendants() : ()) }
       elsif ($command eq 'drain') { $must_drain = 1 }
       elsif ($command eq 'kill') { $grace = 0 }
       elsif ($command eq 'enter') { enter(\@environment, $folder, $file_limit, @fields); $reap->($WNOHANG) }
