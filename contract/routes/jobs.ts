@@ -380,7 +380,9 @@ export const JOB_ROUTES = {
     summary: 'List the accepted shards whose output the store has lost',
     roles: VIEWERS,
     params: ByJob,
+    query: z.object({ verify: z.literal('all').optional() }),
     response: z.object({ shards: z.array(z.number()) }),
+    description: 'A damaged output counts as lost. Outputs above 4 MiB are checked only for their size, unless `verify` is `all`.',
   },
   'GET /api/archives/:id': {
     id: 'getArchive',

@@ -32,6 +32,7 @@ export class ResultsArchive {
     const mtime = new Date(job.finishedAt ?? 0);
     this.#folder = new ResultsFolder(job, {
       objects: source.objects,
+      verifiesFirst: true,
       // An empty write fails if the reader has left.
       reports: (range) => write(new Uint8Array()).then(() => source.jobs.shardReports(job.id, range, null)),
       add: ({ path, size, executable }, contents) =>

@@ -21,7 +21,7 @@ import { jsonArray } from '#runtime/json-array.ts';
 import { parseRange } from '#runtime/objects/byte-range.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { whenClosed } from '../http/requests.ts';
+import { untilClosed, whenClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 const MAX_PARALLEL_READS = 16;
@@ -43,12 +43,14 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
 
   serve('GET /api/jobs/:id/outputs', ({ params: { id }, scope }) => jobs.outputs(id, scope));
 
-  serve('GET /api/jobs/:id/lost-outputs', async ({ params: { id }, scope }) => {
+  serve('GET /api/jobs/:id/lost-outputs', async ({ params: { id }, query: { verify }, scope, reply }) => {
+    const closed = untilClosed(reply);
     const stored = (await jobs.outputs(id, scope)).filter(({ ref }) => ref.size > INLINE_LIMIT);
-    const found = await mapBounded(stored, MAX_PARALLEL_READS, async ({ ref }) =>
-      // An archive also leaves out a small output that is damaged. A large one breaks the download, and is then quarantined.
-      ref.size > MAX_BUFFERED_BYTES ? (await objects.head(ref.sha256))?.size === ref.size : objects.verify(ref.sha256),
-    );
+    const found = await mapBounded(stored, MAX_PARALLEL_READS, async ({ ref }) => {
+      closed.throwIfAborted();
+      if (verify === 'all' || ref.size <= MAX_BUFFERED_BYTES) return objects.verify(ref.sha256);
+      return (await objects.head(ref.sha256))?.size === ref.size;
+    });
     return { shards: stored.flatMap(({ index }, n) => (found[n] ? [] : index)) };
   });
 

@@ -1,5 +1,5 @@
 import { createHash, randomBytes, randomUUID } from 'node:crypto';
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { CreateBucketCommand } from '@aws-sdk/client-s3';
@@ -369,11 +369,14 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     expect((await downloadResults(page)).files).toMatchObject({ 'shard-000000': '9\n', 'shard-000001': '144\n' });
   });
 
-  it('download the other outputs if one is lost, and name it', async () => {
-    const id = await submit({ run: ['seq', '{shard}', '9000'], shards: { count: 3 } });
+  it.each([
+    ['lost', '9000', (file: string) => rm(file)],
+    ['large and damaged', '700000', (file: string, size: number) => writeFile(file, randomBytes(size))],
+  ])('download the other outputs if one is %s, and name it', async (_, last, spoil) => {
+    const id = await submit({ run: ['seq', '{shard}', last], shards: { count: 3 } });
     await followJob(grid.client, id);
     const [, { ref }] = await grid.client.outputs(id);
-    await rm(objectFile(path.join(grid.folder, 'data/objects'), ref.sha256));
+    await spoil(objectFile(path.join(grid.folder, 'data/objects'), ref.sha256), ref.size);
     const page = await go(`/jobs/${id}`);
     const { files } = await downloadResults(page);
     expect(Object.keys(files).sort()).toEqual(['partial.json', 'shard-000000', 'shard-000002', 'shards.json']);
@@ -382,23 +385,12 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await checkView(page, 'lost-output');
   });
 
-  it('do not complete the download of a damaged output, or accept an upload with other bytes', async () => {
+  it('refuse an altered download link, and an upload with other bytes', async () => {
     const id = await submit({ run: ['head', '-c', '6000000', '/dev/urandom'] });
     const archiveUrl = async (): Promise<string> => grid.url + ((await grid.client.get(`/api/jobs/${id}/archive`)) as { url: string }).url;
     await followJob(grid.client, id);
     expect((await (await fetch(await archiveUrl())).bytes()).length).toBeGreaterThan(6_000_000);
     expect((await fetch((await archiveUrl()).replace('?e=', '?e=9'))).status).toBe(403);
-    const [{ ref }] = await grid.client.outputs(id);
-    const stored = (await readdir(grid.folder, { recursive: true })).filter(
-      (file) => file.includes('objects') && file.endsWith(ref.sha256.slice(8)),
-    );
-    expect(stored).not.toEqual([]);
-    for (const format of ['tar.gz', 'zip']) {
-      for (const file of stored) await writeFile(path.join(grid.folder, file), randomBytes(ref.size));
-      await expect(fetch(`${await archiveUrl()}&format=${format}`).then((response) => response.bytes())).rejects.toThrow(
-        /terminated|fetch failed/,
-      );
-    }
 
     const upload = `${grid.url}/api/objects/${createHash('sha256').update('abc').digest('hex')}?size=3`;
     const put = async (body: string): Promise<number> =>

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream';
+import { finished } from 'node:stream/promises';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
@@ -13,6 +14,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import { MAX_BUFFERED_BYTES } from '#runtime/objects/verified-reads.ts';
 
 const PARALLEL_READS = 8;
 /** The paths of all declared outputs are in memory at once. */
@@ -25,6 +27,8 @@ type Accepted = ShardReport & { readonly output: ObjectRef };
 interface FolderIo {
   /** Must verify what it reads (`withVerifiedReads`). */
   readonly objects: Pick<Objects, 'open'>;
+  /** For a destination that cannot take bytes back: a large output is read twice, so that its damage is found before it is added. */
+  readonly verifiesFirst?: boolean;
   reports(range: { readonly from: number; readonly to: number }): Promise<readonly ShardReport[]>;
   /**
    * Takes one file at a time, and reads its contents to the end. The generator throws at its end if the contents are not the accepted
@@ -61,9 +65,8 @@ export class ResultsFolder {
     const list = async (report: Accepted): Promise<void> => {
       const { shard, outputPatterns } = report;
       if (outputPatterns === undefined) return void stdouts.push(this.#stdoutOf(shard));
-      const output = await this.#openAccepted(report);
-      if (output === null) return;
-      const files = await this.#readFiles(report, output, (listed) => listed);
+      const files = await this.#unlessLost(report, async () => this.#readFiles(report, await this.#open(report), (listed) => listed));
+      if (files === null) return;
       if (files.length === 0) this.emptyShards += 1;
       if (declared.length + files.length > maxFiles)
         throw new GridError('BAD_REQUEST', `${destination} holds at most ${maxFiles} output files`, {
@@ -182,14 +185,28 @@ export class ResultsFolder {
       });
     } catch (cause) {
       if (!(cause instanceof FileSetError)) throw cause;
+      // Damage in the store also makes a file set invalid, and is then the error to report.
+      await this.#verifyLarge(report);
       throw new GridError('BAD_BUNDLE', `the outputs of shard ${report.shard} were refused: ${cause.message}`, { cause });
     }
   }
 
+  #openAccepted(report: Accepted): Promise<Readable | null> {
+    return this.#unlessLost(report, async () => {
+      if (this.#io.verifiesFirst === true) await this.#verifyLarge(report);
+      return this.#open(report);
+    });
+  }
+
+  /** The store verifies a small object when it is opened, and a large one only at its end. @throws GridError OBJECT_MISSING */
+  async #verifyLarge(report: Accepted): Promise<void> {
+    if (report.output.size > MAX_BUFFERED_BYTES) await finished((await this.#open(report)).resume());
+  }
+
   /** Null if the output is lost. One that `plan` has missed stays out, because its paths may collide with others. */
-  async #openAccepted(report: Accepted): Promise<Readable | null> {
+  async #unlessLost<T>(report: Accepted, read: () => Promise<T>): Promise<T | null> {
     try {
-      if (!this.lost.has(report.shard)) return await this.#open(report);
+      if (!this.lost.has(report.shard)) return await read();
     } catch (error) {
       if (!(error instanceof GridError) || error.code !== 'OBJECT_MISSING') throw error;
       this.lost.add(report.shard);

@@ -85,7 +85,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     /** One page of the output files' names, starting at the shard `from`. Version 0.4.0 answers NOT_FOUND. */
     outputFiles: (id: string, from: number, limit?: number) =>
       call('GET /api/jobs/:id/output-files', { params: { id }, query: { from, limit } }),
-    lostOutputs: (id: string) => call('GET /api/jobs/:id/lost-outputs', { params: { id } }),
+    lostOutputs: (id: string, query: { verify?: 'all' } = {}) => call('GET /api/jobs/:id/lost-outputs', { params: { id }, query }),
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number, more?: { saved: boolean }) =>
       call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit, ...more } }),

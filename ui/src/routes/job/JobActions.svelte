@@ -10,7 +10,7 @@
   import { erasureHref, jobHref } from '../../app/links.ts';
   import { isStopped } from '../../charts/cell-kinds.ts';
   import { acceptedOf } from '../../charts/job-segments.ts';
-  import { GridProblem } from '../../live/problem.ts';
+  import { GridProblem, isTransient } from '../../live/problem.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import type { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
@@ -91,7 +91,11 @@
   async function download(format: 'tar.gz' | 'zip'): Promise<void> {
     const { url } = await http.archiveLink(summary.id, format);
     Object.assign(document.createElement('a'), { href: url, download: '' }).click();
-    const { shards } = await http.lostOutputs(summary.id);
+    const { shards } = await http.lostOutputs(summary.id, { verify: 'all' }).catch((error: unknown) => {
+      // A proxy may end the check of a large job. The download continues, and its partial.json names the lost outputs.
+      if (error instanceof GridProblem && isTransient(error.problem)) return { shards: [] };
+      throw error;
+    });
     if (shards.length > 0) throw new GridProblem({ code: 'OBJECT_MISSING', message: `${lostOutputsText(shards)}. The download has the others`, fix: lostOutputFix(summary.id) });
   }
 
