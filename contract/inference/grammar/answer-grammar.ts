@@ -59,6 +59,23 @@ export function answerGrammar(shape: AnswerShape): string | undefined {
   }
 }
 
+/**
+ * Returns a function that tells whether a strict schema cannot be enforced. Its calls share the work budget of one request. Beyond that
+ * budget it blames no single schema, and `answerGrammar` refuses them together.
+ */
+export function strictSchemaCheck(): (schema: unknown) => boolean {
+  const gbnf = new Gbnf();
+  return (schema) => {
+    try {
+      if (gbnf.effort.left >= 0) new SchemaWriter(gbnf, schema, true).write();
+      return false;
+    } catch (error) {
+      if (!(error instanceof UnsupportedSchema)) throw error;
+      return gbnf.effort.left >= 0;
+    }
+  };
+}
+
 /** @param isLoose if true, a schema that is not strict only requires JSON */
 function grammarOf(
   { schema, isStrict = false, toolUse, toolSchemas, onAmbiguous, onInvalidTool, onNotes }: AnswerShape,

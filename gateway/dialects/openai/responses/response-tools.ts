@@ -1,12 +1,13 @@
 import { z } from 'zod';
 
-import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
+import { MAX_TOOL_NAME, ToolSpec } from '#contract/inference/generation.ts';
+import { strictSchemaCheck } from '#contract/inference/grammar/answer-grammar.ts';
 import { Text, JsonSchema, optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 
 import { InputGrammar } from '../custom-tools.ts';
-import { Mode, SkippedTool } from '../schema-tools.ts';
-import { type ChatRequest, parseChatRequest } from '../schema.ts';
+import { Mode, type OfferedTool, SkippedTool, Tool as ChatTool, toolsOf } from '../schema-tools.ts';
+import type { ChatRequest } from '../schema.ts';
 import { qualified } from './tool-namespaces.ts';
 
 /** The tools of a Responses request, and their translation into those of a chat request. */
@@ -87,12 +88,19 @@ export function chatToolsOf(
   return { own, added: [...others.values()] };
 }
 
-/** Each check compiles a grammar, so only this many tools are checked one by one. */
-const MAX_CHECKED_TOOLS = 1_000;
+/** The tool as the model gets it. Null if a chat would refuse its fields, and empty for a built-in tool. */
+function offeredAs({ tool }: PlacedTool): OfferedTool[] | null {
+  const parsed = ChatTool.safeParse(tool);
+  if (!parsed.success) return null;
+  const { tools } = toolsOf({ tools: [parsed.data] }, []);
+  const fits = ({ name, description, parameters }: OfferedTool): boolean =>
+    ToolSpec.safeParse({ name, description: description ?? undefined, parameters: ifPossible(() => JSON.stringify(parameters)) }).success;
+  return tools.every(fits) ? tools : null;
+}
 
-function isUsable({ tool }: PlacedTool): boolean {
-  const body = { model: 'm', messages: [{ role: 'user', content: '' }], tools: [tool] };
-  return ifPossible(() => parseChatRequest(body, () => 0)) !== undefined;
+function validOf(tools: readonly PlacedTool[]): PlacedTool[] {
+  const isUnenforceable = strictSchemaCheck();
+  return tools.filter((tool) => offeredAs(tool)?.every(({ parameters, isStrict }) => !isStrict || !isUnenforceable(parameters)));
 }
 
 /**
@@ -104,8 +112,8 @@ export function withUsableTools(
   added: readonly PlacedTool[],
   parse: (tools: readonly PlacedTool[]) => ChatRequest,
 ): { chat: ChatRequest; tools: readonly PlacedTool[] } {
-  for (const choose of added.length === 0 ? [] : [() => added, () => added.slice(-MAX_CHECKED_TOOLS).filter(isUsable)]) {
-    const tools = [...own, ...choose()];
+  const tools = [...own, ...validOf(added)];
+  if (tools.length > own.length) {
     try {
       return { chat: parse(tools), tools };
     } catch (error) {

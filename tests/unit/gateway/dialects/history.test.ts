@@ -208,6 +208,14 @@ describe('the items of Codex', () => {
       { ...RESPONSES.tool('strict', '', { type: 'object', properties: { a: { $ref: '#/$defs/missing' } } }), strict: true },
     ];
     expect(offered(...invalid, RESPONSES.tool('good', '', {}))).toEqual([['own', 'good'], ['input[].tools']]);
+    const many = Array.from({ length: 1_500 }, (_, at) => `t${at}`);
+    const valid = many.map((name) => RESPONSES.tool(name, '', {}));
+    expect(offered(...valid, ...invalid)).toEqual([['own', ...many], ['input[].tools']]);
+    const misnamed = many.map((name) => RESPONSES.tool(`${name}?`, '', {}));
+    expect(offered(RESPONSES.tool('good', '', {}), ...misnamed)).toEqual([['own', 'good'], ['input[].tools']]);
+    const properties = Object.fromEntries(many.map((name) => [name, { type: 'string' }]));
+    const complex = many.slice(0, 30).map((name) => ({ ...RESPONSES.tool(name, '', { type: 'object', properties }), strict: true }));
+    expect(offered(...complex)).toEqual([['own'], ['input[].tools']]);
     const large = Array.from({ length: 7 }, (_, at) => RESPONSES.tool(`t${at}`, 'a'.repeat(1_000_000), {}));
     expect(offered(...large)).toEqual([['own'], ['input[].tools']]);
   });
