@@ -46,11 +46,12 @@ export async function followUpstream(
   function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
     log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
     const used = { ...traits, contextSize: traits.contextSize ?? contextSize, sequences: sequences ?? traits.sequences };
+    const engine = upstream({ host, url, key, model: id, traits, stopped: stopped.signal, onTemplate: () => offers.confirmTools(engine) });
     return {
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
       ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
-      engine: upstream({ host, url, key, model: id, traits, stopped: stopped.signal }),
+      engine,
     };
   }
 
@@ -59,7 +60,10 @@ export async function followUpstream(
     unreached = 0;
     if (JSON.stringify(cards) === listed) return;
     const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
-    models = described.map((model) => (isComplete ? model : (models.find(({ id }) => id === model.id) ?? model)));
+    models = described.map((model) => {
+      const before = models.find(({ id }) => id === model.id) ?? model;
+      return isComplete && (stopped.signal.aborted || !differsByLoad(before, model)) ? model : before;
+    });
     queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
     listed = queries === 0 ? JSON.stringify(cards) : '';
     // Only a withdrawal makes the grid load a changed model anew.
@@ -111,6 +115,11 @@ function newStop(): AbortController {
   const stop = new AbortController();
   setMaxListeners(0, stop.signal);
   return stop;
+}
+
+/** llama-server's router lists a context only while the model is loaded. A new offer would end the request that has loaded it. */
+function differsByLoad(before: ListedModel, now: ListedModel): boolean {
+  return before.isRouted === true && now.isRouted === true && (before.contextSize === undefined) !== (now.contextSize === undefined);
 }
 
 function hasValidName({ name }: OfferedUpstream): boolean {

@@ -207,9 +207,11 @@ export class ModelCatalog {
     for (const entry of this.#pools.values()) this.#removeIfGone(entry);
   }
 
-  /** A model whose traits have changed is withdrawn and offered anew. */
+  /** A model whose traits have changed is withdrawn and offered anew. Not for `takesTools`, which a running request observes. */
   #changeOffer(before: Offer, offer: Offer): void {
-    const isIn = ({ models }: Offer, model: OfferedModel): boolean => models.some((other) => isDeepStrictEqual(other, model));
+    const isSame = (a: OfferedModel, b: OfferedModel): boolean =>
+      a.name === b.name && isDeepStrictEqual({ ...a, takesTools: true }, { ...b, takesTools: true });
+    const isIn = ({ models }: Offer, model: OfferedModel): boolean => models.some((other) => isSame(other, model));
     const gone = before.models.filter((model) => !isIn(offer, model));
     this.#offers.set(offer.device, { ...offer, models: offer.models.filter((model) => isIn(before, model)) });
     for (const entry of this.#pools.values()) {
@@ -305,6 +307,7 @@ export class ModelCatalog {
         layers: _layers,
         largeBatches: _batches,
         takesPrefill: _takesPrefill,
+        takesTools: _takesTools,
         takesTokenTypes: _takesTokenTypes,
         showsControlTokens: _showsControlTokens,
         showsEnclosingTokens: _showsEnclosingTokens,

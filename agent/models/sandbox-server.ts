@@ -141,11 +141,12 @@ export class SandboxServer {
   }
 
   #engineOf(root: HttpClient, http: HttpClient, model: string | undefined, traits: UpstreamTraits): StartEngine {
-    const { host, release } = this.#args;
+    const { host, release, offers } = this.#args;
+    const onTemplate = (): void => offers?.confirmTools(engine);
     const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
     const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {
-        const requests = upstreamRequests({ host, ping, http, root, model, onStall: (reason) => this.#lose(reason) }, traits);
+        const requests = upstreamRequests({ host, ping, http, root, model, onStall: (reason) => this.#lose(reason), onTemplate }, traits);
         this.#onExit = (reason) => {
           requests.cancelProbe();
           onExit(reason);
@@ -162,7 +163,8 @@ export class SandboxServer {
           },
         };
       });
-    return (events) => ({ ...start(events), isJob: true });
+    const engine: StartEngine = (events) => ({ ...start(events), isJob: true });
+    return engine;
   }
 }
 

@@ -1,3 +1,4 @@
+import type { StartEngine } from '#agent/inference/engine.ts';
 import { hasTokenizer } from '#agent/inference/upstream/upstream-request.ts';
 import type { UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
@@ -14,6 +15,8 @@ export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUps
   const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
   const known: Record<ServerAbility, boolean> = {
     takesPrefill: traits.kind !== 'other',
+    // Ollama refuses tools that its template would drop.
+    takesTools: traits.template !== undefined || traits.kind === 'ollama',
     takesTokenTypes: traits.mayLoseTokenTypes !== true,
     showsControlTokens: traits.kind === 'llama-server',
     showsEnclosingTokens: hasTokenizer(traits.kind),
@@ -31,6 +34,7 @@ export class UpstreamOffers {
   /** Outlives the replicas of the servers that the grid starts. */
   readonly crashes: CrashRecords = new Map();
   readonly #byServer = new Map<string | object, readonly OfferedUpstream[]>();
+  readonly #takingTools = new WeakSet<StartEngine>();
 
   get all(): OfferedUpstream[] {
     // A long list of an upstream must not hide a server that the grid has started.
@@ -44,8 +48,19 @@ export class UpstreamOffers {
   set(server: string | object, offers: readonly OfferedUpstream[]): void {
     if (offers.length === 0) this.#byServer.delete(server);
     else this.#byServer.set(server, offers);
-    this.reports = this.all.map(({ file, takesImages, engine: _engine, ...offer }) => ({
+    this.#report();
+  }
+
+  /** Probes have shown how the model of this engine gets tools. */
+  confirmTools(engine: StartEngine): void {
+    this.#takingTools.add(engine);
+    this.#report();
+  }
+
+  #report(): void {
+    this.reports = this.all.map(({ file, takesImages, engine, ...offer }) => ({
       ...offer,
+      ...(this.#takingTools.has(engine) && { takesTools: true as const }),
       sha256: file.sha256,
       images: takesImages,
     }));

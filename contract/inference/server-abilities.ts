@@ -2,6 +2,8 @@
 export const SERVER_ABILITIES = [
   // It continues a last message of the assistant.
   'takesPrefill',
+  // Its model sees the tools of a request, through the template or in the messages.
+  'takesTools',
   // It gives the two texts of a reranker's pair different token types.
   'takesTokenTypes',
   // It shows which names are control tokens.

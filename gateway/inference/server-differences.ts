@@ -6,6 +6,10 @@ import { possibleControlNames, quotedText, usualControlNames } from '#contract/i
 
 import { mayCallTools } from './request/chat-request.ts';
 
+function needsTools(request: GenerationRequest): boolean {
+  return mayCallTools(request) || (request.messages ?? []).some(({ role }) => role === 'tool');
+}
+
 /** How a server's reply may differ from the built-in engine's, as entries of `x-corpgrid-ignored` and `x-corpgrid-schema`. */
 export function serverDifferences(found: FoundModel, requests: readonly GenerationRequest[]): { ignored: string[]; schemaNotes: string[] } {
   const entryIf = (entry: string, applies: (request: GenerationRequest) => boolean | undefined): string[] =>
@@ -14,6 +18,7 @@ export function serverDifferences(found: FoundModel, requests: readonly Generati
   return {
     ignored: [
       ...entryIf('unverified=prefill', ({ messages }) => found.takesPrefill !== true && messages?.at(-1)?.role === 'assistant'),
+      ...entryIf('unverified=tools', (request) => found.takesTools !== true && needsTools(request)),
       ...entryIf('unverified=control_tokens', (request) => doubtfulNames(quotedText(request)).length > 0),
     ],
     // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.

@@ -29,8 +29,14 @@ export type TemplateSource = (request: GenerationRequest, signal: AbortSignal) =
 /**
  * A server accepts tools even if its template drops them; only Ollama refuses them. If the template is hidden, the lengths of three prompts
  * show whether it does, before the first request that needs tools. They are not streamed, because some servers count no tokens of a stream.
+ *
+ * @param onObserved not called if the lengths show nothing. The tools are then sent as usual, and the gateway reports them as unverified
  */
-export function templateSource({ http, model }: UpstreamModel, { kind, template }: UpstreamTraits): TemplateSource {
+export function templateSource(
+  { http, model }: UpstreamModel,
+  { kind, template }: UpstreamTraits,
+  onObserved?: (template: KnownTemplate) => void,
+): TemplateSource {
   let known: KnownTemplate | undefined = template ?? (kind === 'ollama' ? USUAL : undefined);
   return async ({ messages = [], toolUse }, signal) => {
     if (known !== undefined || (toolUse === undefined && messages.every(({ role }) => role !== 'tool'))) return known ?? USUAL;
@@ -40,9 +46,11 @@ export function templateSource({ http, model }: UpstreamModel, { kind, template 
     }
     try {
       const plain = await lengthOf('Hi');
-      const isDropped = plain > 0 && (await lengthOf('Hi', TOOLS)) === plain;
+      const withTools = plain > 0 ? await lengthOf('Hi', TOOLS) : 0;
       // Some servers report a constant.
-      known = isDropped && (await lengthOf(`Hi. ${TEXT}`)) > plain ? WITHOUT_TOOLS : USUAL;
+      const isDropped = plain > 0 && withTools === plain && (await lengthOf(`Hi. ${TEXT}`)) > plain;
+      known = isDropped ? WITHOUT_TOOLS : (known ?? USUAL);
+      if (isDropped || withTools > plain) onObserved?.(known);
     } catch (error) {
       // After any other failure, the request itself gets the server's answer.
       if (signal.aborted || !(error instanceof ServedError) || error.code === 'BUSY' || (error.status ?? 0) > 501) throw error;

@@ -10,12 +10,13 @@ import type { Completion, CompletionEnd, ServedBackend } from '../http-engine/se
 import { computeByHttp, type ServedTask, type TaskCall } from '../http-engine/served-tasks.ts';
 import { StallWatch } from '../http-engine/stall-watch.ts';
 import { createTokenBatcher } from '../token-batcher.ts';
-import { templateSource, type TemplateSource } from './hidden-template.ts';
+import { type KnownTemplate, templateSource, type TemplateSource } from './hidden-template.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { SharedContext } from './shared-context.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { inAcceptedForm } from './upstream-conversation.ts';
 import { UpstreamInfill } from './upstream-infill.ts';
+import { routedTraits } from './upstream-kind.ts';
 import { hasTokenizer, isLikeVllm } from './upstream-request.ts';
 import { shielded } from './upstream-shield.ts';
 import { tokenizeByUpstream, tokenReader, withinContext } from './upstream-tokens.ts';
@@ -29,6 +30,8 @@ interface Server extends PingedServer, Pick<UpstreamModel, 'model'> {
   readonly root: HttpClient;
   /** The server has requests and produces nothing. */
   readonly onStall: (reason: string) => void;
+  /** Probes have shown whether the hidden template renders tools. */
+  readonly onTemplate?: ((template: KnownTemplate) => void) | undefined;
 }
 
 /** Call `cancelProbe` when the engine ends. */
@@ -37,7 +40,7 @@ export function upstreamRequests(
   traits: UpstreamTraits,
 ): Omit<ServedBackend, 'open' | 'close'> & Pick<StallWatch, 'cancelProbe'> {
   const watch = new StallWatch(server.host, server.onStall);
-  const templateFor = templateSource(server, traits);
+  const templateFor = templateSource(server, traits, server.onTemplate);
   return {
     pid: undefined,
     complete: completer(server, traits, watch, templateFor),
@@ -99,21 +102,23 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
   };
 }
 
-function computer(
-  server: Server,
-  { kind, modelKind, isCausal, contextSize, inputLimit }: UpstreamTraits,
-  watch: StallWatch,
-  templateFor: TemplateSource,
-): ServedBackend['compute'] {
+function computer(server: Server, listed: UpstreamTraits, watch: StallWatch, templateFor: TemplateSource): ServedBackend['compute'] {
   const { host, http, model } = server;
+  const { kind } = listed;
   const root = { host, http: server.root, model, kind };
-  const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
-  const tokenizerFor = ({ signal }: ServedTask): TaskCall['tokenizer'] =>
-    hasTokenizer(kind)
-      ? { read: tokenReader(root, signal), contextSize: inputLimit ?? contextSize, truncates: isLikeVllm(kind) }
+  const traitsFor = routedTraits(server.root, model ?? '', listed);
+
+  async function send(work: ServedTask): Promise<number> {
+    const { modelKind, isCausal, contextSize, inputLimit } = await traitsFor(work.signal);
+    // The coordinator does not know the kind behind a router, or if this request has started the server.
+    if (modelKind === 'rerank' && work.task.kind === 'embedding')
+      throw new ServedError('PROMPT', 'its kind is rerank; send the request to /v1/rerank');
+    const scoreOf = (output: number): number => (kind === 'llama-server' && isCausal !== true ? relevanceOf(output, '') : output);
+    const tokenizer: TaskCall['tokenizer'] = hasTokenizer(kind)
+      ? { read: tokenReader(root, work.signal), contextSize: inputLimit ?? contextSize, truncates: isLikeVllm(kind) }
       : undefined;
-  const send = (work: ServedTask): Promise<number> =>
-    computeByHttp(http, { model, prefix: '', scoreOf, tokenizer: tokenizerFor(work) }, work);
+    return computeByHttp(http, { model, prefix: '', scoreOf, tokenizer }, work);
+  }
 
   async function tokenize(work: ServedTask): Promise<number> {
     const { task } = work;
@@ -128,8 +133,6 @@ function computer(
     // A hung server may still tokenize.
     if (isVocabularyTask(work.task)) return tolerateSilence(server, work, tokenize);
     const isRanking = work.task.kind === 'rerank';
-    // The coordinator does not know the kind yet if this request has started the server.
-    if (modelKind === 'rerank' && !isRanking) throw new ServedError('PROMPT', 'its kind is rerank; send the request to /v1/rerank');
     const small: ModelTask = isRanking ? { kind: 'rerank', query: 'Hi', documents: ['Hi'] } : { kind: 'embedding', inputs: ['Hi'] };
     const values: ServedTask['values'] = (computed) => {
       watch.onOutput();

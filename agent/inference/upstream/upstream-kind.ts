@@ -1,13 +1,16 @@
 import { z } from 'zod';
 
+import { isRetryable } from '#contract/inference/generation-end.ts';
+
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { tokenize } from '../llama-server/llama-tokens.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
-/** Observes what the only model of a server is used for. A server that gives no clear sign has no kind. */
+/** Observes what a model of a server is used for. A server that gives no clear sign has no kind. */
 
 type Observed = Pick<UpstreamTraits, 'modelKind' | 'isCausal'>;
 
+const RoutedProps = z.object({ default_generation_settings: z.object({ n_ctx: z.int().positive() }) });
 const OpenApi = z.object({ paths: z.record(z.string(), z.unknown()) });
 
 /** llama-server answers an empty request with 501 if it has turned the route off, and otherwise with 400. */
@@ -25,6 +28,30 @@ export async function llamaServerKind(root: HttpClient, signal: AbortSignal): Pr
   // A generative model that also embeds has both kinds.
   const text = await outcomeOf('/v1/completions', { prompt: 'a', max_tokens: 1 });
   return text instanceof ServedError && text.code === 'UNSUPPORTED' ? { modelKind: 'embeddings' } : {};
+}
+
+/**
+ * llama-server's router loads each model that it is asked about, so a model is observed only when its first task needs it. The batch is
+ * left out: no list shows it, so an input above it is refused and not truncated.
+ */
+export function routedTraits(root: HttpClient, model: string, listed: UpstreamTraits): (signal: AbortSignal) => Promise<UpstreamTraits> {
+  let known = listed.isRouted === true ? undefined : listed;
+  return async (signal) => {
+    if (known !== undefined) return known;
+    const props = await root.get(`/props?model=${encodeURIComponent(model)}`, RoutedProps, signal).catch(() => null);
+    // The router's own refusals have status 400, and would pass for those of a reranker.
+    if (props === null) return listed;
+    let isComplete = true;
+    const post: HttpClient['post'] = (path, body, ...rest) =>
+      root.post(path, { model, ...(body as object) }, ...rest).catch((error: unknown) => {
+        isComplete &&= error instanceof ServedError && !isRetryable(error.code);
+        throw error;
+      });
+    const observed = await llamaServerKind({ ...root, post }, signal);
+    const traits = { ...listed, ...observed, contextSize: props.default_generation_settings.n_ctx };
+    if (isComplete) known = traits;
+    return traits;
+  };
 }
 
 /**

@@ -29,7 +29,8 @@ const Card = z.object({
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   /** The context size of each slot in llama-server. */
   meta: z.object({ n_ctx: Tokens, vocab_type: z.unknown().optional() }).optional().catch(undefined),
-  /** llama-server's router lists it. */
+  /** llama-server's router lists this field and the next. The content of `status` changes with each load, and is dropped. */
+  status: z.object({}).optional().catch(undefined),
   architecture: z
     .object({ input_modalities: z.array(z.string()) })
     .optional()
@@ -54,8 +55,9 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
   const props = await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
   const template = ModelChat.of(props?.chat_template ?? '', { controlNames: [], bos: '', eos: '', isSpaced: false })?.traits;
   const { efforts = [] } = template ?? {};
-  // A server with several models would load each one that is asked.
-  const observed = cards.length === 1 && (await llamaServerKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
+  const isRouted = cards[0]?.status !== undefined;
+  // A server with several models would load each one that is asked, and a router refuses requests that name none.
+  const observed = cards.length === 1 && !isRouted && (await llamaServerKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
   const contextOf = ({ meta }: Card): number | undefined => meta?.n_ctx ?? props?.default_generation_settings?.n_ctx;
   const whole = observed && observed.modelKind !== 'chat' ? cards.map(contextOf)[0] : undefined;
   const inputLimit = whole && (await withinBatch(root, whole, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
@@ -64,6 +66,7 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
     id: card.id,
     kind: 'llama-server',
     template,
+    ...(isRouted && { isRouted }),
     ...observed,
     ...(efforts.length > 0 && { efforts }),
     contextSize: contextOf(card),

@@ -20,6 +20,8 @@ export interface UpstreamTraits {
   readonly efforts?: readonly EffortLevel[] | undefined;
   readonly template?: ServerTemplate | undefined;
   readonly modelKind?: ServerModelKind | undefined;
+  /** The model is behind llama-server's router, which lists no kind, and a context only while the model is loaded. */
+  readonly isRouted?: true | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;
   /** llama-server gives both texts of a pair the same token type, which changes the scores of a BERT reranker. */

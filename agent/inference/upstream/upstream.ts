@@ -3,6 +3,7 @@ import type { Host } from '#runtime/actor/host.ts';
 
 import { createHttpClient } from '../http-engine/http-client.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
+import type { KnownTemplate } from './hidden-template.ts';
 import { upstreamRequests } from './upstream-backend.ts';
 import { ModelList } from './upstream-models.ts';
 import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
@@ -18,20 +19,32 @@ export interface UpstreamOptions {
   readonly traits?: UpstreamTraits;
   /** Aborted when the server has stopped, which ends a running engine. */
   readonly stopped?: AbortSignal;
+  /** Probes have shown whether the hidden template renders tools. */
+  readonly onTemplate?: (template: KnownTemplate) => void;
 }
 
 /** A model of an OpenAI-compatible server, such as vLLM, Ollama or another grid. It takes no memory of this machine. */
 export function upstream(options: UpstreamOptions): StartEngine {
-  return (events: EngineEvents) => serveEngine(options.host, events, (onExit) => createBackend(options, onExit));
+  let { traits = UNKNOWN_TRAITS } = options;
+  // The offer outlives a load, and so must the observation that it reports.
+  function onTemplate(template: KnownTemplate): void {
+    traits = { ...traits, template };
+    options.onTemplate?.(template);
+  }
+  return (events: EngineEvents) => serveEngine(options.host, events, (onExit) => createBackend({ ...options, onTemplate }, traits, onExit));
 }
 
 function createBackend(
-  { host, url, key, model, traits = UNKNOWN_TRAITS, stopped }: UpstreamOptions,
+  { host, url, key, model, stopped, onTemplate }: UpstreamOptions,
+  traits: UpstreamTraits,
   onExit: (reason: string) => void,
 ): ServedBackend {
   const http = createHttpClient(url, key);
   const ping = (signal: AbortSignal) => http.get('/models', ModelList, signal);
-  const requests = upstreamRequests({ host, ping, http, root: createHttpClient(rootOf(url), key), model, onStall: onExit }, traits);
+  const requests = upstreamRequests(
+    { host, ping, http, root: createHttpClient(rootOf(url), key), model, onStall: onExit, onTemplate },
+    traits,
+  );
   function end(reason: string): void {
     stopped?.removeEventListener('abort', onStopped);
     requests.cancelProbe();

@@ -23,6 +23,15 @@ describe.each(['llama-server', 'vllm', 'sglang', 'ollama', 'other'] as const)('a
     expect(serverDifferences(servedBy(kind), [request]).ignored).toEqual(isUnverified ? ['unverified=control_tokens'] : []);
   });
 
+  it('says whether the model may not see tools or their results', () => {
+    const offering = (choice: string): object => ({ messages: [], toolUse: { tools: [], choice } });
+    const requests = [offering('auto'), { messages: [{ role: 'tool', content: '' }] }, offering('none')] as GenerationRequest[];
+    const entriesOf = (found: FoundModel): string[][] => requests.map((request) => serverDifferences(found, [request]).ignored);
+    const expected = kind === 'ollama' ? [] : ['unverified=tools'];
+    expect(entriesOf(servedBy(kind))).toEqual([expected, expected, []]);
+    expect(entriesOf({ ...servedBy(kind), takesTools: true }).flat()).toEqual([]);
+  });
+
   it('says whether a list of tokens may lack those around a text', () => {
     const found = servedBy(kind);
     const expected = kind === 'ollama' || kind === 'other' ? ['unverified=enclosing_tokens'] : [];

@@ -32,6 +32,25 @@ it('waits for an upstream, follows its list, and keeps what a failed query canno
   expect(await after({ '/v1/models': restarted, '/props': json({ total_slots: 2 }) })).toEqual(['b 2']);
 });
 
+it('keeps the offer and the confirmed tools of a model that a router loads and unloads', async () => {
+  const listing = (meta?: object): Reply => json({ data: [{ id: 'a', owned_by: 'llamacpp', status: {}, meta }] });
+  const replies = { '/v1/models': listing() };
+  const { url } = await scriptedHttp(replies);
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
+  const [offer] = offers.all;
+  if (offer !== undefined) offers.confirmTools(offer.engine);
+  for (const meta of [{ n_ctx: 64, vocab_type: 1 }, undefined]) {
+    replies['/v1/models'] = listing(meta);
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    expect(offers.all[0]).toBe(offer);
+    expect(offers.reports).toMatchObject([{ takesTools: true }]);
+  }
+});
+
 it('ends the replicas of an upstream that has stopped, and offers its models anew when it is back', async () => {
   const listing = json({ data: [{ id: 'a', max_model_len: 64 }] });
   const replies = { '/v1/models': listing };

@@ -22,6 +22,8 @@ const SAMPLING = { maxTokens: 100, temperature: 0, topP: 1, seed: 1, stop: [] };
 const SHOWN = { showsSystem: true, showsLaterSystem: true, calls: undefined, reasoning: undefined };
 const WITH_TOOLS = { template: { ...SHOWN, showsTools: true, showsCalls: true, showsResults: true } };
 const GENERIC = { kind: 'llama-server', template: { ...SHOWN, showsTools: false, showsCalls: false, showsResults: false } } as const;
+const ROUTED = { kind: 'llama-server', isRouted: true } as const;
+const ROUTED_PROPS = { '/props?model=m': json({ default_generation_settings: { n_ctx: 4 } }) };
 const SCORE = JSON.stringify({ type: 'object', properties: { v: { type: 'number', maximum: 1 } } });
 
 const by =
@@ -53,8 +55,10 @@ async function serverOf(traits: Partial<UpstreamTraits>, replies: Record<string,
     batcher.flush();
     return { ...end, text };
   }
-  const run = (task: ModelTask) => compute({ ...rest, task, values() {} }).catch(({ code }: ServedError) => code);
-  return { ask, run, bodies: (path = CHAT) => calls.filter((each) => each.path === path).map(({ body }) => body as Body) };
+  const scores: number[] = [];
+  const run = (task: ModelTask) =>
+    compute({ ...rest, task, values: (values) => void scores.push(...(values.scores ?? [])) }).catch(({ code }: ServedError) => code);
+  return { ask, run, scores, bodies: (path = CHAT) => calls.filter((each) => each.path === path).map(({ body }) => body as Body) };
 }
 
 describe('a stop string', () => {
@@ -168,6 +172,14 @@ describe('the inputs of an encoder', () => {
     ]);
   });
 
+  it('are truncated to the context of a model behind a router', async () => {
+    const probe = by((body) => ('input' in body ? replies['/v1/embeddings'] : json({}, 400)));
+    const routed = { ...replies, ...ROUTED_PROPS, '/v1/rerank': json({}, 501), '/v1/embeddings': probe };
+    const { run, bodies } = await serverOf(ROUTED, routed);
+    await run({ kind: 'embedding', inputs: ['abc'], truncation: { side: 'end' } });
+    expect(bodies('/v1/embeddings').at(-1)).toMatchObject({ input: [[1, 97, 98, 2]] });
+  });
+
   it('are refused if a server ignores their limit', async () => {
     const other = await serverOf({}, replies);
     const embed = (maxTokens: number) => other.run({ kind: 'embedding', inputs: ['abc'], truncation: { side: 'end', maxTokens } });
@@ -177,6 +189,19 @@ describe('the inputs of an encoder', () => {
       run({ kind: 'rerank', query: 'a', documents: ['abc'], truncation: { side: 'end', maxDocumentTokens: limit } });
     expect([await rank(3), await rank(2)]).toEqual([0, 'UNSUPPORTED']);
   });
+});
+
+it('a causal reranker behind a router keeps its probabilities, and gives no embeddings', async () => {
+  const ranks = json({ results: [{ index: 0, relevance_score: 0.1 }] });
+  const { run, scores, bodies } = await serverOf(ROUTED, {
+    ...ROUTED_PROPS,
+    '/tokenize': json({ tokens: [7] }),
+    '/v1/rerank': by((body) => ('query' in body ? ranks : json({}, 400))),
+  });
+  await run({ kind: 'rerank', query: 'a', documents: ['b'] });
+  expect(scores).toEqual([0.1]);
+  expect(await run({ kind: 'embedding', inputs: ['a'] })).toBe('PROMPT');
+  expect(bodies('/tokenize')).toMatchObject([{ model: 'm' }]);
 });
 
 describe('the list of a llama-server', () => {
@@ -189,6 +214,12 @@ describe('the list of a llama-server', () => {
   it('has the images of each model of a router', async () => {
     const cards = [['text'], ['text', 'image']].map((modalities) => ({ architecture: { input_modalities: modalities } }));
     expect(await listed(cards)).toMatchObject([{ takesImages: false }, { takesImages: true }]);
+  });
+
+  it('does not take a router with one model for a reranker', async () => {
+    const nameless = json({ error: 'model name is missing from the request' }, 400);
+    const [model] = await listed([{ status: { value: 'unloaded' } }], { '/v1/rerank': nameless });
+    expect(model?.kind).toBeUndefined();
   });
 
   it('has no more context than an embedder reads in one batch', async () => {

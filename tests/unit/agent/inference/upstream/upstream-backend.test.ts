@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
 import { createHttpClient, type ServedError } from '#agent/inference/http-engine/http-client.ts';
 import type { Completion } from '#agent/inference/http-engine/served-engine.ts';
@@ -26,7 +26,8 @@ const by =
 async function serverOf(traits: Partial<UpstreamTraits>, replies: Record<string, Reply>) {
   const { url, calls } = await scriptedHttp(replies);
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
-  const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm' };
+  const onTemplate = vi.fn<() => void>();
+  const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, onTemplate, model: 'm' };
   const { complete, compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
   const rest = { take: async () => {}, onProgress() {}, onPrompt() {}, signal: new AbortController().signal };
   const ask = (request: Partial<GenerationRequest>): Promise<string> =>
@@ -44,7 +45,7 @@ async function serverOf(traits: Partial<UpstreamTraits>, replies: Record<string,
     await compute({ ...rest, task: { kind: 'rerank', query: 'a', documents: ['b'] }, values: (values) => void ({ scores } = values) });
     return scores?.[0];
   }
-  return { ask, score, bodies: (path: string) => calls.filter((call) => call.path === path).map(({ body }) => body as Body) };
+  return { ask, score, onTemplate, bodies: (path: string) => calls.filter((call) => call.path === path).map(({ body }) => body as Body) };
 }
 
 it('a limit that vLLM refuses as beyond the context is left out', async () => {
@@ -166,4 +167,19 @@ it.each([
   for (const fields of [{}, { toolUse }, { toolUse }]) expect(await ask({ messages: [...HI], ...fields })).toBe('stop');
   expect(JSON.stringify(bodies(CHAT).at(-1)?.['messages']).includes('weather')).toBe(isWritten);
   expect(bodies(CHAT)).toHaveLength(3 + probes);
+});
+
+it.each([
+  ['drops them', (body: Body) => JSON.stringify(body['messages']).length, 1],
+  ['shows them', (body: Body) => JSON.stringify(body).length, 1],
+  ['has a constant length', () => 9, 0],
+  ['has no known length', () => 0, 0],
+  ['has no length with tools', (body: Body) => ('tools' in body ? 0 : 9), 0],
+  ['refuses the probes', () => null, 0],
+])('tools count as verified only if the probes show what a hidden template does (it %s)', async (_title, lengthOf, times) => {
+  const usage = (length: number | null): Reply => (length === null ? json({}, 400) : json({ usage: { prompt_tokens: length } }));
+  const { ask, onTemplate } = await serverOf({}, { [CHAT]: by((body) => (body['stream'] ? DONE : usage(lengthOf(body)))) });
+  const toolUse = { tools: [{ name: 'weather', parameters: '{}' }], choice: 'auto' as const, parallel: true };
+  expect(await ask({ messages: [...HI], toolUse })).toBe('stop');
+  expect(onTemplate).toHaveBeenCalledTimes(times);
 });
