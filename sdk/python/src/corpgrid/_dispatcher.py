@@ -396,6 +396,7 @@ class Dispatcher:
             self._close_job(job)
         assert self._session is not None
         self._session.connection.close()
+        self._session.confirm(is_idle=True, is_last=True)
 
     def _receive(self, job: OpenJob) -> None:
         stored, refuses = job.stored, job.state is JobState.REFUSING
@@ -409,6 +410,10 @@ class Dispatcher:
         if answer["results"] and len(self._options.systems) > 1:
             for line in job.first_warnings():
                 self._console.note(f"warning: {printable(line)}")
+        if answer["results"] and self._session is not None:
+            arriving = sum(len(job.batches.get(result["shard"], ())) for result in answer["results"])
+            if self._session.confirm(arriving >= self.unfinished):
+                self._is_outdated = True
         self._deliver_all(job, answer["results"])
         job.missed.check()
         if job.starts.fatal is not None and not job.batches:

@@ -15,7 +15,7 @@ from ._bundles import upload_bundles
 from ._connection import Connection
 from ._console import notice
 from ._environment import describe
-from ._errors import StartError
+from ._errors import NotReproducibleWarning, StartError, warn
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
@@ -48,6 +48,8 @@ class Session:
         self._lock = threading.RLock()
         self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
+        self._has_unexamined_calls = False
+        self._late: set[str] = set()
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
@@ -103,22 +105,47 @@ class Session:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
 
         Files, arrays and large containers are examined if `is_thorough`, if that is cheap and no call is unfinished, and otherwise so
-        rarely that it takes 2 % of the time.
+        rarely that it takes 2 % of the time. If a call was submitted without that, a change that is found later causes a warning.
         """
         with self._lock:
-            start = time.monotonic()
-            is_due = start - self._examined_at > 50 * self._examining_seconds or (is_idle and self._examining_seconds < _CHEAP_SECONDS)
-            if not is_thorough and not is_due:
-                return not self._changes.seems_unchanged() and self._take_settings()[1]
-            _, has_edits = self._take_settings()
-            versions = _versions_of([*self.inputs.find(), *self._package_data])
-            changed = {file for file, _ in versions.items() ^ self._versions.items()}
-            # The outputs of running calls are no reason to replace their workers.
-            if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):
-                self._versions = versions
-            self._examined_at = time.monotonic()
-            self._examining_seconds = self._examined_at - start
-            return has_edits or has_changed_files
+            if is_thorough or self._is_due(is_idle):
+                return self._examine(is_idle)
+            has_edits = not self._changes.seems_unchanged() and self._take_settings()[1]
+            self._has_unexamined_calls = True
+            return has_edits
+
+    def confirm(self, is_idle: bool, is_last: bool = False) -> bool:
+        """Does a skipped examination before the program gets results and goes on to change its data. Returns as `refresh` does."""
+        if not self._has_unexamined_calls:
+            return False
+        with self._lock:
+            return (is_last or self._is_due(is_idle)) and self._examine(is_idle=False)
+
+    def _is_due(self, is_idle: bool) -> bool:
+        is_cheap = self._examining_seconds < _CHEAP_SECONDS
+        return time.monotonic() - self._examined_at > 50 * self._examining_seconds or (is_idle and is_cheap)
+
+    def _examine(self, is_idle: bool) -> bool:
+        start = time.monotonic()
+        _, has_edits = self._take_settings()
+        versions = _versions_of([*self.inputs.find(), *self._package_data])
+        changed = {file for file, _ in versions.items() ^ self._versions.items()}
+        edited = [str(file) for file in changed if file in self._versions and file not in self.outputs.written]
+        # The outputs of running calls are no reason to replace their workers.
+        if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):
+            self._versions = versions
+        self._examined_at = time.monotonic()
+        self._examining_seconds = self._examined_at - start
+        self._warn_of_late(sorted(edited))
+        self._has_unexamined_calls = False
+        return has_edits or has_changed_files
+
+    def _warn_of_late(self, changed: list[str]) -> None:
+        if self._has_unexamined_calls and (names := [name for name in changed if name not in self._late]):
+            self._late.update(names)
+            listed = ", ".join(names[:3]) + (f" and {len(names) - 3:,} more" if len(names) > 3 else "")
+            fix = "Pass the data as an argument, or submit with `map`, which always checks for changes"
+            warn(f"{listed} changed while calls were submitted, so some may have got the earlier contents. {fix}.", NotReproducibleWarning)
 
     def has_changed_imports(self, packed: Packed) -> bool:
         """Whether the value uses an object of the user's modules under a name of the script, and `settings` may lack a change of it."""
@@ -137,6 +164,7 @@ class Session:
 
     def _take_settings(self) -> tuple[Settings, bool]:
         settings, has_edits = self._changes.settings()
+        self._warn_of_late(self._changes.hidden)
         if settings != self._settings or self.settings.files:
             self.settings = self.packer.pack(settings, "the settings")
             self._settings = settings

@@ -12,7 +12,7 @@ import sys
 import threading
 import types
 import warnings
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,7 @@ from .._errors import NotReproducibleWarning, UnpicklableError, warn
 from .._pickling import pickle_whole
 from .._worker.messages import Change, Settings, portable_filter
 from .._worker.module_values import Key, is_dispatcher, is_user_class, namespace_of
+from .._worker.remarks import is_generator
 from . import process
 from .earlier import autoreloader, catch_up
 from .fingerprint import Fingerprint
@@ -44,6 +45,9 @@ class Changes:
         self._known: set[str] = set()
         self._warned: set[str] = set()
         self._pickles: dict[tuple[str, Key], tuple[Fingerprint, bytes | str]] = {}
+        self._examined: dict[tuple[str, Key], tuple[Fingerprint, list[object]]] = {}
+        self.hidden: list[str] = []
+        """The variables in which the last `settings` found a change that `seems_unchanged` cannot see."""
         self._environment: dict[str, str] = {}
         self._thread = threading.current_thread()
         self._context = decimal.getcontext()
@@ -57,8 +61,7 @@ class Changes:
         self._known = set(records)
 
     def seems_unchanged(self) -> bool:
-        items = list(itertools.chain.from_iterable(self._views))
-        return len(items) == len(self._items) and all(map(operator.is_, items, self._items)) and self._marks() == self._last_marks
+        return _are_identical(list(itertools.chain.from_iterable(self._views)), self._items) and self._marks() == self._last_marks
 
     def settings(self) -> tuple[Settings, bool]:
         """Also returns whether the program has loaded other code than the workers have. Warns of what cannot be sent."""
@@ -69,6 +72,7 @@ class Changes:
         for record in own:
             if not catch_up(record):
                 problems[f"the loaded version of {record.name}"] = "its file has been edited, so they may differ. Reload the module"
+        self.hidden = []
         changes = [change for record in own for change in self._changes_of(record, problems)]
         # A module that copied a variable before it was changed must do so on the workers too.
         first = [each.name for each in own if any(key[-1] in each.words and (module, key) not in each.saw for module, key, *_ in changes)]
@@ -102,6 +106,8 @@ class Changes:
         variables = dict(record.variables())
         for key, value in variables.items():
             now = Fingerprint(value)
+            if self._has_hidden_change(record.name, key, value, now):
+                self.hidden.append(".".join((record.name, *key)))
             if not record.is_changed(key, now) or (len(key) > 1 and not _is_as_imported(record, key[:1], variables)):
                 continue
             known = self._pickles.get((record.name, key))
@@ -117,16 +123,19 @@ class Changes:
             if key not in variables and (len(key) == 1 or _is_as_imported(record, key[:1], variables))
         )
 
+    def _has_hidden_change(self, module: str, key: Key, value: object, now: Fingerprint) -> bool:
+        items = [value, *itertools.chain.from_iterable(_views_of([value]))]
+        before, known = self._examined.get((module, key), (now, items))
+        self._examined[module, key] = now, items
+        # Calls that use a generator get a warning of their own.
+        return before.digest != now.digest and _are_identical(items, known) and not is_generator(value)
+
     def _watch(self, own: list[Imported]) -> None:
         """Keeps live views of the namespaces and of their small containers, whose items are then compared by identity."""
         self._names = [record.name for record in own]
         self._loggers = process.loggers()
         self._views: list[Iterable[object]] = [namespace_of(record.module).values() for record in own]
-        level = [value for record in own for _, value in record.variables()]
-        for _ in range(3):
-            views = [view for view in map(_view_of, {id(value): value for value in level}.values()) if view is not None]
-            self._views += views
-            level = list(itertools.chain.from_iterable(views))
+        self._views += _views_of([value for record in own for _, value in record.variables()])
         self._items = list(itertools.chain.from_iterable(self._views))
         self._last_marks = self._marks()
 
@@ -145,6 +154,17 @@ def _is_as_imported(record: Imported, key: Key, variables: Mapping[Key, object])
 def _lacking(variables: Iterable[str]) -> dict[str, str]:
     fix = 'pass it with Executor(env={{"{}": ...}}), or as a secret of the job'
     return {f"the environment variable {name}": fix.format(name) for name in variables}
+
+
+def _are_identical(some: list[object], others: list[object]) -> bool:
+    return len(some) == len(others) and all(map(operator.is_, some, others))
+
+
+def _views_of(level: list[object]) -> Iterator[Collection[object]]:
+    for _ in range(3):
+        views = [view for view in map(_view_of, {id(value): value for value in level}.values()) if view is not None]
+        yield from views
+        level = list(itertools.chain.from_iterable(views))
 
 
 def _view_of(value: Any) -> Collection[object] | None:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import os
 import pickle
 import types
 import weakref
 from collections.abc import Callable
 from typing import Any
 
-from .._worker.module_values import MAX_COMPARED_BYTES, is_data
+from .._worker.module_values import is_data, large_mapping_of
 
 
 class Fingerprint:
     def __init__(self, value: object) -> None:
         self.id = id(value)
-        self._hash, self._size = hashlib.sha256(), 0
+        self._hash = hashlib.sha256()
         self._identified: list[Callable[[], object]] = []
         """The objects that count by their address, which another object can get once they are freed."""
         try:
@@ -27,11 +28,7 @@ class Fingerprint:
         del self._hash
 
     def write(self, data: Any) -> None:
-        view = data if type(data) is bytes else pickle.PickleBuffer(data).raw()
-        self._size += len(view)
-        if self._size > MAX_COMPARED_BYTES:
-            raise OverflowError
-        self._hash.update(view)
+        self._hash.update(data if type(data) is bytes else pickle.PickleBuffer(data).raw())
 
     def identify(self, value: object) -> int:
         try:
@@ -50,6 +47,10 @@ class _Pickler(pickle.Pickler):
         self._fingerprint = fingerprint
 
     def reducer_override(self, value: Any) -> Any:
+        if (mapping := large_mapping_of(value)) is not None:
+            # After this, the next write through the mapping changes the file's time.
+            mapping.flush()
+            return int, (self._fingerprint.identify(mapping), value.shape, os.stat(mapping.filename).st_mtime_ns)
         if value is int or is_data(value):
             return NotImplemented
         if type(value) in (types.MethodType, types.BuiltinFunctionType):

@@ -22,8 +22,7 @@ Importer = Callable[[types.ModuleType, Callable[[], None]], None]
 """Gets a module, and the function that runs its code."""
 
 ABSENT = object()
-MAX_COMPARED_BYTES = 256 * 2**20
-"""A larger value may be a mapped file."""
+_MAX_READ_BYTES = 256 * 2**20
 _DATA_PACKAGES = frozenset(
     {"collections", "datetime", "decimal", "fractions", "pathlib", "random", "uuid", "argparse", "configparser", "array"}
     | {"numpy", "pandas", "polars", "pyarrow", "scipy", "sklearn", "omegaconf", "ml_collections"}
@@ -60,9 +59,17 @@ def is_data(value: Any) -> bool:
     """Whether it is compared by content. Pickling any other object may be slow or have effects."""
     kind = type(value)
     is_known = str(kind.__module__).partition(".")[0] in _DATA_PACKAGES or kind.__name__ in _DATA_TYPES
-    if kind.__name__ in ("ndarray", "memmap") and is_known and value.nbytes > MAX_COMPARED_BYTES:
-        raise OverflowError
     return (is_known or issubclass(kind, dict | list) or is_user_class(kind)) and not issubclass(kind, type)
+
+
+def large_mapping_of(value: Any) -> Any:
+    """The `numpy.memmap` of an existing file, if the value is a large array in it. Reading such a file could take hours."""
+    numpy = sys.modules.get("numpy")
+    if numpy is None or type(value).__module__ != "numpy" or not isinstance(value, numpy.ndarray) or value.nbytes <= _MAX_READ_BYTES:
+        return None
+    while isinstance(value.base, numpy.ndarray):
+        value = value.base
+    return value if isinstance(value, numpy.memmap) and value.mode in ("r", "r+") and value.filename else None
 
 
 def is_dispatcher(value: object) -> bool:
