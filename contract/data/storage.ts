@@ -26,6 +26,8 @@ export const TenantStorage = z.object({
   ),
   /** The grid is counting its history, as after an upgrade. `usedBytes` is then its last complete count, and the details are missing. */
   isCounting: z.literal(true).optional(),
+  /** With `isCounting`: there is no complete count from just before. A tenant with a quota then gets BUSY for new work. */
+  isUnknown: z.literal(true).optional(),
 });
 export type TenantStorage = z.infer<typeof TenantStorage>;
 
@@ -40,7 +42,7 @@ export const UnusedObjects = z.object({
   sparedBytes: z.number(),
 });
 
-export const COUNTING_NOTE = 'the grid is still counting its history, and until then uses the last complete count, or only new uploads if there is none';
+export const COUNTING_NOTE = 'the grid is still counting its history, and until then a quota uses the last complete count, or delays new work if there is none';
 
 /** The command that deletes one of `largest`. The CLI has none for the files of `/v1/files`. */
 export function deleteCommand({ type, id }: TenantStorage['largest'][number]): string {

@@ -21,7 +21,9 @@ export function tenantMethods(db: Database): TenantMethods {
       const values = FIELDS.map((field) => valueOf(policy[field]));
       await sql`
         insert into tenants (name, created_at, ${sql.join(columns)}) values (${tenant}, ${at}, ${sql.join(values)})
-        on conflict (name) do update set ${sql.join(columns.map((column) => sql`${column} = excluded.${column}`))}
+        on conflict (name) do update set ${sql.join(columns.map((column) => sql`${column} = excluded.${column}`))},
+          -- Nothing has kept the measurement of a tenant without a quota current.
+          measure_at = case when tenants.storage_bytes is null then 0 else tenants.measure_at end
       `.execute(db);
     },
     async tenantPolicies() {

@@ -14,6 +14,8 @@ import { type Database, inTransaction } from './transaction.ts';
 /** A measurement is put off while so many rows should have been counted an hour ago, as after an upgrade. A job counts as ten shards. */
 const MAX_BACKLOG = { rows: 300_000, ageMs: 3_600_000 };
 const PUT_OFF_MS = 10_000;
+/** Under a quota, a job is stored within this time of a measurement. A later job shows that the measurement is out of date. */
+const ADMISSION_MS = 60_000;
 
 /** Deletes upload reservations. It skips locked rows to avoid a deadlock; their lock holder is deleting or renewing them. */
 const deleteReservations = (where: RawBuilder<unknown>) => sql`
@@ -76,13 +78,15 @@ const totalsOf = (tenant: string) => sql`
   select unnest(array['inputs', 'outputs', 'logs', 'files']), unnest(array[inputs, outputs, logs, files]) from storage_totals where tenant = ${tenant}
 `;
 
-/** The last complete measurement, if a new one would have to read much of the tenant's history. */
+/** The last complete measurement, if a new one would have to read much of the tenant's history. One that is out of date stays due. */
 function putOff(db: Database, tenant: string, at: number): Promise<TenantStorage | undefined> {
   const { rows: most, ageMs } = MAX_BACKLOG;
   return inTransaction(db, async (tx) => {
     tx.send(USE_INDEXES);
-    const { rows } = await sql<{ storedBytes: number; quotaBytes: number | null; uploads: number }>`
+    const { rows } = await sql<{ storedBytes: number; quotaBytes: number | null; uploads: number; isCurrent: boolean }>`
       select stored_bytes as "storedBytes", storage_bytes as "quotaBytes",
+        storage_bytes is not null and measure_at > 0
+          and not exists (select from jobs where tenant = ${tenant} and submitted_at > measure_at + ${ADMISSION_MS}::bigint) as "isCurrent",
         (select coalesce(sum(size), 0)::bigint from upload_reservations where tenant = name and at > ${at - RESERVED_MS}) as uploads
       from tenants where name = ${tenant} and ${most} <= (
         select coalesce(sum(n), 0) from (
@@ -93,9 +97,11 @@ function putOff(db: Database, tenant: string, at: number): Promise<TenantStorage
       )
     `.execute(tx);
     if (rows[0] === undefined) return undefined;
-    const { storedBytes, quotaBytes, uploads } = rows[0];
+    const { storedBytes, quotaBytes, uploads, isCurrent } = rows[0];
+    const earlier = { tenant, usedBytes: storedBytes + uploads, quotaBytes, kinds: allKinds({ uploads }), largest: [] };
+    if (!isCurrent) return { ...earlier, isCounting: true, isUnknown: true };
     tx.send(sql`update tenants set measure_at = ${at + PUT_OFF_MS} where name = ${tenant}`);
-    return { tenant, usedBytes: storedBytes + uploads, quotaBytes, kinds: allKinds({ uploads }), largest: [], isCounting: true };
+    return { ...earlier, isCounting: true };
   });
 }
 

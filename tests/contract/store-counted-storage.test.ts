@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { fullCheck } from '#actors/retention/full-check.ts';
 import { countAll, sweep } from '#actors/retention/sweep.ts';
+import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { cancelOnAbort } from '#store/postgres/cancel-on-abort.ts';
 import { REFERENCED_OBJECTS } from '#store/postgres/objects.ts';
@@ -171,6 +172,28 @@ it('in the middle of the first count, a quota uses the last complete measurement
   await countAll(store, NOW, shouldContinue);
   const after = await store.measureStorage('acme', NOW);
   expect([after.usedBytes, after.isCounting]).toEqual([before.usedBytes + added, undefined]);
+});
+
+it.each([
+  ['a new quota', null, 1],
+  ['a quota whose last measurement is older than the jobs', 1e9, 1e6],
+])('in the middle of the first count, %s admits nothing, and afterwards uses the whole total', async (_, storageBytes, submittedAt) => {
+  const { scene, db } = await postgres();
+  const { store } = scene;
+  const module = object('module', 1_000_000);
+  await store.setTenantPolicy('acme', { ...DEFAULT_POLICY, storageBytes }, 1);
+  await store.measureStorage('acme', 1);
+  await store.grantObjects('acme', [module], 1);
+  for (let n = 1; n < 8; n++) {
+    await scene.queuedJob({ module, shards: { count: 100_000 } }, { id: jobId(n) });
+    await scene.move(['queued'], 'cancelled', jobId(n));
+  }
+  await sql`update jobs set submitted_at = ${submittedAt}`.execute(db);
+  await store.setTenantPolicy('acme', { ...DEFAULT_POLICY, storageBytes: module.size }, 1);
+  for (const wanted of [0, object('more'), 0])
+    await expect(admitBytes({ store }, 'acme', wanted, NOW)).rejects.toMatchObject({ code: 'BUSY' });
+  await countAll(store, NOW, shouldContinue);
+  await expect(admitBytes({ store }, 'acme', 0, NOW)).rejects.toMatchObject({ code: 'STORAGE_QUOTA' });
 });
 
 it('previews the deletion of old jobs: not those that stay needed, and only the bytes that no other job has', async () => {

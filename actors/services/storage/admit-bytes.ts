@@ -78,7 +78,7 @@ export async function fullTenants(services: StorageServices, at: number): Promis
 /**
  * Call it before a tenant's new data is stored. `wanted` is an upload, whose room is then reserved, or 0 for work whose size is not known.
  *
- * @throws GridError STORAGE_QUOTA, and only after a new measurement, so a deletion makes room at once
+ * @throws GridError STORAGE_QUOTA, and only after a new measurement, so a deletion makes room at once; BUSY while the total is unknown
  */
 export async function admitBytes(
   services: StorageServices,
@@ -89,8 +89,12 @@ export async function admitBytes(
   const level = (await currentLevels(services, at, (each) => each === tenant)).get(tenant);
   const fits = async (known: Parameters<typeof isFull>[0] | undefined): Promise<boolean> =>
     wanted === 0 ? known === undefined || !isFull(known) : services.store.reserveUpload(tenant, [wanted].flat(), at);
-  if (await fits(level)) return;
+  if ((level === undefined || level.measureAt > at) && (await fits(level))) return;
   const storage = await measureStorage(services, tenant, at);
+  if (storage.isUnknown && storage.quotaBytes !== null) {
+    const message = `the storage quota of the tenant ${tenant} cannot be checked yet, because the grid is still counting its history`;
+    throw new GridError('BUSY', message, { fix: 'try again later: the count takes about two minutes for a million shards' });
+  }
   const { usedBytes, kinds, quotaBytes } = storage;
   // Work is submitted after its files, whose upload has been admitted.
   if (quotaBytes !== null && !(await fits({ storedBytes: usedBytes - kinds.uploads, quotaBytes })))
