@@ -100,7 +100,7 @@ export const CHECKED_CAPTURES = 'checked-captures';
 /** The agent understands `serverModel` of a model server. */
 export const SERVER_MODELS = 'server-models';
 
-/** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, 0.3.0 has 2, and 0.4.0 has 3. */
+/** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and each later one the next. */
 const LEVELS: readonly (readonly string[])[] = [
   [
     REGULAR_INPUTS,
