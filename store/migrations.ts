@@ -76,6 +76,7 @@ import { Workspaces } from './migrations/2027-01-02-workspaces.ts';
 import { CopyUses } from './migrations/2027-01-03-copy-uses.ts';
 import { ModelServers } from './migrations/2027-01-03-model-servers.ts';
 import { UsageDays } from './migrations/2027-01-04-usage-days.ts';
+import { WarnedOutputs } from './migrations/2027-01-04-warned-outputs.ts';
 import { CountedStorage } from './migrations/2027-01-04-counted-storage.ts';
 import * as history from './migrations/2027-01-04-history-indexes.ts';
 
@@ -167,4 +168,5 @@ export const migrations = [
   { name: '2027-01-04-indexes-of-records', class: history.RecordIndexes },
   { name: '2027-01-04-indexes-of-searches', class: history.SearchIndexes },
   { name: '2027-01-04-usage-days', class: UsageDays },
+  { name: '2027-01-04-warned-outputs', class: WarnedOutputs },
 ];

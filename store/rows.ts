@@ -33,6 +33,8 @@ export interface JobRow {
   readonly finishedAt: number | null;
   /** A message for the submitter, independent of the job's state. */
   readonly warning?: string;
+  /** The output patterns that `warning` advises, unless the agent or the coordinator was of version 0.4.0 or older. */
+  readonly advisedOutputs?: readonly string[];
   readonly notify?: readonly StoredTarget[];
   /** The attempts in whose sandboxes someone has used `corpgrid exec`. */
   readonly entered?: readonly EnteredAttempt[];

@@ -207,8 +207,8 @@ export interface Store
   recordUpload(job: string, epoch: number, upload: JobUpload): Promise<void>;
   /** Stores what the job has gained, for its summary. */
   recordTiming(job: string, epoch: number, timing: JobTiming): Promise<void>;
-  /** Replaces the job's warning. */
-  noteWarning(job: string, warning: string): Promise<void>;
+  /** Replaces the job's warning, and its advised output patterns if they are given. */
+  noteWarning(job: string, warning: string, advisedOutputs?: readonly string[]): Promise<void>;
   /** Records in the job's `entered` that someone has used `corpgrid exec` in this attempt. */
   markEntered(job: string, mark: EnteredAttempt): Promise<void>;
   /** Records how these provisional shards were decided (null: by a plain quorum), before their job is sealed. */

@@ -1,7 +1,9 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
+import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { interruptionsText, shardActivity } from '#contract/api/interruptions.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
+import { NOTE } from '#contract/jobs/job-notes.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { keepingClosed, takesShards } from '#contract/jobs/open-job.ts';
@@ -127,6 +129,13 @@ export class JobRecord {
     return this.#warnings.has(topic);
   }
 
+  /** Keeps the first warning of each code. */
+  shardWarned(index: number, { code, text, outputs }: ShardWarning): void {
+    if (this.hasWarning(code)) return;
+    if (outputs) this.update({ advisedOutputs: [...new Set([...(this.row.advisedOutputs ?? []), ...outputs])] });
+    this.warn(code, `${code === 'by-products' ? NOTE : ''}shard ${index}: ${text}`);
+  }
+
   /** Replaces the warnings on this topic. A text may come from a device, so it is kept to one inert line. */
   warn(topic: string, ...texts: string[]): void {
     const { store, log } = this.#options;
@@ -138,7 +147,7 @@ export class JobRecord {
     if (warning === (this.row.warning ?? '')) return;
     this.update({ warning });
     this.warningsStored = this.warningsStored
-      .then(() => store.noteWarning(this.row.id, warning))
+      .then(() => store.noteWarning(this.row.id, warning, this.row.advisedOutputs))
       .catch((error: unknown) => log.warn({ job: this.row.id, error }, 'the warning of a job was not stored'));
   }
 

@@ -1,7 +1,6 @@
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import { ENTERED, wasEntered } from '#contract/exec/entered.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
 import { continuesOnFailure, needsOf } from '#contract/jobs/job-spec.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';
@@ -127,8 +126,7 @@ function handlersOf(
     warn: (warning) => job.warn('grid', warning),
     grew: (note) => job.warn('memory', note),
     shardWarned({ index, warnings }) {
-      for (const { code, text } of warnings)
-        if (!job.hasWarning(code)) job.warn(code, `${code === 'by-products' ? NOTE : ''}shard ${index}: ${text}`);
+      for (const warning of warnings) job.shardWarned(index, warning);
     },
     progress({ index, attempt, fraction }) {
       if (isClosed(job.shards.get(index))) return;

@@ -81,6 +81,8 @@ export const ShardWarning = z.object({
     ])
     .catch('logged'),
   text: z.string().max(MAX_WARNING_LENGTH),
+  /** With `uncollected`: the output patterns that would collect the files. */
+  outputs: z.array(z.string().max(MAX_WARNING_LENGTH)).max(16).optional().catch(undefined),
 });
 export type ShardWarning = z.infer<typeof ShardWarning>;
 

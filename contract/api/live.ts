@@ -139,6 +139,8 @@ export const JobSummary = z.strictObject({
   waitingSince: z.number().optional(),
   /** Something that its submitter should know, such as results that differ between machines. Each line is one warning. */
   warning: z.string().optional(),
+  /** If a shard wrote files that were not collected: the output patterns that match them. `warning` has a line on them. */
+  advisedOutputs: z.array(z.string()).optional(),
   /** Facts that need no action, such as the sandbox grade `own` of a device that ran it. */
   notes: z.array(z.string()).optional(),
   /** The shards in whose sandboxes users have run commands. `warning` has a line on them. */

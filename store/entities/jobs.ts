@@ -158,6 +158,8 @@ export const Job = defineEntity({
     /** From the spec: the job whose votes prove the shards that this one inherited. It cannot be deleted before this one. */
     retryOf: p.uuid().nullable(),
     warning: p.text().nullable(),
+    /** The output patterns that `warning` advises. */
+    advisedOutputs: p.json<string[]>().nullable(),
     /** The shards and attempts in whose sandboxes users have run commands. */
     entered: p.json().nullable(),
     /** `commandHashOf(spec)`, by which jobs with `cache` find this one. */

@@ -17,7 +17,7 @@ export type Selected<Row> = { [Field in keyof Required<Row>]: Required<Row>[Fiel
 
 export const LISTED_JOB_COLUMNS = sql`j.id, j.tenant, j.submitted_by as "submittedBy", j.priority, j.state, j.reason, j.failure,
   j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warning, j.entered, j.upload, j.timing,
-  j.time_limit_seconds as "timeLimitSeconds"`;
+  j.time_limit_seconds as "timeLimitSeconds", j.advised_outputs as "advisedOutputs"`;
 export const JOB_COLUMNS = sql`${LISTED_JOB_COLUMNS}, j.partition, j.submitted_key as "submittedKey", j.spec, j.notify`;
 
 /** The number of shards of the job `j` whose inputs have arrived, from the first. Null if it lacks none. */
@@ -31,6 +31,7 @@ export const failureJson = (failure: JobFailure | undefined) => sql`${failure ? 
 export function listedJobRow({
   failure,
   warning,
+  advisedOutputs,
   entered,
   upload,
   timing,
@@ -41,6 +42,7 @@ export function listedJobRow({
     ...row,
     ...(failure && { failure }),
     ...(warning !== null && { warning }),
+    ...(advisedOutputs && { advisedOutputs }),
     ...(entered && { entered }),
     ...(upload && { upload }),
     ...(timing && { timing }),

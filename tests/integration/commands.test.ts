@@ -141,6 +141,7 @@ it('keeps the times of files, and names a file that is not collected', async () 
     stdout: './source\n',
     stderr: expect.stringContaining('add --output answer.txt'),
   });
+  expect(await grid.client.get('/api/jobs?limit=1')).toMatchObject([{ advisedOutputs: ['answer.txt'] }]);
 });
 
 it.runIf(process.platform === 'linux')('fails without a stack trace if its standard output is on a full disk', async () => {

@@ -1,3 +1,4 @@
+import { outputsInText } from '#contract/agent/legacy/output-advice.ts';
 import { isSuspended, shardActivity, suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { splitNotes } from '#contract/jobs/job-notes.ts';
@@ -20,6 +21,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     stored,
     entered && outline.session === undefined ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : [],
   ].flat();
+  const advisedOutputs = job.advisedOutputs?.slice() ?? stored.flatMap(outputsInText);
   const displaced = tally.interruptions?.displaced;
   const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended, displaced);
   return {
@@ -38,6 +40,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     ...(text && { waiting: { status: 'waiting', reason: displaced === undefined ? 'owner' : 'slots', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warning: warnings.join('\n') }),
+    ...(advisedOutputs.length > 0 && { advisedOutputs }),
     ...(notes.length > 0 && { notes }),
     ...(entered && { entered }),
     ...(job.state === 'failed' && { failure: jobFailureOf(job.reason ?? '', job.failure) }),

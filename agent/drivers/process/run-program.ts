@@ -72,7 +72,7 @@ export async function runProgram(
 ): Promise<UncheckedResult | null> {
   const { process } = needs.request;
   const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
-  if (differences) warn(needs.request, 'machine', differences);
+  if (differences) warn(needs.request, { code: 'machine', text: differences });
   const { idsProblem } = borrowed.tree;
   if (idsProblem !== undefined)
     noteWriterFor(needs.request)(
@@ -143,8 +143,8 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   const problem = await collect(borrowed, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)
-    for (const { code, text } of await findUncollected(borrowed, request.process, { ...ran, outputPath: request.outputPath }))
-      warn(request, code, text);
+    for (const warning of await findUncollected(borrowed, request.process, { ...ran, outputPath: request.outputPath }))
+      warn(request, warning);
   return { ok: true, ...measured, ...(bytes && { bytes }) };
 }
 
@@ -223,7 +223,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
         tree,
         suspension,
         note,
-        warn: (code, text) => warn(request, code, text),
+        warn: (code, text) => warn(request, { code, text }),
       });
     if (session !== undefined)
       idleWatch = watchIdle(host.scheduler, {
@@ -279,7 +279,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
       const text = `killed ${what} that the program left running; use "wait" if it should finish`;
       output.note(text);
-      warn(request, 'logged', text);
+      warn(request, { code: 'logged', text });
     }
     if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
       noteWriterFor(request)(OVERLAY_WARNINGS.interrupted);
@@ -308,20 +308,17 @@ function memoryGuardOf({ clock }: DriverHost, { tree }: BorrowedSandbox, { reque
   return growing && new MemoryGuard(clock, { ...terms, growth: growing.growth });
 }
 
-function warn({ process }: PreparedAttempt, code: ShardWarning['code'], text: string): void {
-  process?.warn?.({
-    code,
-    text: oneLine(maskText(text, process.secrets ?? []))
-      .slice(0, MAX_WARNING_LENGTH)
-      .toWellFormed(),
-  });
+function warn({ process }: PreparedAttempt, { code, text, outputs }: ShardWarning): void {
+  const masked = (given: string): string => maskText(given, process?.secrets ?? []);
+  const bounded = (given: string): string => given.slice(0, MAX_WARNING_LENGTH).toWellFormed();
+  process?.warn?.({ code, text: bounded(oneLine(masked(text))), ...(outputs && { outputs: outputs.map(masked).map(bounded) }) });
 }
 
 function noteWriterFor(request: PreparedAttempt): (text: string) => void {
   return (text) => {
     request.log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, request.process?.secrets ?? []))}\n`));
     // The line also becomes a warning, because users do not read the logs of many shards.
-    warn(request, 'logged', text.replace(/^warning: /, ''));
+    warn(request, { code: 'logged', text: text.replace(/^warning: /, '') });
   };
 }
 
@@ -341,7 +338,7 @@ async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Pro
   unlinkSync(outputPath);
   try {
     const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
-    return await process.collect(tree.files(), noteWriterFor(request), tooLarge, ({ code, text }) => warn(request, code, text));
+    return await process.collect(tree.files(), noteWriterFor(request), tooLarge, (warning) => warn(request, warning));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

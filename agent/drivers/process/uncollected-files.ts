@@ -4,7 +4,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import { outputAdvice } from '#contract/agent/output-advice.ts';
+import { outputAdvice } from '#contract/agent/legacy/output-advice.ts';
 import { type Capture, captureIn, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
@@ -188,6 +188,6 @@ function uncollectedWarning(names: readonly string[], isOnlyShard: boolean): Sha
     return parts.join('/') + escapeGlob(path.posix.extname(name));
   }
   const patterns = [...new Set(names.map(patternOf))];
-  const text = `the command wrote ${listOf(names)}, ${outputAdvice(names.length, patterns.length > MAX_NAMED_FILES ? ['.'] : patterns)}`;
-  return { code: 'uncollected', text };
+  const outputs = patterns.length > MAX_NAMED_FILES ? ['.'] : patterns;
+  return { code: 'uncollected', text: `the command wrote ${listOf(names)}, ${outputAdvice(names.length, outputs)}`, outputs };
 }

@@ -39,8 +39,13 @@ export function jobRowMethods(db: Database): Methods {
       `.execute(db);
       return rows;
     },
-    async noteWarning(job, warning) {
-      if (isJobId(job)) await sql`update jobs set warning = nullif(${storableText(warning)}, '') where id = ${job}`.execute(db);
+    async noteWarning(job, warning, advisedOutputs) {
+      if (!isJobId(job)) return;
+      const outputs = advisedOutputs ? JSON.stringify(advisedOutputs.map(storableText)) : null;
+      await sql`
+        update jobs set warning = nullif(${storableText(warning)}, ''), advised_outputs = coalesce(${outputs}::jsonb, advised_outputs)
+        where id = ${job}
+      `.execute(db);
     },
     async markEntered(job, mark) {
       await sql`update jobs set entered = coalesce(entered, '[]') || ${JSON.stringify([mark])}::jsonb where id = ${job}`.execute(db);

@@ -254,12 +254,13 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         const job = tables.jobs.get(id);
         if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, entered: [...(job.row.entered ?? []), mark] } });
       }),
-    noteWarning: (id, warning) =>
+    noteWarning: (id, warning, outputs) =>
       connection.transaction('noteWarning', async (tx) => {
         await tx.statement();
         await tx.lock('job', [id], 'no key update');
         const job = tables.jobs.get(id);
-        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, warning: storableText(warning) } });
+        const advice = outputs && { advisedOutputs: outputs.map(storableText) };
+        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, warning: storableText(warning), ...advice } });
       }),
     noteDecided: (id, epoch, decided) =>
       connection.transaction('noteDecided', async (tx) => {

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import { advisedOutputs, outputAdvice } from '#contract/agent/output-advice.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 
 import { usesOfOtherShards } from '../../../../ui/src/routes/job/other-shards.ts';
@@ -83,12 +82,6 @@ it('keeps replaced files and folders under free names', () => {
   const { all, replaced } = withAdded(filesAt('a.tar.gz', 'a-2.tar.gz', 'in/x', 'in/y'), filesAt('a.tar.gz', 'in/x', 'b', 'b'));
   const paths = withRestored(all, replaced).map(({ path }) => path);
   expect(paths).toEqual(['a-2.tar.gz', 'a.tar.gz', 'in/x', 'b', 'a-3.tar.gz', 'in-2/x', 'in-2/y', 'b-2']);
-});
-
-it('reads the advised output patterns from a warning, whatever its files are called', () => {
-  const patterns = ['*.jpg', "it's", 'a --output b', String.raw`\[1\]`, '.'];
-  expect(advisedOutputs(`shard 1: the command wrote '${outputAdvice(1, ['x'])}', ${outputAdvice(2, patterns)}`)).toEqual(patterns);
-  expect(advisedOutputs('shard 1: the command wrote /tmp/a, but /tmp is discarded. Name the file with --output')).toEqual([]);
 });
 
 describe('an axis of the chart', () => {

@@ -1,5 +1,4 @@
 <script lang="ts">
-  import { advisedOutputs } from '#contract/agent/output-advice.ts';
   import type { JobSummary } from '#contract/api/live.ts';
   import { listed } from '#sdk/client/pack/amounts.ts';
 
@@ -11,7 +10,6 @@
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
-  import { namingFields } from '../jobs/new/field-names.ts';
 
   /** A job's warnings. If it wrote files that it did not return, a button runs it again with them. */
   const { summary }: { summary: JobSummary } = $props();
@@ -24,7 +22,7 @@
 
   const lines = $derived(summary.warning?.split('\n') ?? []);
   /** The advice is that of one shard, and others may write files of other types. A wildcard takes no unchanged input. */
-  const patterns = $derived([...new Set(lines.flatMap(advisedOutputs).map((pattern) => pattern.replace(/\*\.\w+$/, '*')))]);
+  const patterns = $derived([...new Set(summary.advisedOutputs?.map((pattern) => pattern.replace(/\*\.\w+$/, '*')))]);
   const canRepeat = $derived(summary.finishedAt !== null && summary.open === undefined && summary.session === undefined && may('POST /api/jobs'));
 
   async function runWithFiles(): Promise<void> {
@@ -36,7 +34,7 @@
 </script>
 
 <Notice tone="warn">
-  {#each lines as line (line)}<p><Sentence text={namingFields(line)} /></p>{/each}
+  {#each lines as line (line)}<p><Sentence text={line} /></p>{/each}
   {#if patterns.length > 0 && canRepeat}
     <div class="toolbar">
       <Button look="solid" busy={action.busy} onclick={() => action.run(runWithFiles)}>Run again and keep the files</Button>

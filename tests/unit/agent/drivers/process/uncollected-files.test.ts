@@ -34,6 +34,15 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
     expect(await warningsOf(run)).toEqual([expect.stringContaining(text)]);
   });
 
+  it('is reported with its output patterns as data, and without secrets', async () => {
+    const patterns: unknown[] = [];
+    await outputOf({
+      run: 'touch "a [1].txt" hunter2hunter2.txt',
+      process: { layers, env: { CORPGRID_SHARDS: '1' }, secrets: ['hunter2hunter2'], warn: ({ outputs }) => patterns.push(outputs) },
+    });
+    expect(patterns).toEqual([[String.raw`a \[1\].txt`, expect.not.stringContaining('hunter2')]]);
+  });
+
   it.each([
     'cat in.txt big',
     'mkdir src/__pycache__ .pytest_cache empty; touch src/__pycache__/lib.pyc .pytest_cache/v shop.db-shm',

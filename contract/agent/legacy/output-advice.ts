@@ -1,8 +1,8 @@
-import { shellWord } from '../jobs/command-text.ts';
+import { shellWord } from '../../jobs/command-text.ts';
 
 /**
- * The end of the warning about files that no output pattern matches. A job stores its warnings as text, and every released agent writes
- * this form, so it is both written and read here.
+ * The end of the warning about files that no output pattern matches. Up to version 0.4.0, agents send its patterns only in this text, jobs
+ * store only the text, and the web UI reads it. An agent must therefore keep to these words.
  */
 
 const WORD = String.raw`(?:'[^']*'|\\'|[^\s'\\])+`;
@@ -15,7 +15,7 @@ export function outputAdvice(files: number, patterns: readonly string[]): string
 }
 
 /** The patterns that a line of a job's warning advises. Empty for any other warning. */
-export function advisedOutputs(line: string): string[] {
+export function outputsInText(line: string): string[] {
   const flags = ADVICE.exec(line)?.[1] ?? '';
   const words = Array.from(flags.matchAll(new RegExp(` --output (${WORD})`, 'g')), ([, word = '']) => word);
   return words.map((word) => word.replaceAll(/'([^']*)'|\\(')/g, '$1$2'));
