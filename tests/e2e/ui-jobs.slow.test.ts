@@ -289,6 +289,18 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     expect(await grid.corpgrid('verify', folder)).toMatchObject({ code: 0 });
   });
 
+  it('name the form’s fields in a warning, and for an exceeded limit', async () => {
+    const page = await go('/jobs/new');
+    await commandField(page).fill('echo $SLURM_NNODES; sleep 60');
+    await unfold(page, 'Limits');
+    await page.getByLabel('Time limit').fill('1s');
+    await page.getByRole('alert').getByText('Add SLURM_NNODES=1 under “Variables”').waitFor();
+    await checkView(page, 'new-advice');
+    await page.getByRole('button', { name: 'Submit anyway' }).click();
+    await page.getByText('In the job form, this limit is “Time limit”.').waitFor();
+    await checkView(page, 'failed-limit');
+  });
+
   it('name the mistake in a form, keep what was typed, and warn before submitting', async () => {
     const page = await go('/jobs/new');
     await addFiles(page, { 'rows.csv': 'rate;name\n0.1;"a\n', '.secret': 'x' });

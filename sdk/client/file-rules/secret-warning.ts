@@ -3,6 +3,7 @@ import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { path, sha256Of } from '#runtime/files/file-platform.ts';
 
+import { flagName } from '../run-flags/flag-labels.ts';
 import { listed } from '../pack/amounts.ts';
 import type { Packing } from '../pack/packing.ts';
 import { ScanGroup } from '../pack/scan/scan-group.ts';
@@ -42,7 +43,7 @@ export async function warnOfSecrets(packing: Packing, files: readonly FoundFile[
   const secrets = [...found].sort((a, b) => Number(isSecretPath(b)) - Number(isSecretPath(a)) || a.length - b.length || (a < b ? -1 : 1));
   if (secrets.length === 0) return;
   const what = `${listed(secrets)} ${secrets.length === 1 ? 'looks secret, and is' : 'look secret, and are'}`;
-  const option = options.fromFlags === true ? '--secret' : '`secrets`';
+  const option = options.fromFlags === true ? flagName('--secret', options.labels) : '`secrets`';
   warnings.push(`${what} sent to the machines that run the job. Move credentials out of the job’s files, and pass them with ${option}`);
 }
 

@@ -11,6 +11,7 @@ import { openSync, path, realpathSync, statSync } from '#runtime/files/file-plat
 import { globMatcher, literalStartOf } from '#runtime/files/glob.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 
+import { type FlagLabels, flagName, flagValues } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
 import { pathBelow, placeOf } from './find-inputs.ts';
 import { outerPathOf } from './pack-bundles.ts';
@@ -69,21 +70,21 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const text = [...templatesOf(job).slice(0, MAX_WORDS), ...started.map(({ start }) => start)].join('\n');
   packing.timeReader = TIME_READER.exec(text.replaceAll(/^\s*#.*/gm, ''))?.[0].replace(/\s+/, ' ');
   const isForLinux = job.constraints?.os?.includes('win32') !== true;
+  const { labels } = packing.options;
+  const isRepaired = /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' '));
   const ofSyntax = [
     ...values,
-    ...(isForLinux
-      ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')), isCaptured))
-      : []),
+    ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired, isCaptured, labels)) : []),
     ...(isCaptured ? [] : unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})], programsOf(job.run, []))),
-    ...foreignSyntaxWarnings(job, text),
-    ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start)),
+    ...foreignSyntaxWarnings(job, text, labels),
+    ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start, labels)),
   ];
   if (isCaptured) return ofSyntax;
   return [
     ...ofSyntax,
-    ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)]),
+    ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)], labels),
     ...importWarnings(reviewed, shardFiles),
-    ...systemWarnings(job, root, commands.flat(), reviewed.sent),
+    ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels),
     ...shellDifferences(packing, job, {
       source: text,
       programs: programsOf(job.run, scripts).map((name) => path.basename(name)),
@@ -183,23 +184,34 @@ function importWarnings({ packing, job }: ReviewedJob, shardFiles: readonly Foun
     return lines.flatMap((line) => line.split(/\W+/).flatMap((name) => unshared.get(name) ?? [])).filter((other) => other !== file);
   });
   const names = [...new Set(imported.map((file) => file.path))];
-  const flags = names.map((name) => `--input ${shellWord(name)}`).join(' ');
-  return names.length === 0 ? [] : [`other files import ${listed(names)}, but --each gives a shard only its own file. Add ${flags}`];
+  if (names.length === 0) return [];
+  const { labels } = packing.options;
+  const inputs = flagValues(
+    names.flatMap((name) => ['--input', name]),
+    labels,
+  );
+  return [`other files import ${listed(names)}, but ${flagName('--each', labels)} gives a shard only its own file. Add ${inputs}`];
 }
 
 /** `isRepaired`: the command changes modes or line ends itself. */
-function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean, isCaptured: boolean): string[] {
+function scriptWarnings(
+  { name, startedBy, start, isExecutable: mayStart }: Script,
+  isRepaired: boolean,
+  isCaptured: boolean,
+  labels?: FlagLabels,
+): string[] {
   const interpreter = startedBy === 'system' ? interpreterOf(start) : undefined;
   const shellProblem = startedBy === 'shell' && /^[^\n]*\r\n/.test(start) ? CRLF_PROBLEM : null;
   const problem = isRepaired ? null : startedBy === 'system' ? startProblem(start, mayStart) : shellProblem;
   const directive = DIRECTIVE.exec(start)?.[1];
+  const options = ['--array', '--cpus', '--gpus', '--memory'].map((flag) => flagName(flag, labels)).join(', ');
   return [
     problem !== null && `${name} ${problem}`,
     !isCaptured &&
       USER_PATH.test(interpreter ?? '') &&
       `${name} starts with #!${interpreter}, which a shard does not have. Write #!/usr/bin/env and a program’s name`,
     directive !== undefined &&
-      `the #${directive} lines of ${name} are ignored. The options for them are --array, --cpus, --gpus, --memory and --time`,
+      `the #${directive} lines of ${name} are ignored. The options for them are ${options} and ${flagName('--time', labels)}`,
   ].filter((warning) => warning !== false);
 }
 
@@ -210,7 +222,7 @@ function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Scri
 function unsentWarnings(reviewed: ReviewedJob, words: readonly string[], programs: readonly string[]): string[] {
   const { packing, job, root } = reviewed;
   const names = [...new Set(words.map((word) => word.replace(/^-[\w-]+=/, '')))];
-  const input = packing.options.fromFlags === true ? '--input' : '`inputs`';
+  const input = packing.options.fromFlags === true ? flagName('--input', packing.options.labels) : '`inputs`';
   const isOwn = (name: string): boolean => !SHARD_FOLDERS.test(root) && path.isAbsolute(name) && pathBelow(root, name) !== null;
   const isElsewhere = (name: string): boolean =>
     name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name);
@@ -234,7 +246,7 @@ function outsideWarning({ packing, job, root }: ReviewedJob, name: string): stri
   if (inside !== null) return `${start}. Use a relative path: ${shellWord(inside || '.')}`;
   const given = job.inputs?.find((input) => below(input) !== null);
   const input = given ?? (path.isAbsolute(name) ? name : path.relative(packing.folder, location));
-  const add = `Add ${packing.options.fromFlags === true ? `--input ${shellWord(input)}` : `${input} to \`inputs\``}`;
+  const add = `Add ${packing.options.fromFlags === true ? flagValues(['--input', input], packing.options.labels) : `${input} to \`inputs\``}`;
   if (!path.isAbsolute(name) && outerPathOf(packing, job, input) !== null) return given === undefined ? `${start}. ${add}` : null;
   const arrival = [placeOf(packing, path.resolve(packing.folder, input)), below(input)].filter(Boolean).join('/');
   return `${start}. Use the path at which the input arrives: ${shellWord(arrival)}${given === undefined ? `. ${add}` : ''}`;
@@ -256,7 +268,7 @@ function isUnsent({ packing, job: { outputs = [] }, root, sent }: ReviewedJob, w
 }
 
 /** `text` is the command and the scripts that it starts. */
-function foreignSyntaxWarnings(job: FileWork, text: string): string[] {
+function foreignSyntaxWarnings(job: FileWork, text: string, labels?: FlagLabels): string[] {
   const { run = '', shards, env = {}, outputs = [] } = job;
   const templates = templatesOf(job);
   const placeholders = templates.flatMap(placeholdersIn).filter((name) => /^\p{L}[^.]*$/u.test(name));
@@ -273,14 +285,14 @@ function foreignSyntaxWarnings(job: FileWork, text: string): string[] {
     variable !== undefined &&
       !(variable in env) &&
       !text.includes(`${variable}=`) &&
-      `a shard has no ${variable}. For an array, set it with --env '${variable}={index}'`,
+      `a shard has no ${variable}. For an array, set it with ${flagValues(['--env', `${variable}={index}`], labels)}`,
     other !== undefined &&
       `${other} is not a placeholder here and stays as typed. Write ${'each' in shards ? '{file}, {name} or {stem}' : 'array' in shards ? '{index}' : 'a parameter’s name in braces'}`,
     unused.length > 0 &&
       `the command does not use ${listed(unused.map((name) => `{${name}}`))}, so shards repeat each other unless the program reads CORPGRID_PARAM_NAME`,
     words.includes(':::') &&
       !words.includes('parallel') &&
-      '::: is passed to the program as typed. Use --each for files and --grid for values',
+      `::: is passed to the program as typed. Use ${flagName('--each', labels)} for files and --grid for values`,
     operator !== undefined && `${operator} is passed to the program as typed, because no shell reads the command. Write it as sh -c '…'`,
   ].filter((warning) => warning !== false);
 }

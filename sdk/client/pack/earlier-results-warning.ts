@@ -1,6 +1,7 @@
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { readChunks } from '#runtime/files/file-platform.ts';
 
+import { flagName } from '../run-flags/flag-labels.ts';
 import { counted, sizeText } from './amounts.ts';
 import type { Packing } from './packing.ts';
 import type { FoundFile } from './walk-files.ts';
@@ -16,7 +17,7 @@ async function isShardList({ path, location }: FoundFile): Promise<boolean> {
  * are intended.
  */
 export async function warnOfEarlierResults(packing: Packing, files: readonly FoundFile[], isNamed: boolean): Promise<void> {
-  const named = packing.options.fromFlags === true ? '--input' : '`inputs`';
+  const named = packing.options.fromFlags === true ? flagName('--input', packing.options.labels) : '`inputs`';
   for (const list of files.filter(({ path }) => path.endsWith(RECORDS.shards))) {
     const folder = list.path.slice(0, -RECORDS.shards.length);
     if ((folder === '' && isNamed) || !(await isShardList(list))) continue;

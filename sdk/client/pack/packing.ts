@@ -7,6 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 import { yieldToEventLoop } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
 
+import type { FlagLabels } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
 import type { FoundFile } from './found-file.ts';
@@ -64,6 +65,8 @@ export interface PackOptions {
   readonly jobFile?: string;
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
+  /** With `fromFlags`: the labels of the form fields that stand for the flags, which advice then names. */
+  readonly labels?: FlagLabels;
   /** The job is for a schedule, which fills in `{date}` and sets the time zone. */
   readonly isScheduled?: boolean;
   /** A program has passed the job as an object. */

@@ -1,7 +1,7 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { RUN_LIMITS } from '#contract/jobs/process-fields.ts';
-import { shellWord } from '#runtime/os/shell-word.ts';
 
+import { type FlagLabels, flagValues } from '../run-flags/flag-labels.ts';
 import { flagsOf, translateDirectives } from './slurm-directives.ts';
 import { slurmSettings, slurmVariablesIn } from './slurm-variables.ts';
 
@@ -10,12 +10,8 @@ import { slurmSettings, slurmVariablesIn } from './slurm-variables.ts';
 /** Directives for Slurm's queue, logs and mail, which cannot change a result. */
 const FOR_SLURM = /^(--(partition|account|qos|output|error|mail-|comment|hint|exclusive|(no-)?requeue)|-[pAqoe])/;
 
-function pasted(words: readonly string[]): string {
-  return words.map(shellWord).join(' ');
-}
-
 /** Silent once the job has an option for each directive that matters. */
-export function directiveWarnings(job: FileWork, name: string, script: string): string[] {
+export function directiveWarnings(job: FileWork, name: string, script: string, labels?: FlagLabels): string[] {
   const { options, dropped } = translateDirectives(script);
   const hasOneShard = 'count' in job.shards && job.shards.count === 1;
   const missing = flagsOf({
@@ -29,11 +25,11 @@ export function directiveWarnings(job: FileWork, name: string, script: string): 
   });
   if (missing.length === 0 && dropped.every((text) => FOR_SLURM.test(text))) return [];
   const others = dropped.length === 0 ? '' : `, and no option replaces ${dropped.join(', ')}`;
-  return [`the #SBATCH lines of ${name} are ignored${others}${missing.length === 0 ? '' : `. Add ${pasted(missing)}`}`];
+  return [`the #SBATCH lines of ${name} are ignored${others}${missing.length === 0 ? '' : `. Add ${flagValues(missing, labels)}`}`];
 }
 
 /** `sources` are the command and its scripts. */
-export function variableWarnings(job: FileWork, sources: readonly string[]): string[] {
+export function variableWarnings(job: FileWork, sources: readonly string[], labels?: FlagLabels): string[] {
   const { name = 'job', env = {}, secrets = [], shards, resources, limits } = job;
   const unset = slurmVariablesIn(sources.join('\n')).filter((variable) => !(variable in env) && !secrets.includes(variable));
   if (unset.length === 0) return [];
@@ -52,5 +48,6 @@ export function variableWarnings(job: FileWork, sources: readonly string[]): str
     gpus: resources?.gpu?.count ?? 0,
     memoryMiB: limits.memoryMiB,
   });
-  return [`a shard has no ${unset.join(', ')}. Add ${pasted([...flags, ...unknown.flatMap((each) => ['--env', `${each}=VALUE`])])}`];
+  const words = [...flags, ...unknown.flatMap((each) => ['--env', `${each}=VALUE`])];
+  return [`a shard has no ${unset.join(', ')}. Add ${flagValues(words, labels)}`];
 }

@@ -4,6 +4,7 @@ import { isShell } from '#contract/jobs/nested-shell.ts';
 import { path } from '#runtime/files/file-platform.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 
+import { type FlagLabels, flagValues } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
 import { pathBelow } from './find-inputs.ts';
 import { isFolder } from './walk-files.ts';
@@ -15,7 +16,13 @@ import { isFolder } from './walk-files.ts';
  * @param words the words of the command
  * @param sent the locations of the job's files
  */
-export function systemWarnings(job: FileWork, root: string, words: readonly string[], sent: ReadonlySet<string>): string[] {
+export function systemWarnings(
+  job: FileWork,
+  root: string,
+  words: readonly string[],
+  sent: ReadonlySet<string>,
+  labels?: FlagLabels,
+): string[] {
   const { run = [], outputs = [], constraints: { os = ['linux'] } = {} } = job;
   const hasWindows = os.includes('win32');
   const hasOthers = os.some((system) => system !== 'win32');
@@ -32,13 +39,14 @@ export function systemWarnings(job: FileWork, root: string, words: readonly stri
   const paths = [...new Set([...words, ...Object.values(job.env ?? {})])].filter(isWindowsPath);
   const patterns = outputs.filter((pattern) => /\w\\[\w*{]/.test(pattern));
   const isInline = /(^|\\)(powershell|pwsh)(\.exe)?$/i.test(program) && !argv.some((word) => /^-f(ile)?$/i.test(word));
+  const forWindows = flagValues(['--os', 'windows'], labels);
   const unstorable = hasWindows ? windowsNamesProblem([...sent].flatMap((location) => pathBelow(root, location) || [])) : null;
   return [
     hasOthers && paths.length > 0 && `the command names ${listed(paths)}, but only Windows takes a backslash between folders. Write /`,
     patterns.length > 0 && `in the output pattern ${listed(patterns)}, a backslash escapes the next character. Write / between folders`,
-    !hasWindows && needsWindows && !needsOthers && `${program} needs Windows, but the job is not for it. Give --os windows`,
+    !hasWindows && needsWindows && !needsOthers && `${program} needs Windows, but the job is not for it. Give ${forWindows}`,
     hasWindows && hasOthers && argv !== run && 'shell text is for /bin/sh, so no Windows machine gets this job. Give `run` as a list',
-    hasWindows && needsWindows && needsOthers && `no Windows machine gets ${program}. If it is a batch file, give --os windows`,
+    hasWindows && needsWindows && needsOthers && `no Windows machine gets ${program}. If it is a batch file, give ${forWindows}`,
     hasWindows && isShell(program) && `Windows has no ${program}, unless the job brings it. Start the program directly, or use cmd /c`,
     isInline &&
       /(?<!\$)\{\w+\}/.test(argv.join(' ')) &&

@@ -12,6 +12,7 @@ import { existsSync, path } from '#runtime/files/file-platform.ts';
 
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import { parsePortMapping } from '../publish/port-mapping.ts';
+import { type FlagLabels, flagName, flagValues } from './flag-labels.ts';
 import type { JobFlags } from './job-flags.ts';
 import { badFlag, parseMiB, parsePriority, parseSeconds, parseWhole } from './units.ts';
 
@@ -105,7 +106,7 @@ export interface JobOfFlags {
 }
 
 /** @throws GridError that names the flag */
-export function jobOfFlags(command: readonly string[], options: JobFlags): JobOfFlags {
+export function jobOfFlags(command: readonly string[], options: JobFlags, labels?: FlagLabels): JobOfFlags {
   const [program = ''] = command;
   checkProgram(program, command.length, parseIfGiven(options.os, systemsOfFlag)?.join() === 'win32');
   const written = withoutUndefined({
@@ -136,8 +137,8 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     limits: limitsOf(options),
     resources: withoutUndefined({
       cores: parseIfGiven(options.cpus, coresOf),
-      gpu: gpuOf(options),
-      uses: parseIfGiven(options.uses, usesOf),
+      gpu: gpuOf(options, labels),
+      uses: parseIfGiven(options.uses, (values) => usesOf(values, labels)),
     }),
     constraints: withoutUndefined({
       os: parseIfGiven(options.os, systemsOfFlag),
@@ -159,7 +160,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     continue: options.continue,
     quorum: parseIfGiven(options.quorum, (text) => parseWhole(text, '--quorum', 1, 9)),
     priority: parseIfGiven(options.priority, parsePriority),
-    notify: notifyOf(options),
+    notify: notifyOf(options, labels),
   });
   const result = JobFile.safeParse(written);
   if (result.success) return { written: written ?? {}, job: result.data };
@@ -168,12 +169,13 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
 }
 
 /** `none` stands for no target. @throws GridError that names the flag */
-export function notifyOf({ notify, notifyOn: on }: JobFlags): NoticeTarget[] | undefined {
+export function notifyOf({ notify, notifyOn: on }: JobFlags, labels?: FlagLabels): NoticeTarget[] | undefined {
   if (notify === undefined && on !== undefined) throw badFlag('--notify-on', 'it applies to the targets of --notify', 'add --notify');
   const { data, error } = Notify.optional().safeParse(notify?.flatMap((to) => (to === 'none' ? [] : { to, on })));
   if (error === undefined) return data;
   const { path: field, message } = explainIssues(error);
-  throw badFlag(field.endsWith('.on') ? '--notify-on' : '--notify', message, 'write --notify mailto:ana@example.com --notify-on failure');
+  const example = ['--notify', 'mailto:ana@example.com', ...(labels === undefined ? ['--notify-on', 'failure'] : [])];
+  throw badFlag(field.endsWith('.on') ? '--notify-on' : '--notify', message, `write ${flagValues(example, labels)}`);
 }
 
 /** Undefined if no flag sets a limit. */
@@ -292,13 +294,13 @@ export function coresOf(text: string): number {
   throw badFlag('--cpus', `${JSON.stringify(text)} is not a number of cores`, 'give a number above 0 and up to 4096, such as 4 or 0.5');
 }
 
-function usesOf(values: readonly string[]): Record<string, number> {
+function usesOf(values: readonly string[], labels?: FlagLabels): Record<string, number> {
   const uses = new Map<string, number>();
+  const examples = ['matlab', 'matlab=2'].map((value) => flagValues(['--uses', value], labels)).join(' or ');
   for (const item of values.flatMap((value) => value.split(','))) {
     const [name = '', amount = '1'] = item.trim().split(/=(.*)/s);
     const problem = uses.has(name) ? 'it is given twice' : ResourceName.safeParse(name).error?.issues[0]?.message;
-    if (problem !== undefined)
-      throw badFlag('--uses', `${JSON.stringify(name)}: ${problem}`, 'write it like --uses matlab or --uses matlab=2');
+    if (problem !== undefined) throw badFlag('--uses', `${JSON.stringify(name)}: ${problem}`, `write it like ${examples}`);
     uses.set(name, parseWhole(amount, '--uses', 1, MAX_RESOURCE_COUNT));
   }
   return Object.fromEntries(uses);
@@ -315,7 +317,7 @@ function signalOf(text: string): CheckpointSignal {
 }
 
 /** A size or a type implies one GPU. */
-function gpuOf({ gpus, gpuMemory, gpuType }: JobFlags): object | undefined {
+function gpuOf({ gpus, gpuMemory, gpuType }: JobFlags, labels?: FlagLabels): object | undefined {
   const count = parseIfGiven(gpus, (text) => parseWhole(text, '--gpus', 0, 64));
   const choice = withoutUndefined({
     minMemoryMiB: parseIfGiven(gpuMemory, (text) => parseMiB(text, '--gpu-memory', 2 ** 24)),
@@ -323,5 +325,6 @@ function gpuOf({ gpus, gpuMemory, gpuType }: JobFlags): object | undefined {
   });
   if (count !== 0) return withoutUndefined({ count, ...choice });
   if (choice === undefined) return undefined;
-  throw badFlag('--gpus', '--gpu-memory and --gpu-type need at least one GPU', 'leave them out, or give --gpus 1');
+  const message = `${flagName('--gpu-memory', labels)} and ${flagName('--gpu-type', labels)} need at least one GPU`;
+  throw badFlag('--gpus', message, `leave them out, or give ${flagValues(['--gpus', '1'], labels)}`);
 }

@@ -8,6 +8,7 @@ import type { PackedJob } from '#sdk/client/pack-job.ts';
 
 import type { DroppedFile } from '../platform/mounted-files.ts';
 import { namedInputs } from '../routes/jobs/new/command-files.ts';
+import { fieldName } from '../routes/jobs/new/field-names.ts';
 import { chunksOf, type FetchInput, rowsIn } from './again/file-contents.ts';
 import type { Comparison } from './again/pack-again.ts';
 
@@ -82,10 +83,11 @@ function missingFileWarnings(spec: JobSpec, present: readonly string[], own: Rea
     const start = `the command names ${name}`;
     if (has.has(name)) return [];
     if (removed.has(name)) return `${start}, which this job no longer has. Add it, or keep the earlier job’s files`;
-    if (own.has(name)) return `${start}, which only its own shard gets. To give it to every shard, change --each so that it does not match`;
+    if (own.has(name))
+      return `${start}, which only its own shard gets. To give it to every shard, change ${fieldName('--each')} so that it does not match`;
     if (hasOtherSource || isOutput(name) || parentsOf(name).some((folder) => own.has(folder))) return [];
     const elsewhere = present.find((path) => path.endsWith(`/${name}`));
     if (elsewhere !== undefined) return /\bcd\s/.test(script) ? [] : `${start}, but that file is at ${elsewhere}. Use that path`;
-    return `${start}, which is not among the files. Add it; or, if the command creates it as a result, name it under --output`;
+    return `${start}, which is not among the files. Add it; or, if the command creates it as a result, name it under ${fieldName('--output')}`;
   });
 }

@@ -13,6 +13,7 @@ import { createGridHttp, type GridHttp } from '../live/grid-http.ts';
 import { randomId } from '../live/random-id.ts';
 import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 import type { Earlier } from '../routes/jobs/new/earlier-job.ts';
+import { FORM_LABELS } from '../routes/jobs/new/field-names.ts';
 import type { Comparison } from './again/pack-again.ts';
 import { type JobPreview, previewOf } from './job-preview.ts';
 import { type Outcome, outcomeOf } from './outcome.ts';
@@ -54,7 +55,7 @@ const submitter = {
       const fetchInput = (sha256: string, range?: string): Promise<Response> => httpOf(key).jobInput(earlier?.id ?? '', sha256, range);
       if ('jobFile' in request) packed = await packJobs(request.jobFile, randomId, {}, { onProgress: onStep, isScheduled });
       else {
-        const { job } = jobOfFlags(request.command, request.flags);
+        const { job } = jobOfFlags(request.command, request.flags, FORM_LABELS);
         const again: PackOptions | undefined = earlier && {
           async withEarlier(fields, packing) {
             const { packAgain } = await import('./again/pack-again.ts');
@@ -63,7 +64,7 @@ const submitter = {
             return repeated.spec;
           },
         };
-        const options = { fromFlags: true, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
+        const options = { fromFlags: true, labels: FORM_LABELS, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
         packed = [await packJob(job, '/', randomId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
       }
       const sources = 'jobFile' in request ? {} : { dropped: files, comparison, fetchInput };

@@ -21,14 +21,14 @@ export class UploadTask<Api> {
     worker.addEventListener('error', () => this.#ended.reject(new GridProblem(problem)));
   }
 
-  /** @throws GridProblem, or an AbortError after `close` */
-  async call<T>(method: (remote: Remote<Api>) => Promise<Outcome<T>>): Promise<T> {
+  /** `nameOf` names the field of an error for the user. @throws GridProblem, or an AbortError after `close` */
+  async call<T>(method: (remote: Remote<Api>) => Promise<Outcome<T>>, nameOf = (path: string): string => path): Promise<T> {
     const outcome = await Promise.race([method(this.#remote), this.#ended.promise]);
     if ('value' in outcome) return outcome.value;
     const { path, message } = outcome.problem;
     throw new GridProblem({
       ...outcome.problem,
-      message: path === undefined || message.startsWith(path) ? message : `${path}: ${message}`,
+      message: path === undefined || message.startsWith(path) ? message : `${nameOf(path)}: ${message}`,
     });
   }
 

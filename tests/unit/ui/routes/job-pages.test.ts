@@ -5,13 +5,14 @@ import { describe, expect, it } from 'vitest';
 import type { HistoryEntry } from '#contract/api/live.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+import { flagValues } from '#sdk/client/run-flags/flag-labels.ts';
 import { jobOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 
 import { timelineOf } from '../../../../ui/src/charts/job-timeline.ts';
 import { LogBuffer } from '../../../../ui/src/routes/job/logs/log-buffer.ts';
 import { MAX_TEXT_BYTES, previewOf } from '../../../../ui/src/routes/job/outputs/preview.ts';
 import { runsOf, shardPageAt } from '../../../../ui/src/routes/job/shard-pages.ts';
-import { namingFields } from '../../../../ui/src/routes/jobs/new/field-names.ts';
+import { FORM_LABELS } from '../../../../ui/src/routes/jobs/new/field-names.ts';
 import { cliArguments, emptyForm, requestOf } from '../../../../ui/src/routes/jobs/new/job-form.ts';
 
 describe('the submit form', () => {
@@ -26,13 +27,21 @@ describe('the submit form', () => {
     ]);
   });
 
-  it.each([
-    ['raise it with --memory or limits.memoryMiB', 'raise it with “Memory per shard”'],
-    ["To get them, add --output '*.a b' --output b.txt.", 'To get them, add `*.a b` under “Output files”, `b.txt` under “Output files”.'],
-    ['if conda-forge has it, add `--conda jq`', 'if conda-forge has it, add `jq` under “conda packages”'],
-    ['--time: "--cpus" is not a duration', '“Time limit”: "--cpus" is not a duration'],
-    ['run `corpgrid agent --allow-host` with --lifetime on --env.txt', 'run `corpgrid agent --allow-host` with --lifetime on --env.txt'],
-  ])('names its fields in: %s', (text, named) => expect(namingFields(text)).toBe(named));
+  it('gets advice that names its fields, and leaves values and other flags as they are', () => {
+    const words = ['--output', '*.a --cpus', '--lifetime', '1 h'];
+    expect(flagValues(words, FORM_LABELS)).toBe("`*.a --cpus` under “Output files”, --lifetime '1 h'");
+    expect(flagValues(words, undefined)).toBe("--output '*.a --cpus' --lifetime '1 h'");
+  });
+
+  it('gets errors that name its fields', () => {
+    expect(() => jobOfFlags(['true'], { gpus: '0', gpuType: 'a100' }, FORM_LABELS)).toThrow(
+      expect.objectContaining({
+        path: '--gpus',
+        message: '“GPU size” and “GPU type” need at least one GPU',
+        fix: 'leave them out, or give `1` under “GPUs per shard”',
+      }),
+    );
+  });
 
   it('leaves empty fields and unselected shard sources out of the job', () => {
     const { command, flags } = requestOf({ ...emptyForm(), script: './bin/train --fast', each: '*', gpus: '1' }, true);

@@ -15,7 +15,6 @@
   import Notice from '../../parts/Notice.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
-  import { namingFields } from '../jobs/new/field-names.ts';
   import { limitsToLower, LOWERED_LIMITS } from '../jobs/new/lowered-limits.ts';
   import DeviceLacks from './DeviceLacks.svelte';
   import JobWarnings from './JobWarnings.svelte';
@@ -98,7 +97,7 @@
   {#if summary.repairOf}<p class="quiet">This job repeats the shards of <a href={jobHref(summary.repairOf)}>an earlier job</a> that lacked files.</p>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
-  {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={namingFields(line)} /></p>{/each}
+  {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={line} /></p>{/each}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
   {#if waiting > 0 || (summary.waiting && activity.suspended === 0)}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons, and for a failed one JobFailure does. -->

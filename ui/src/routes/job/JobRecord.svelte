@@ -13,7 +13,6 @@
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import { looksLikeData, namedInputs } from '../jobs/new/command-files.ts';
-  import { namingFields } from '../jobs/new/field-names.ts';
   import { loaded } from './loaded.svelte.ts';
   import { type ShardInputs, usesOfOtherShards } from './other-shards.ts';
 
@@ -62,7 +61,7 @@
 {#if record.problem && !isTransient(record.problem)}
   <Problem problem={record.problem} title="The paths that the command did not find could not be read." />
 {/if}
-{#each notes as note (note)}<p class="quiet"><Sentence text={namingFields(visible(note))} /></p>{/each}
+{#each notes as note (note)}<p class="quiet"><Sentence text={visible(note)} /></p>{/each}
 {#if ofOtherShards.length > 0}
   <Notice tone="warn">
     <p>

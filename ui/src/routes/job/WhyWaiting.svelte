@@ -10,7 +10,7 @@
   import { count, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
-  import { namingFields } from '../jobs/new/field-names.ts';
+  import { fieldName } from '../jobs/new/field-names.ts';
   import DeviceLacks from './DeviceLacks.svelte';
   import QueueFacts from './QueueFacts.svelte';
 
@@ -25,6 +25,8 @@
   const { job, shard, waiting = 1, isStalled = false }: Props = $props();
   const { socket, timing } = useSession();
 
+  /** The flags that the text of a reason advises. */
+  const REASON_FLAGS: Readonly<Record<string, string | undefined>> = { power: '--power', models: '--memory' };
   const REFRESH_MS = 3_000;
   let open = false;
   let details: HTMLDetailsElement;
@@ -39,6 +41,11 @@
     open = false;
     cancel();
   });
+
+  function fieldNote(reason: string): string {
+    const flag = REASON_FLAGS[reason];
+    return flag === undefined ? '' : `; in the job form, that is ${fieldName(flag)}`;
+  }
 
   function follow(isOpen: boolean): void {
     open = isOpen;
@@ -63,13 +70,13 @@
   {#if problem}
     <Problem {problem} title="The reason could not be loaded." />
   {:else if why}
-    <p><Sentence text={namingFields(why.text)} /></p>
+    <p><Sentence text={why.text} /></p>
     {#if why.queue && shard === undefined && (!isStalled || why.hold === 'queued')}<QueueFacts queue={why.queue} />{/if}
     {#if why.lacks && why.hold === 'queued'}<DeviceLacks lacks={why.lacks} />{/if}
     {#if why.reasons.length > 0}
       <ul aria-label="Devices by reason">
         <li><b>{count(why.eligible)}</b> of {counted(why.devices, 'device')} could take {shard === undefined ? 'one' : 'it'} now</li>
-        {#each why.reasons as { reason, devices, text } (reason)}<li><b>{count(devices)}</b> <Sentence text={namingFields(textAfterCount({ devices, text }))} isFragment /></li>{/each}
+        {#each why.reasons as { reason, devices, text } (reason)}<li><b>{count(devices)}</b> <Sentence text={textAfterCount({ devices, text }) + fieldNote(reason)} isFragment /></li>{/each}
       </ul>
     {/if}
   {:else}

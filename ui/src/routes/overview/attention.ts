@@ -10,7 +10,6 @@ import type { ModelReport } from '#contract/inference/models.ts';
 
 import { deploymentHref, jobHref, modelHref } from '../../app/links.ts';
 import { count, counted } from '../../parts/format.ts';
-import { namingFields } from '../jobs/new/field-names.ts';
 
 /** Something that a person may have to act on. */
 export interface AttentionItem {
@@ -107,9 +106,7 @@ function jobItems({ jobs, now }: GridState): AttentionItem[] {
         ];
       return size === 0 ? [] : [{ ...item, tone: 'warn', title: `${subject} is unplaceable` }];
     }
-    return job.warning === undefined
-      ? []
-      : [{ ...item, tone: 'warn', title: `${subject} has a warning`, detail: namingFields(job.warning) }];
+    return job.warning === undefined ? [] : [{ ...item, tone: 'warn', title: `${subject} has a warning`, detail: job.warning }];
   });
 }
 

@@ -19,6 +19,7 @@ import type { Packing } from '#sdk/client/pack/packing.ts';
 
 import type { DroppedFile } from '../../platform/mounted-files.ts';
 import { type Earlier, fixedShardsNote, withEarlier } from '../../routes/jobs/new/earlier-job.ts';
+import { fieldName } from '../../routes/jobs/new/field-names.ts';
 import { type Changes, noneSelected, ShardDerivation } from './derive-shards.ts';
 import { chunksOf, type FetchInput, FileContents } from './file-contents.ts';
 import { MergedFiles } from './merged-files.ts';
@@ -183,7 +184,10 @@ function warnOfUnused({ packing, earlier, files }: Work, isPerFile: boolean, tab
     );
   if (tableFile !== undefined && !differing.includes(tableFile)) {
     const tables = differing.filter((name) => /\.([ct]sv|jsonl|ndjson|xlsx?)$/i.test(name));
-    warn(tables, `the rows still come from ${tableFile}. Choose another file with ${source.csv === undefined ? '--jsonl' : '--csv'}`);
+    warn(
+      tables,
+      `the rows still come from ${tableFile}. Choose another file with ${fieldName(source.csv === undefined ? '--jsonl' : '--csv')}`,
+    );
   }
   if (spec.stdin !== undefined && spec.fileRoles?.stdin === undefined)
     warn(differing, 'the standard input stays as before, because the job does not record which file it came from');

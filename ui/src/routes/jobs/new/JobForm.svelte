@@ -32,7 +32,6 @@
   import ComparedFiles from './ComparedFiles.svelte';
   import { sampleOf } from './dropped-files.ts';
   import { fileSourceOf, fixedShardsNote, formOf, requestAgain } from './earlier-job.ts';
-  import { namingFields } from './field-names.ts';
   import FileDrop from './FileDrop.svelte';
   import { cliArguments, emptyForm, requestOf } from './job-form.ts';
   import { LOWERED_LIMITS, LOWERED_NAMES } from './lowered-limits.ts';
@@ -89,8 +88,7 @@
   let moves = $state.raw<Comparison['moves']>(new Map());
   /** A CLI line cannot name what is kept from the earlier job. */
   const hasLine = $derived('jobFile' in request || earlier === null || (form.source !== 'earlier' && !(choices.keepsFiles && (earlierFiles || earlierTable)) && choices.selection === 'all' && moves.size === 0));
-  const warnings = $derived(summary?.warnings.map((text) => ('jobFile' in request ? text : namingFields(text))) ?? []);
-  const notes = $derived([...warnings, ...(summary?.leftOut ?? []).map(({ path, reason }) => `${path} ${reason}, so it is left out`)]);
+  const notes = $derived([...(summary?.warnings ?? []), ...(summary?.leftOut ?? []).map(({ path, reason }) => `${path} ${reason}, so it is left out`)]);
   /** The files of the shards that the user has chosen not to run again. */
   const skipped = $derived(comparison?.shards && choices.selection !== 'all' ? comparison.shards.unchanged.length + (choices.selection === 'new' ? comparison.shards.changed.length : 0) : 0);
 
@@ -107,10 +105,6 @@
   function checkChosen(): void {
     const chosen = 'jobFile' in request ? jobFile : (request.flags.csv ?? request.flags.jsonl);
     if (chosen === '') throw new GridProblem({ code: 'BAD_REQUEST', message: 'No suitable file has been added.', fix: 'Drop it on this page, or use “Add files”.' });
-  }
-
-  function forForm(problem: ProblemJson): ProblemJson {
-    return 'jobFile' in request ? problem : { ...problem, message: namingFields(problem.message), ...(problem.fix && { fix: namingFields(problem.fix) }) };
   }
 
   /** A preview and a submission pack in the same way, except that the preview of a new job may skip most of the data. */
@@ -141,7 +135,7 @@
     if (isCancellation(error)) return;
     if (!(error instanceof GridProblem)) throw error;
     summary = null;
-    obstacle = forForm(error.problem);
+    obstacle = error.problem;
     isCurrent = true;
   }
 
@@ -175,7 +169,7 @@
       router.go(ids.length === 1 ? jobHref(ids[0] ?? '') : '/jobs');
     } catch (error) {
       if (!isPacked && error instanceof GridProblem) showObstacle(error);
-      if (!isCancellation(error)) throw error instanceof GridProblem ? new GridProblem(forForm(error.problem)) : error;
+      if (!isCancellation(error)) throw error;
     } finally {
       isSubmitting = false;
       step = null;

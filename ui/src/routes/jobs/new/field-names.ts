@@ -1,3 +1,5 @@
+import { type FlagLabels, flagName } from '#sdk/client/run-flags/flag-labels.ts';
+
 /** The labels of the job form's fields, by the flag of `corpgrid run` that they stand for. */
 const LABELS = {
   '--each': 'Files that match',
@@ -38,29 +40,10 @@ export function fieldOf(flag: keyof typeof LABELS): { label: string; name: strin
   return { label: LABELS[flag], name: flag };
 }
 
-const NAMED: Readonly<Record<string, string | undefined>> = { ...LABELS, '--input': 'Add files' };
-const VALUE = String.raw`'[^']*'|[^\s-]\S*?(?=[.,;]?(?:\s|$))|\.`;
-const ASSIGNMENT = new RegExp(`(--[a-z-]+) (${VALUE})`, 'g');
-/** Quoted text, advice such as `Add --cpus 2 --time 1h`, or a flag with its optional field of a job file. */
-const PART = new RegExp(
-  String.raw`\x60[^\x60]*\x60|"[^"]*"|\b[Aa]dd(?: --[a-z-]+ (?:${VALUE}))+|(?<=^|[\s(])(--[a-z-]+)(?![\w=-]|\.\w)(?: or limits\.\w+)?`,
-  'g',
-);
+/** For the advice of the code that packs a job. Added files take the place of `--input`. */
+export const FORM_LABELS: FlagLabels = { ...LABELS, '--input': 'Add files' };
 
-function assignments(text: string): string {
-  return text
-    .replaceAll(ASSIGNMENT, (whole, flag: string, value: string) =>
-      NAMED[flag] === undefined ? whole : `\`${value.replace(/^'(.*)'$/s, '$1')}\` under “${NAMED[flag]}”`,
-    )
-    .replaceAll('” `', '”, `');
-}
-
-/** Rewrites advice about a job, which is written for the CLI, to name the form's fields. Commands, quotations and other flags stay. */
-export function namingFields(text: string): string {
-  return text.replaceAll(PART, (whole, flag: string | undefined) => {
-    if (flag !== undefined) return NAMED[flag] === undefined ? whole : `“${NAMED[flag]}”`;
-    const quoted = /^`(--[a-z-]+)/.exec(whole)?.[1];
-    if (quoted !== undefined && NAMED[quoted] !== undefined) return namingFields(assignments(whole.slice(1, -1)));
-    return /^add/i.test(whole) ? assignments(whole) : whole;
-  });
+/** The field of a flag, as a message names it. Anything else, such as a field of a job file, keeps its name. */
+export function fieldName(flag: string): string {
+  return flagName(flag, FORM_LABELS);
 }

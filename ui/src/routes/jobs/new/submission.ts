@@ -4,6 +4,7 @@ import { bytes } from '../../../parts/format.ts';
 import type { DroppedFile } from '../../../platform/mounted-files.ts';
 import type { JobRequest, PackSummary, ScheduleRequest, Submitter } from '../../../worker/submit.worker.ts';
 import { UploadTask } from '../../../worker/upload-task.ts';
+import { fieldName } from './field-names.ts';
 
 /** One request on its way to the grid. It is packed once, and `submit` may be repeated after a failure. */
 export class Submission extends UploadTask<Submitter> {
@@ -16,7 +17,7 @@ export class Submission extends UploadTask<Submitter> {
   }
 
   pack(request: JobRequest, files: readonly DroppedFile[], key: string, isScheduled: boolean): Promise<PackSummary> {
-    return this.call((remote) => remote.pack(request, files, key, proxy(this.#onStep), isScheduled));
+    return this.call((remote) => remote.pack(request, files, key, proxy(this.#onStep), isScheduled), fieldName);
   }
 
   /** Resolves to the ids of the jobs. */
