@@ -9,7 +9,14 @@ import { TableWriter } from '#sdk/client/pack/table-writer.ts';
 
 import { type FileContents, rowsIn } from './file-contents.ts';
 
-/** Compares the shards of a repeated job with the earlier ones, and writes the table of those that are to run. */
+/**
+ * "Run again": compares the shards of the new job with those of the earlier job, and writes the table of the shards that are to run.
+ *
+ * For example, the earlier job had a shard for each of a.txt and b.txt, and the user adds c.txt and an edited b.txt. Then a.txt is
+ * `unchanged`, b.txt is `changed` and c.txt is `new`. With the selection `changed`, the table has rows for b.txt and c.txt.
+ *
+ * A row of a shard table finds its file as a range of a pack, which is an object with the contents of one or more files.
+ */
 
 export type Status = 'new' | 'changed' | 'unchanged';
 /** The names of files or shards, by how they compare with the earlier job. */
@@ -20,70 +27,113 @@ export type Selection = 'all' | 'changed' | 'new';
 /** The file of one shard, or with `extract` the file set of its folder. */
 export type ShardInput = ObjectRef & Pick<TableRow, 'executable' | 'extract'> & { readonly path: string };
 
+const SELECTED_STATUSES: Readonly<Record<Selection, readonly Status[]>> = {
+  all: ['new', 'changed', 'unchanged'],
+  changed: ['new', 'changed'],
+  new: ['new'],
+};
+
 export const noChanges = (): Changes => ({ new: [], changed: [], unchanged: [], removed: [] });
 
-export class ShardDerivation {
+/** Writes one table, with `tableOfFiles` or `tableOfRows`. Both throw GridError BAD_SPEC if no shard is selected. */
+export class ShardSelector {
+  /** Once the table is written: how each shard compares, whether or not it is selected. */
   readonly changes = noChanges();
   readonly #packing: Packing;
-  readonly #earlier: readonly TableRow[];
+  readonly #earlierRows: readonly TableRow[];
   readonly #selection: Selection;
 
-  constructor(packing: Packing, earlier: readonly TableRow[], selection: Selection) {
+  constructor(packing: Packing, earlierRows: readonly TableRow[], selection: Selection) {
     this.#packing = packing;
-    this.#earlier = earlier;
+    this.#earlierRows = earlierRows;
     this.#selection = selection;
   }
 
-  /** The row of an unchanged input points into the earlier job's pack. */
-  async ofFiles(inputs: readonly ShardInput[], contents: FileContents): Promise<ShardTable> {
-    const before = new Map(this.#earlier.flatMap(({ path, data }) => (path === undefined ? [] : [[path, data?.sha256]])));
-    const selected = inputs.filter(({ path, sha256, size }) => {
-      const isEqual = before.get(path) === (size === 0 ? undefined : sha256);
-      return this.#selects(path, before.delete(path) ? (isEqual ? 'unchanged' : 'changed') : 'new');
-    });
-    this.changes.removed = [...before.keys()];
-    const unstored = selected.filter(({ sha256 }) => !contents.places.has(sha256));
-    for (const members of planPacks(unstored).filter(({ length }) => length > 1)) {
-      const pack = await contents.join(members);
-      let offset = 0;
-      for (const { sha256, size } of members) {
-        contents.places.set(sha256, { pack, offset });
-        offset += size;
-      }
-    }
+  /** For a job with a shard per file or folder. An input that the earlier job had stays in its pack, so it is not uploaded again. */
+  async tableOfFiles(inputs: readonly ShardInput[], contents: FileContents): Promise<ShardTable> {
+    const selected = this.#selectFiles(inputs);
+    await packNewFiles(selected, contents);
+
     const table = new TableWriter(this.#packing, 'input files');
     const packs: PackedObject[] = [];
-    const numbers = new Map<string, number>();
+    const packIndexes = new Map<string, number>();
     for (const { path, executable, extract, sha256, size } of selected) {
       const { pack, offset } = contents.placeOf({ sha256, size });
-      const number = numbers.get(pack.sha256) ?? packs.push(contents.object(pack)) - 1;
-      numbers.set(pack.sha256, number);
-      table.add({ path, ...(executable && { executable }), extract, ...(size > 0 && { data: { pack: number, offset, size, sha256 } }) });
+      let packIndex = packIndexes.get(pack.sha256);
+      if (packIndex === undefined) {
+        packIndex = packs.length;
+        packIndexes.set(pack.sha256, packIndex);
+        packs.push(contents.object(pack));
+      }
+      table.add({ path, ...(executable && { executable }), extract, ...(size > 0 && { data: { pack: packIndex, offset, size, sha256 } }) });
     }
-    return { ...(await this.#checked(table).finish('file', [], packs)), placeFiles: true };
+    if (table.count === 0) throw noneSelected(this.#selection);
+    return { ...(await table.finish('file', [], packs)), placeFiles: true };
   }
 
-  /** `all` was packed last. A row has no name, so an edited one counts as a new and a removed one. */
-  async ofRows(all: ShardTable, earlierColumns: readonly string[]): Promise<ShardTable> {
-    const keyOf = ({ text, data, values = [] }: TableRow, columns: readonly string[]): string =>
-      text ?? data?.sha256 ?? JSON.stringify(values.map((value, n) => `${columns[n]}\0${value}`).sort());
-    const before = groupBy(this.#earlier, (row) => keyOf(row, earlierColumns));
-    const [rows, ...packs] = this.#packing.parts.pop()?.objects ?? [];
+  /**
+   * For a job with a shard per row of a CSV or JSONL file. Rows have no names, so an edited row counts as one new and one removed row.
+   *
+   * @param fullTable the table of all rows. It must be the last of the packing's `parts`, where the returned table replaces it.
+   */
+  async tableOfRows(fullTable: ShardTable, earlierColumns: readonly string[]): Promise<ShardTable> {
+    // Rows may be equal, and each earlier row matches only one new row.
+    const unmatched = groupBy(this.#earlierRows, (row) => contentKeyOf(row, earlierColumns));
+    const [fullTableObject, ...packs] = this.#packing.parts.pop()?.objects ?? [];
     const table = new TableWriter(this.#packing, 'rows');
-    for await (const row of rows ? rowsIn(rows.open()) : [])
-      if (this.#selects(`line ${row.line}`, before.get(keyOf(row, all.columns))?.pop() ? 'unchanged' : 'new')) table.add(row);
-    this.changes.removed = [...before.values()].flat().map(({ path, line }) => path ?? `the earlier line ${line}`);
-    return this.#checked(table).finish('row', all.columns, packs);
+    for await (const row of fullTableObject ? rowsIn(fullTableObject.open()) : []) {
+      const match = unmatched.get(contentKeyOf(row, fullTable.columns))?.pop();
+      const status = match === undefined ? 'new' : 'unchanged';
+      this.changes[status].push(`line ${row.line}`);
+      if (this.#isSelected(status)) table.add(row);
+    }
+    this.changes.removed = [...unmatched.values()].flat().map(({ path, line }) => path ?? `the earlier line ${line}`);
+    if (table.count === 0) throw noneSelected(this.#selection);
+    return table.finish('row', fullTable.columns, packs);
   }
 
-  #selects(name: string, status: Status): boolean {
-    this.changes[status].push(name);
-    return this.#selection === 'all' || status === 'new' || status === this.#selection;
+  /** Matches the inputs with the earlier rows by path, records the changes, and returns the inputs that are to run. */
+  #selectFiles(inputs: readonly ShardInput[]): ShardInput[] {
+    const unmatched = new Map<string, TableRow>();
+    for (const row of this.#earlierRows) if (row.path !== undefined) unmatched.set(row.path, row);
+    const selected: ShardInput[] = [];
+    for (const input of inputs) {
+      const status = statusOfFile(input, unmatched.get(input.path));
+      unmatched.delete(input.path);
+      this.changes[status].push(input.path);
+      if (this.#isSelected(status)) selected.push(input);
+    }
+    this.changes.removed = [...unmatched.keys()];
+    return selected;
   }
 
-  #checked(table: TableWriter): TableWriter {
-    if (table.count > 0) return table;
-    throw noneSelected(this.#selection);
+  #isSelected(status: Status): boolean {
+    return SELECTED_STATUSES[this.#selection].includes(status);
+  }
+}
+
+function statusOfFile({ sha256, size }: ShardInput, earlierRow: TableRow | undefined): Status {
+  if (earlierRow === undefined) return 'new';
+  // The row of an empty file has no `data`.
+  const isEqual = size === 0 ? earlierRow.data === undefined : earlierRow.data?.sha256 === sha256;
+  return isEqual ? 'unchanged' : 'changed';
+}
+
+/** Equal for rows with the same contents, whatever their line numbers and the order of their columns. */
+function contentKeyOf({ text, data, values = [] }: TableRow, columns: readonly string[]): string {
+  return text ?? data?.sha256 ?? JSON.stringify(values.map((value, n) => `${columns[n]}\0${value}`).sort());
+}
+
+/** Joins the inputs that are in no pack yet, and records their places in `contents`. A file that stays alone is its own pack. */
+async function packNewFiles(inputs: readonly ShardInput[], contents: FileContents): Promise<void> {
+  const unpacked = inputs.filter(({ sha256 }) => !contents.places.has(sha256));
+  for (const members of planPacks(unpacked).filter(({ length }) => length > 1)) {
+    const pack = await contents.join(members);
+    let offset = 0;
+    for (const { sha256, size } of members) {
+      contents.places.set(sha256, { pack, offset });
+      offset += size;
+    }
   }
 }
 

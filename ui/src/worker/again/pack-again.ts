@@ -20,7 +20,7 @@ import type { Packing } from '#sdk/client/pack/packing.ts';
 import type { DroppedFile } from '../../platform/mounted-files.ts';
 import { type Earlier, fixedShardsNote, withEarlier } from '../../routes/jobs/new/earlier-job.ts';
 import { fieldName } from '../../routes/jobs/new/field-names.ts';
-import { type Changes, noneSelected, ShardDerivation } from './derive-shards.ts';
+import { type Changes, noneSelected, ShardSelector } from './derive-shards.ts';
 import { chunksOf, type FetchInput, FileContents } from './file-contents.ts';
 import { MergedFiles } from './merged-files.ts';
 
@@ -66,7 +66,7 @@ export async function packAgain(
   const work = { packing, earlier, contents, files, job };
   const inputs = await files.merge(dropped).catch(explainListing);
 
-  const shards = new ShardDerivation(packing, rows, selection);
+  const shards = new ShardSelector(packing, rows, selection);
   const isPerFile = source.each !== undefined || (isSameSource && before?.placeFiles === true);
   if (isPerFile && inputs.length === 0) {
     const fix = 'add such files, or change the pattern; one that ends in / matches folders';
@@ -76,7 +76,9 @@ export async function packAgain(
   const chosen = source[format];
   const tableFile = chosen !== undefined && dropped.some(({ path }) => path === chosen) ? files.placed(chosen) : chosen;
   const allRows = tableFile === undefined ? undefined : await packRows(work, format, tableFile);
-  const table = isPerFile ? await shards.ofFiles(inputs, contents) : allRows && (await shards.ofRows(allRows, before?.columns ?? []));
+  const table = isPerFile
+    ? await shards.tableOfFiles(inputs, contents)
+    : allRows && (await shards.tableOfRows(allRows, before?.columns ?? []));
   if (table && selection !== 'all') checkPartialExport(work);
   warnOfUnused(work, isPerFile, tableFile);
 
