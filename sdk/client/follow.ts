@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { GridError } from '#runtime/errors.ts';
+import { isStoreUnavailable } from '#runtime/objects/s3-errors.ts';
 
 const FIRST_POLL_MS = 100;
 const LONGEST_POLL_MS = 1_000;
@@ -56,6 +57,7 @@ export function retrying<T>(request: () => Promise<T>, signal?: AbortSignal, onU
 }
 
 const MAX_RESTARTS = 5;
+const LONGEST_RESTART_PAUSE_MS = 2_000;
 
 export interface RestartOptions {
   /** A cheap request that succeeds once the grid is back. */
@@ -68,27 +70,36 @@ export interface RestartOptions {
 
 /**
  * Repeats an idempotent request that is too expensive or too long for `retrying`: only if the grid was unavailable, once the grid answers
- * again, and a few times at most.
+ * again, and as often as `restartWaiter` allows.
  */
 export async function throughRestarts<T>(request: () => Promise<T>, options: RestartOptions): Promise<T> {
+  const awaitRestart = restartWaiter(options);
   for (let failures = 1; ; failures += 1) {
     try {
       return await request();
     } catch (error) {
-      await awaitRestart(error, failures, options);
+      await awaitRestart(error, failures);
     }
   }
 }
 
-/** Resolves when the grid answers again after an outage. @throws the cause if it is no outage, or if there were too many in a row */
-export async function awaitRestart(
-  cause: unknown,
-  failures: number,
-  { probe, hasAnswered, signal, onUnreachable }: RestartOptions,
-): Promise<void> {
-  const isOutage = cause instanceof GridError && cause.status === 503 && hasAnswered();
-  if (!isOutage || signal?.aborted === true || failures > MAX_RESTARTS) throw cause;
-  // A coordinator answers the probe a moment before it owns any work.
-  await sleep(FIRST_POLL_MS * 2 ** (failures - 1));
-  await retrying(probe, signal, onUnreachable).catch(() => Promise.reject(cause));
+/**
+ * Returns a function that waits until a failed request may be repeated. It takes the error and the number of failures in a row. It throws
+ * that error if it is no outage, if the coordinator or its object store stays away for a minute, or after a few restarts of the coordinator.
+ */
+export function restartWaiter(options: RestartOptions): (cause: unknown, failures: number) => Promise<void> {
+  const { probe, hasAnswered, signal, onUnreachable } = options;
+  let storeLostAt: number | null = null;
+  return async (cause, failures) => {
+    if (failures === 1) storeLostAt = null;
+    if (isStoreUnavailable(cause)) storeLostAt ??= Date.now();
+    // The probe succeeds without the object store, so only the request itself can tell that the store is back.
+    const awaitsStore = storeLostAt !== null && Date.now() - storeLostAt <= MAX_OUTAGE_MS;
+    const isOutage = cause instanceof GridError && cause.status === 503 && hasAnswered();
+    if (!isOutage || signal?.aborted === true || (failures > MAX_RESTARTS && !awaitsStore)) throw cause;
+    if (awaitsStore) onUnreachable?.();
+    // A coordinator answers the probe a moment before it owns any work.
+    await sleep(Math.min(FIRST_POLL_MS * 2 ** (failures - 1), LONGEST_RESTART_PAUSE_MS));
+    await retrying(probe, signal, onUnreachable).catch(() => Promise.reject(cause));
+  };
 }

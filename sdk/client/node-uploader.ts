@@ -12,7 +12,7 @@ import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 
 import { BATCH_UPLOADS, wholeUploadPath } from './api/data.ts';
-import { awaitRestart, type RestartOptions } from './follow.ts';
+import { type RestartOptions, restartWaiter } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
 import { objectIn, type PackedObject } from './pack/packed-object.ts';
 import { type BatchTransport, findMissing, sendChecked, uploadBatch } from './upload-batch.ts';
@@ -35,7 +35,7 @@ interface UploadListener {
 
 /** The uploads of a client under Node. */
 export interface NodeUploader {
-  /** Uploads what the grid lacks of an object, and returns the number of bytes sent. It continues after a restart of the coordinator. */
+  /** Uploads what the grid lacks of an object, and returns the number of bytes sent. It continues after a restart of the coordinator or its store. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, listener?: UploadListener): Promise<number>;
   batchTransport(signal?: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport>;
 }
@@ -70,12 +70,13 @@ export function createNodeUploader({ api, request, jsonOf, restarts }: Connectio
   }
 
   async function batchTransport(signal?: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport> {
+    const awaitRestart = restartWaiter({ ...restarts, signal, onUnreachable });
     return {
       askMissing: (refs) => api.missingObjects(refs, signal),
       sendBatch: (body) => send({ method: 'POST', url: BATCH_UPLOADS, body }, uplink, signal),
       async recover(error, failures) {
         if (error instanceof GridError && error.code === 'BUSY') await sleep(BUSY_MS, undefined, { signal });
-        else await awaitRestart(error, failures, { ...restarts, signal, onUnreachable });
+        else await awaitRestart(error, failures);
       },
     };
   }
