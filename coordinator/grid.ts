@@ -102,7 +102,7 @@ export function spawnGrid(
     id: 'models',
     actor: modelsActor,
     restart: 'permanent',
-    args: { services, pool: modelPoolActor, serverJobs, allModels: () => allModels },
+    args: { services, pool: modelPoolActor, serverJobs, foundModels, allModels: () => allModels },
   });
   const others = (): ReadonlyMap<string, PlacementRef> => peers?.others('placement', PlacementProtocol) ?? new Map();
   let placementStarts = 0;

@@ -15,6 +15,7 @@ import type { ModelRow } from '#store/rows.ts';
 import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
 
+import type { FoundModels } from './found-models.ts';
 import { childId } from './child-id.ts';
 import { fitKindOf } from './fit-kind.ts';
 import { imageInputOf } from './image-support.ts';
@@ -45,6 +46,7 @@ export interface ModelsArgs {
   >;
   readonly pool: ActorDefinition<typeof ModelPoolProtocol, ModelPoolArgs>;
   readonly serverJobs?: ModelPoolArgs['serverJobs'];
+  readonly foundModels?: FoundModels;
   /** The models of all coordinators. Default: this actor. */
   readonly allModels?: () => ModelsRef;
 }

@@ -67,6 +67,8 @@ export const modelsActor = defineActor({
       offered(offer) {
         const { models } = offer;
         catalog.offered(offer);
+        // A lookup from before a server's start has neither its context nor its kind.
+        for (const { name, replica } of models) if (replica !== undefined) args.foundModels?.forget(name);
         context.pipe(firstSeen(models), (result) => {
           if (!result.ok) return services.log.warn({ error: result.error }, 'models not recorded');
           for (const [index, model] of models.entries()) catalog.firstSeen(model, result.value[index] ?? 0);

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { DeviceProtocol, type DeviceRef } from '#actors/device/device.protocol.ts';
 import { FoundModels } from '#actors/model-pool/found-models.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
-import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { FoundModel, ModelsRef, OfferedModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
@@ -18,8 +18,9 @@ interface Scene {
   readonly models: ModelsRef;
   /** Those of this coordinator alone. */
   readonly local: ModelsRef;
+  readonly foundModels: FoundModels;
   /** A session of the only machine begins, with this file. */
-  readonly offer: (sha256: string, name?: string) => Promise<void>;
+  readonly offer: (sha256: string, name?: string, more?: Partial<OfferedModel>) => Promise<void>;
   readonly leave: () => Promise<void>;
   /** The addresses in the cache. */
   readonly addresses: () => number;
@@ -29,9 +30,15 @@ interface Scene {
 async function setUp({ system, host }: Stage, others = new Map()): Promise<Scene> {
   const retrying = <T>(work: () => Promise<T>): Promise<T> => work();
   const services = { log: logRecord(), store: createMemoryStore(), retrying } as unknown as Services; // all that models offered by devices ask for
-  const local = system.spawn({ id: 'models', actor: modelsActor, restart: 'permanent', args: { services, pool: modelPoolActor } });
+  const foundModels = new FoundModels();
+  const local = system.spawn({
+    id: 'models',
+    actor: modelsActor,
+    restart: 'permanent',
+    args: { services, pool: modelPoolActor, foundModels },
+  });
   const cluster = { tellJob() {}, askJob: () => Promise.reject(new Error('there are no jobs')), others: () => others };
-  const args = { cluster, local, foundModels: new FoundModels() };
+  const args = { cluster, local, foundModels };
   const models = system.spawn({ id: 'router', actor: modelsRouterActor, restart: 'permanent', args });
   const actor = defineActor({
     protocol: DeviceProtocol,
@@ -49,10 +56,11 @@ async function setUp({ system, host }: Stage, others = new Map()): Promise<Scene
   return {
     models,
     local,
-    async offer(sha256, name = 'foo') {
+    foundModels,
+    async offer(sha256, name = 'foo', more = {}) {
       await leave();
       session = system.spawn({ actor, restart: 'temporary', args: undefined });
-      models.offered({ device: 'one', ref: session, models: [{ name, sha256, size: 7, contextSize: 512 }] });
+      models.offered({ device: 'one', ref: session, models: [{ name, sha256, size: 7, contextSize: 512, ...more }] });
       await host.settle();
     },
     leave,
@@ -127,5 +135,14 @@ describe('the address of a model', () => {
       await stage.host.advance(1_800_000);
       expect(addresses()).toBe(0);
     });
+  });
+});
+
+it('a lookup from before the start of a server is not reused', async () => {
+  await withSystem(async (stage) => {
+    const { foundModels, offer } = await setUp(stage);
+    foundModels.remember('foo', { model: { name: 'foo' } } as FoundModel, 0);
+    await offer('a'.repeat(64), 'foo', { replica: { job: 'job', startMs: 1 } });
+    expect(foundModels.find('foo', 0)).toBeUndefined();
   });
 });
