@@ -14,7 +14,7 @@ import { type Database, inTransaction } from './transaction.ts';
 /** A measurement is put off while so many rows should have been counted an hour ago, as after an upgrade. A job counts as ten shards. */
 const MAX_BACKLOG = { rows: 300_000, ageMs: 3_600_000 };
 const PUT_OFF_MS = 10_000;
-/** Under a quota, a job is stored within this time of a measurement. A later job shows that the measurement is out of date. */
+/** Under a quota, a user's job is stored within this time of a measurement. A later job shows that the measurement is out of date. */
 const ADMISSION_MS = 60_000;
 
 /** Deletes upload reservations. It skips locked rows to avoid a deadlock; their lock holder is deleting or renewing them. */
@@ -86,7 +86,10 @@ function putOff(db: Database, tenant: string, at: number): Promise<TenantStorage
     const { rows } = await sql<{ storedBytes: number; quotaBytes: number | null; uploads: number; isCurrent: boolean }>`
       select stored_bytes as "storedBytes", storage_bytes as "quotaBytes",
         storage_bytes is not null and measure_at > 0
-          and not exists (select from jobs where tenant = ${tenant} and submitted_at > measure_at + ${ADMISSION_MS}::bigint) as "isCurrent",
+          and not exists (
+            select from jobs j where tenant = ${tenant} and submitted_at > measure_at + ${ADMISSION_MS}::bigint
+              and deployment is null and ${IS_NO_SERVER}
+          ) as "isCurrent",
         (select coalesce(sum(size), 0)::bigint from upload_reservations where tenant = name and at > ${at - RESERVED_MS}) as uploads
       from tenants where name = ${tenant} and ${most} <= (
         select coalesce(sum(n), 0) from (

@@ -6,6 +6,7 @@ import importlib
 import os
 import sys
 from collections.abc import Iterator
+from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
@@ -58,9 +59,12 @@ def test_a_change_that_a_call_has_missed_causes_a_warning(
 def test_a_change_after_all_results_arrives_without_a_warning(
     late: Any, monkeypatch: pytest.MonkeyPatch, statement: str, name: str, expected: object
 ) -> None:
-    monkeypatch.setattr(Session, "_is_due", lambda _, is_idle: is_idle)
+    monkeypatch.setattr(Session, "_is_due", lambda *_: False)
     with corpgrid.Executor(1, files=["data.txt"]) as executor:
-        assert [each.result() for each in [executor.submit(late.look) for _ in range(20)]] == 20 * [(0, 0, "old")]
+        gate = Future[int]()
+        futures = [executor.submit(lambda _: late.look(), gate) for _ in range(20)]
+        gate.set_result(0)
+        assert [each.result() for each in futures] == 20 * [(0, 0, "old")]
         exec(statement)
         assert list(executor.map(lambda _: late.look(), [1])) == [expected]
 

@@ -412,8 +412,7 @@ class Dispatcher:
                 self._console.note(f"warning: {printable(line)}")
         if answer["results"] and self._session is not None:
             arriving = sum(len(job.batches.get(result["shard"], ())) for result in answer["results"])
-            if self._session.confirm(arriving >= self.unfinished):
-                self._is_outdated = True
+            self._session.confirm(arriving >= self.unfinished)
         self._deliver_all(job, answer["results"])
         job.missed.check()
         if job.starts.fatal is not None and not job.batches:

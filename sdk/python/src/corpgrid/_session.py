@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import pickle
 import sys
 import threading
@@ -49,6 +50,7 @@ class Session:
         self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
         self._has_unexamined_calls = False
+        self._skips_since_idle = 0
         self._late: set[str] = set()
         self._settings: Settings | None = None
         self.settings: Packed
@@ -110,16 +112,29 @@ class Session:
         with self._lock:
             if is_thorough or self._is_due(is_idle):
                 return self._examine(is_idle)
-            has_edits = not self._changes.seems_unchanged() and self._take_settings()[1]
             self._has_unexamined_calls = True
-            return has_edits
+            self._skips_since_idle += 1
+            return not self._changes.seems_unchanged() and self._take_settings(is_thorough=False)[1]
 
-    def confirm(self, is_idle: bool, is_last: bool = False) -> bool:
-        """Does a skipped examination before the program gets results and goes on to change its data. Returns as `refresh` does."""
+    def confirm(self, is_idle: bool, is_last: bool = False) -> None:
+        """Does a skipped examination before the program gets results, after which a change would concern none of its calls.
+
+        Like a `map`, several calls in a row are worth one examination. Single calls are not.
+        """
         if not self._has_unexamined_calls:
-            return False
+            return
         with self._lock:
-            return (is_last or self._is_due(is_idle)) and self._examine(is_idle=False)
+            is_batch = is_idle and self._skips_since_idle > 1
+            if is_idle:
+                self._skips_since_idle = 0
+            if is_last or is_batch or self._is_due(is_idle):
+                late = [*self._changes.find_hidden(), *self._edited(_versions_of(self._versions))]
+                self._warn_of_late(late)
+                self._has_unexamined_calls = False
+                self._examined_at = -math.inf if late else time.monotonic()
+
+    def _edited(self, versions: dict[Path, Version | None]) -> list[str]:
+        return [str(file) for file, version in self._versions.items() if versions.get(file) != version and file not in self.outputs.written]
 
     def _is_due(self, is_idle: bool) -> bool:
         is_cheap = self._examining_seconds < _CHEAP_SECONDS
@@ -130,13 +145,13 @@ class Session:
         _, has_edits = self._take_settings()
         versions = _versions_of([*self.inputs.find(), *self._package_data])
         changed = {file for file, _ in versions.items() ^ self._versions.items()}
-        edited = [str(file) for file in changed if file in self._versions and file not in self.outputs.written]
+        edited = self._edited(versions)
         # The outputs of running calls are no reason to replace their workers.
         if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):
             self._versions = versions
         self._examined_at = time.monotonic()
         self._examining_seconds = self._examined_at - start
-        self._warn_of_late(sorted(edited))
+        self._warn_of_late(edited)
         self._has_unexamined_calls = False
         return has_edits or has_changed_files
 
@@ -162,8 +177,8 @@ class Session:
             variable_names.difference_update(names)
             self._changes.warn_of_variables(sorted(names))
 
-    def _take_settings(self) -> tuple[Settings, bool]:
-        settings, has_edits = self._changes.settings()
+    def _take_settings(self, is_thorough: bool = True) -> tuple[Settings, bool]:
+        settings, has_edits = self._changes.settings(is_thorough)
         self._warn_of_late(self._changes.hidden)
         if settings != self._settings or self.settings.files:
             self.settings = self.packer.pack(settings, "the settings")

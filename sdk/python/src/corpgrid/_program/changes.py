@@ -63,8 +63,19 @@ class Changes:
     def seems_unchanged(self) -> bool:
         return _are_identical(list(itertools.chain.from_iterable(self._views)), self._items) and self._marks() == self._last_marks
 
-    def settings(self) -> tuple[Settings, bool]:
-        """Also returns whether the program has loaded other code than the workers have. Warns of what cannot be sent."""
+    def find_hidden(self) -> list[str]:
+        """Like `hidden` after `settings`, but nothing is sent or named, so any thread may call it after the last call was submitted."""
+        self.hidden = []
+        for record in self._own:
+            for key, value in record.variables():
+                self._fingerprint(record.name, key, value, is_thorough=True)
+        return self.hidden
+
+    def settings(self, is_thorough: bool = True) -> tuple[Settings, bool]:
+        """Also returns whether the program has loaded other code than the workers have. Warns of what cannot be sent.
+
+        Unless `is_thorough`, it reads only the variables in which `seems_unchanged` can see a change.
+        """
         # The workers get a module that was imported later as soon as a call needs it.
         names = {*self._sent, *(name for name in records.keys() - self._known if not is_secret_file(name.replace(".", "/")))}
         own = [record for name in sorted(names - cloudpickle.list_registry_pickle_by_value()) if (record := record_of(name))]
@@ -72,8 +83,10 @@ class Changes:
         for record in own:
             if not catch_up(record):
                 problems[f"the loaded version of {record.name}"] = "its file has been edited, so they may differ. Reload the module"
+        # First, because the program's thread may change a variable while another one examines it.
+        self._watch(own)
         self.hidden = []
-        changes = [change for record in own for change in self._changes_of(record, problems)]
+        changes = [change for record in own for change in self._changes_of(record, problems, is_thorough)]
         # A module that copied a variable before it was changed must do so on the workers too.
         first = [each.name for each in own if any(key[-1] in each.words and (module, key) not in each.saw for module, key, *_ in changes)]
         filters = [*map(portable_filter, warnings.filters)]
@@ -83,7 +96,6 @@ class Changes:
         assigned = process.variables_set(own, self._variables) if environment != self._environment else []
         self._warn(problems | _lacking([*assigned, *process.variables_read(own, self._variables)]))
         self._environment = environment
-        self._watch(own)
         edited = {record.name: record.source for record in own if self._sent.get(record.name, record.source) != record.source}
         self._sent.update(edited)
         return settings, bool(edited)
@@ -102,12 +114,10 @@ class Changes:
             warn("the workers will not have " + "\n  nor ".join(lines), NotReproducibleWarning)
             self._warned.update(problems)
 
-    def _changes_of(self, record: Imported, problems: dict[str, str]) -> Iterable[Change]:
+    def _changes_of(self, record: Imported, problems: dict[str, str], is_thorough: bool) -> Iterable[Change]:
         variables = dict(record.variables())
         for key, value in variables.items():
-            now = Fingerprint(value)
-            if self._has_hidden_change(record.name, key, value, now):
-                self.hidden.append(".".join((record.name, *key)))
+            now = self._fingerprint(record.name, key, value, is_thorough)
             if not record.is_changed(key, now) or (len(key) > 1 and not _is_as_imported(record, key[:1], variables)):
                 continue
             known = self._pickles.get((record.name, key))
@@ -123,15 +133,21 @@ class Changes:
             if key not in variables and (len(key) == 1 or _is_as_imported(record, key[:1], variables))
         )
 
-    def _has_hidden_change(self, module: str, key: Key, value: object, now: Fingerprint) -> bool:
-        items = [value, *itertools.chain.from_iterable(_views_of([value]))]
-        before, known = self._examined.get((module, key), (now, items))
+    def _fingerprint(self, module: str, key: Key, value: object, is_thorough: bool) -> Fingerprint:
+        items = _items_of(value)
+        before, known = self._examined.get((module, key), (None, []))
+        seems_unchanged = _are_identical(items, known)
+        now = before if before is not None and seems_unchanged and not is_thorough else Fingerprint(value)
         self._examined[module, key] = now, items
-        # Calls that use a generator get a warning of their own.
-        return before.digest != now.digest and _are_identical(items, known) and not is_generator(value)
+        has_changed = before is not None and before.digest != now.digest
+        # Another thread may have assigned an item meanwhile. Calls that use a generator get a warning of their own.
+        if has_changed and seems_unchanged and _are_identical(_items_of(value), known) and not is_generator(value):
+            self.hidden.append(".".join((module, *key)))
+        return now
 
     def _watch(self, own: list[Imported]) -> None:
         """Keeps live views of the namespaces and of their small containers, whose items are then compared by identity."""
+        self._own = own
         self._names = [record.name for record in own]
         self._loggers = process.loggers()
         self._views: list[Iterable[object]] = [namespace_of(record.module).values() for record in own]
@@ -158,6 +174,10 @@ def _lacking(variables: Iterable[str]) -> dict[str, str]:
 
 def _are_identical(some: list[object], others: list[object]) -> bool:
     return len(some) == len(others) and all(map(operator.is_, some, others))
+
+
+def _items_of(value: object) -> list[object]:
+    return [value, *itertools.chain.from_iterable(_views_of([value]))]
 
 
 def _views_of(level: list[object]) -> Iterator[Collection[object]]:

@@ -11,7 +11,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
-from .._worker.module_values import is_data, large_mapping_of
+from .._worker.module_values import is_data, is_memmap, large_mapping_of
 
 
 class Fingerprint:
@@ -51,6 +51,8 @@ class _Pickler(pickle.Pickler):
             # After this, the next write through the mapping changes the file's time.
             mapping.flush()
             return int, (self._fingerprint.identify(mapping), value.shape, os.stat(mapping.filename).st_mtime_ns)
+        if is_memmap(value):
+            return int, (value.__array__(),)
         if value is int or is_data(value):
             return NotImplemented
         if type(value) in (types.MethodType, types.BuiltinFunctionType):

@@ -63,13 +63,18 @@ def is_data(value: Any) -> bool:
 
 
 def large_mapping_of(value: Any) -> Any:
-    """The `numpy.memmap` of an existing file, if the value is a large array in it. Reading such a file could take hours."""
+    """The `numpy.memmap` whose file has the value's content, if that is a large array. Reading such a file could take hours."""
     numpy = sys.modules.get("numpy")
     if numpy is None or type(value).__module__ != "numpy" or not isinstance(value, numpy.ndarray) or value.nbytes <= _MAX_READ_BYTES:
         return None
     while isinstance(value.base, numpy.ndarray):
         value = value.base
-    return value if isinstance(value, numpy.memmap) and value.mode in ("r", "r+") and value.filename else None
+    return value if isinstance(value, numpy.memmap) and value.mode != "c" and value.filename else None
+
+
+def is_memmap(value: object) -> bool:
+    """Unlike its `__array__()`, it is copied when it is pickled."""
+    return type(value).__name__ == "memmap" and type(value).__module__ == "numpy"
 
 
 def is_dispatcher(value: object) -> bool:

@@ -16,7 +16,7 @@ import types
 from collections.abc import Collection
 from typing import Any
 
-from .module_values import ATOMS, is_data, is_user_class, large_mapping_of
+from .module_values import ATOMS, is_data, is_memmap, is_user_class, large_mapping_of
 from .remarks import is_generator
 
 _DEPTH = 12
@@ -80,8 +80,11 @@ def _parts_of(value: Any) -> list[object]:
         return [value.pattern]
     if issubclass(kind, enum.EnumMeta):
         return [{name: member.value for name, member in value.__members__.items()}] if is_user_class(value) else []
-    if large_mapping_of(value) is not None:
+    # In the mode "w+", the import has written the file.
+    if (mapping := large_mapping_of(value)) is not None and mapping.mode != "w+":
         return [value.shape, value.dtype]
+    if is_memmap(value):
+        return [value.__array__()]
     if not is_data(value) or is_generator(value) or hasattr(kind, "parse_args"):
         return []
     reduced = value.__reduce_ex__(5)
