@@ -77,14 +77,15 @@ export async function completeWithImages(server: ImageServer, completion: Comple
 
 async function completeByChat({ host, http, slots, controlNames }: ImageServer, completion: Completion): Promise<CompletionEnd> {
   const { request, tenant } = completion;
-  const { path, body } = upstreamCall('only', request, 'llama-server');
-  const given = Object.fromEntries(Object.entries(body).filter(([, value]) => value !== undefined));
-  for (const field of ['messages', 'tools', 'chat_template_kwargs']) given[field] = withBrokenNames(given[field], controlNames);
   const slot = await slots.take(fingerprintOf(request), tenant);
-  const own = { ...SAMPLER_DEFAULTS, ...given, id_slot: slot.id, cache_prompt: slot.isOwn };
-  const chunks: ChunkStream = openAiChunks(http, { path: `/v1${path}`, body: own });
+  function start(sent: GenerationRequest): ChunkStream {
+    const { path, body } = upstreamCall('only', sent, 'llama-server');
+    const given = Object.fromEntries(Object.entries(body).filter(([, value]) => value !== undefined));
+    for (const field of ['messages', 'tools', 'chat_template_kwargs']) given[field] = withBrokenNames(given[field], controlNames);
+    return openAiChunks(http, { path: `/v1${path}`, body: { ...SAMPLER_DEFAULTS, ...given, id_slot: slot.id, cache_prompt: slot.isOwn } });
+  }
   try {
-    const end = await relayCompletion(host, chunks, completion);
+    const end = await relayCompletion(host, start, completion);
     if (end.outcome !== 'cancelled') slot.read();
     return end;
   } finally {

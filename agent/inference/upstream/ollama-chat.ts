@@ -113,6 +113,6 @@ function ollamaChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStre
 export async function completeByOllama(ollama: OllamaModel, completion: Completion): Promise<CompletionEnd> {
   const asked = withDocumentsAsText(completion.request);
   refuseUnsupported(asked, 'ollama');
-  const chunks = controlledChunks(asked, (request) => ollamaChunks(ollama.http, callOf(ollama, request)));
-  return relayCompletion(ollama.host, chunks, completion);
+  const send = (request: GenerationRequest): ChunkStream => ollamaChunks(ollama.http, callOf(ollama, request));
+  return relayCompletion(ollama.host, (request) => controlledChunks(request, send), { ...completion, request: asked });
 }

@@ -35,8 +35,13 @@ export class ReplyCheck {
     this.#hasOutput ||= text !== '';
   }
 
-  /** For a reply that the token limit has not cut. @throws ServedError */
-  end(): void {
+  /**
+   * For a reply that the token limit has not cut.
+   *
+   * @param isStopped the agent has ended it at a stop string
+   * @throws ServedError
+   */
+  end(isStopped: boolean): void {
     const { jsonSchema, sampling } = this.#request;
     this.#read(this.#reader?.end() ?? []);
     if (this.#calls.length === 0 && isCallForced(this.#request))
@@ -44,7 +49,8 @@ export class ReplyCheck {
         'its server did not make the tool call that tool_choice requires; use "auto", or a server that enforces the choice',
       );
     for (const { tool, json } of this.#calls) {
-      const violation = tool.strict && schemaViolation(json, tool.parameters);
+      const isCut = isStopped && parseJson(json) === undefined;
+      const violation = tool.strict && !isCut && schemaViolation(json, tool.parameters);
       if (violation) throw this.#refusal(`its server did not enforce the parameters of the strict tool ${tool.name} (${violation})`);
     }
     // The gateway reports a reply that ends inside its reasoning as incomplete.

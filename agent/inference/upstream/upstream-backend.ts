@@ -12,6 +12,7 @@ import { StallWatch } from '../http-engine/stall-watch.ts';
 import { createTokenBatcher } from '../token-batcher.ts';
 import { type KnownTemplate, templateSource, type TemplateSource } from './hidden-template.ts';
 import { completeByOllama } from './ollama-chat.ts';
+import { refusingRepeatedFailure } from './repeated-failure.ts';
 import { SharedContext } from './shared-context.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { inAcceptedForm } from './upstream-conversation.ts';
@@ -89,7 +90,9 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
         context.run({ ...watched, request }, () => sendWithinContext({ ...watched, request }));
       const template = await templateFor(watched.request, watched.signal);
       const request = await shielded(root, await infill.prepare(watched.request, watched.signal), watched.signal);
-      return inAcceptedForm(request, template, sendForm, () => !hasBegun);
+      const mayRepeat = (): boolean => !hasBegun;
+      const probe = (): Promise<CompletionEnd> => probeFor(completion)(watched.signal);
+      return refusingRepeatedFailure(() => inAcceptedForm(request, template, sendForm, mayRepeat), probe, mayRepeat);
     }
     // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
     const mayBeSilent = (): boolean => !hasBegun || kind === 'ollama' || completion.request.toolUse !== undefined;

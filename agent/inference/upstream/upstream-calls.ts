@@ -1,4 +1,5 @@
 import type { ToolUse } from '#contract/inference/generation.ts';
+import { ToolCallReader } from '#contract/inference/tool-call-reader.ts';
 import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
 import { parseJson } from '#contract/json-value.ts';
 
@@ -16,6 +17,13 @@ interface Call {
 }
 
 type CallRules = Pick<ToolUse, 'choice' | 'parallel'>;
+
+/** Whether the gateway will find the end of these arguments, which need not be valid JSON. */
+function isBalanced(json: string): boolean {
+  const reader = new ToolCallReader();
+  reader.push(`${CALL_OPEN}${CALL_NAME}"f"${CALL_ARGUMENTS}${json}`);
+  return reader.complete > 0;
+}
 
 /**
  * Writes the tool calls of one completion as text (tool-text.ts) while their pieces arrive. A server may interleave calls and content,
@@ -90,10 +98,11 @@ export class UpstreamCalls {
     return text;
   }
 
-  /** A call that the token limit has cut stays open, because the closing brace could make its arguments look complete. */
+  /** A call that was cut stays open, because the closing brace could make its arguments look complete. */
   #hasEnded(call: Call, outcome: 'stop' | 'length' | undefined): boolean {
     if (outcome === undefined && this.#pending.length === 1) return false;
-    return outcome === 'stop' || parseJson(call.arguments || '{}') !== undefined;
+    if (parseJson(call.arguments || '{}') !== undefined) return true;
+    return outcome === 'stop' && (this.#pending.length > 1 || isBalanced(call.arguments));
   }
 
   #allows({ name }: Call): boolean {

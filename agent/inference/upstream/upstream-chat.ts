@@ -8,12 +8,14 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
+import type { StopStrings } from '../stop-strings.ts';
 import { isCallForced, ReplyCheck } from './reply-check.ts';
 import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
 import { logprobsOf } from './upstream-logprobs.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
 import { isLikeVllm, refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
+import { answerStops, withServerStops } from './upstream-stops.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** Relays the completion of a server that reports text and no tokens. No other device can continue such a completion. */
@@ -67,35 +69,94 @@ function outcomeOf(finish: string | undefined): 'stop' | 'length' {
   return finish === 'length' ? 'length' : 'stop';
 }
 
-/** `cachedTokens` of the result is the server's own count. @throws ServedError */
-export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
-  const { request, batcher, take, onProgress, signal } = completion;
-  const calls = new UpstreamCalls(request.toolUse);
-  const { logprobs: alternatives } = request.sampling;
-  const written = textWriter(request);
-  const check = new ReplyCheck(request);
-  let pieces = 0;
+/** Writes the events of one completion to its consumer, up to the first stop string. */
+class ReplyWriter {
+  /** The number of events with output. */
+  pieces = 0;
+  isStopped = false;
+  readonly #completion: Completion;
+  readonly #calls: UpstreamCalls;
+  readonly #written: (choice: Choice) => string;
+  readonly #stops: StopStrings;
+  readonly #check: ReplyCheck;
+  #hasContent = false;
+  #hasLogprobs = false;
+
+  constructor(completion: Completion) {
+    const { request } = completion;
+    this.#completion = completion;
+    this.#calls = new UpstreamCalls(request.toolUse);
+    this.#written = textWriter(request);
+    this.#stops = answerStops(request);
+    this.#check = new ReplyCheck(request);
+  }
+
+  /** @throws ServedError */
+  async add(choice: Choice): Promise<void> {
+    const { request, batcher, take } = this.#completion;
+    const { logprobs: alternatives } = request.sampling;
+    const whole = this.#calls.add(this.#written(choice), choice.delta?.tool_calls ?? []);
+    const logprobs = choice.logprobs && alternatives !== undefined ? logprobsOf(choice.logprobs, alternatives) : [];
+    if (whole === '' && logprobs.length === 0) return;
+    this.#hasContent ||= Boolean(choice.delta?.content ?? choice.text);
+    this.#hasLogprobs ||= logprobs.length > 0;
+    const text = this.#untilStop(whole);
+    this.#check.push(text);
+    await take();
+    this.pieces += 1;
+    batcher.addText(text, logprobs);
+    batcher.flush();
+  }
+
+  /** @throws ServedError */
+  end(outcome: 'stop' | 'length'): void {
+    const { request, batcher } = this.#completion;
+    const rest = this.isStopped ? '' : this.#untilStop(this.#calls.end(outcome)) + this.#stops.end();
+    this.#check.push(rest);
+    batcher.addText(rest);
+    if (request.sampling.logprobs !== undefined && this.#hasContent && !this.#hasLogprobs)
+      throw new ServedError('PROMPT', 'its server reports no log-probabilities; leave out logprobs');
+    if (outcome === 'stop') this.#check.end(this.isStopped);
+  }
+
+  #untilStop(whole: string): string {
+    const { text, stopped } = this.#stops.push(whole);
+    this.isStopped = stopped;
+    return text;
+  }
+}
+
+/**
+ * `cachedTokens` of the result is the server's own count.
+ *
+ * @param namesStop the server reports the string at which it stopped
+ * @throws ServedError
+ */
+export async function relayCompletion(
+  host: Pick<Host, 'scheduler'>,
+  start: (request: GenerationRequest) => ChunkStream,
+  completion: Completion,
+  namesStop = false,
+): Promise<CompletionEnd> {
+  const { onProgress, signal } = completion;
+  const request = withServerStops(completion.request, namesStop);
+  const reply = new ReplyWriter(completion);
   let finish: string | undefined;
   let usage: Chunk['usage'];
   const enough = new AbortController();
   let timeout: Cancellable | undefined;
   try {
-    for await (const chunk of chunks(AbortSignal.any([signal, enough.signal]), onProgress)) {
+    for await (const chunk of start(request)(AbortSignal.any([signal, enough.signal]), onProgress)) {
+      const [choice] = chunk.choices;
+      // The server writes on after the stop string.
+      if (reply.isStopped && choice !== undefined && !choice.finish_reason) break;
       usage = chunk.usage ?? usage;
       if (chunk.prompt_progress != null) completion.onPromptProgress?.();
-      for (const choice of chunk.choices) {
-        const text = calls.add(written(choice), choice.delta?.tool_calls ?? []);
-        const logprobs = choice.logprobs && alternatives !== undefined ? logprobsOf(choice.logprobs, alternatives) : [];
-        check.push(text);
-        if (text !== '' || logprobs.length > 0) {
-          await take();
-          pieces += 1;
-          batcher.addText(text, logprobs);
-          batcher.flush();
-        }
+      if (choice !== undefined && !reply.isStopped) {
+        await reply.add(choice);
         // Some servers send an empty finish reason with each event.
-        if (choice.finish_reason) finish = choice.finish_reason;
-        if (signal.aborted) return { outcome: 'cancelled', promptTokens: usage?.prompt_tokens ?? 0, completionTokens: pieces };
+        finish = reply.isStopped ? 'stop' : choice.finish_reason || finish;
+        if (signal.aborted) return { outcome: 'cancelled', promptTokens: usage?.prompt_tokens ?? 0, completionTokens: reply.pieces };
       }
       if (finish === undefined) continue;
       // A usage from before the end may count only a part of the completion.
@@ -109,11 +170,18 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
     timeout?.cancel();
   }
   const outcome = outcomeOf(finish);
-  const rest = calls.end(outcome);
-  check.push(rest);
-  batcher.addText(rest);
-  if (outcome === 'stop') check.end();
-  return { outcome, ...countsOf(usage, pieces) };
+  reply.end(outcome);
+  if (reply.isStopped && !usage) {
+    const shortest = start({ ...request, sampling: { ...request.sampling, stop: [], maxTokens: 1 } });
+    usage = { prompt_tokens: await promptTokensOf(shortest(signal, onProgress)).catch(() => 0) };
+  }
+  return { outcome: reply.isStopped ? 'stop' : outcome, ...countsOf(usage, reply.pieces) };
+}
+
+/** A server reports the length of the prompt only at the end of a reply. */
+async function promptTokensOf(chunks: AsyncIterable<Chunk>): Promise<number> {
+  for await (const { usage } of chunks) if (usage) return usage.prompt_tokens;
+  return 0;
 }
 
 function countsOf(usage: Chunk['usage'], pieces: number): Omit<CompletionEnd, 'outcome'> {
@@ -142,8 +210,9 @@ export async function completeByUpstream(
   refuseUnsupported(asked, kind);
   // vLLM and SGLang validate the effort, where other servers may print any word into the prompt.
   const levels = isLikeVllm(kind) ? EFFORT_LEVELS : efforts;
-  const chunks = controlledChunks(asked, (request) => openAiChunks(http, upstreamCall(model, request, kind)), levels);
-  const end = await relayCompletion(host, chunks, completion);
+  const send = (request: GenerationRequest): ChunkStream => openAiChunks(http, upstreamCall(model, request, kind));
+  const start = (request: GenerationRequest): ChunkStream => controlledChunks(request, send, levels);
+  const end = await relayCompletion(host, start, { ...completion, request: asked }, isLikeVllm(kind));
   // The upstream has one cache for all tenants, so its count would reveal their prompts.
   return { ...end, cachedTokens: 0 };
 }

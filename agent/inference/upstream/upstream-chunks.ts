@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { parseJson } from '#contract/json-value.ts';
+
 import { codeOf, type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import { Logprobs } from './upstream-logprobs.ts';
 import type { UpstreamCall } from './upstream-request.ts';
@@ -51,9 +53,16 @@ export type Chunk = z.infer<typeof Chunk>;
 /** Starts a completion and yields its events. `onProgress` is called whenever the server sends anything. */
 export type ChunkStream = (signal: AbortSignal, onProgress: () => void) => AsyncIterable<Chunk>;
 
+/** An error in a stream that has a text and no status. `transformers serve` reports every exception in this way. */
+export class UnclassifiedError extends ServedError {}
+
+/** `transformers serve` does not escape the text, so the event need not be JSON. */
+const TEXT_ERROR = /^\{"error": ?"([^]+?)(?:"\})?$/;
+
 /** Some servers begin the stream before they check the request. They put the status into `code`. */
 function streamError(error: unknown): ServedError {
   const reason = JSON.stringify(error).slice(0, 500);
+  if (typeof error === 'string') return new UnclassifiedError(codeOf(500, reason), reason);
   return new ServedError(codeOf(z.object({ code: z.number() }).safeParse(error).data?.code ?? 500, reason), reason);
 }
 
@@ -62,7 +71,8 @@ export function openAiChunks(http: HttpClient, { path, body }: UpstreamCall): Ch
     for await (const data of http.events(path, body, signal, onProgress)) {
       onProgress();
       if (data === '[DONE]') return;
-      const chunk = parse(Chunk, data);
+      const [, text] = TEXT_ERROR.exec(data) ?? [];
+      const chunk = text !== undefined && parseJson(data) === undefined ? { choices: [], error: text } : parse(Chunk, data);
       if (chunk.error != null) throw streamError(chunk.error);
       yield chunk;
     }

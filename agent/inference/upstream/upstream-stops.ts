@@ -1,32 +1,52 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
+import { type ReasoningPart, ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
 
-import { textWithReasoning } from '../shown-text.ts';
+import { createStopStrings, type StopStrings } from '../stop-strings.ts';
 import type { Chunk, ChunkStream } from './upstream-chunks.ts';
 
-/**
- * Stop strings apply only to the answer, but a server also finds them in the reasoning. Unless a reply begins with its answer, the request
- * is therefore repeated without them, and the agent looks for them.
- */
-export function stoppingInAnswer(request: GenerationRequest, start: (request: GenerationRequest) => ChunkStream): ChunkStream {
-  const { sampling, thinking } = request;
-  if (thinking === undefined || sampling.stop.length === 0) return start(request);
-  const unstopped = { ...request, sampling: { ...sampling, stop: [] } };
-  return async function* chunks(signal, onProgress) {
-    if (yield* unlessReasoning(start(request)(signal, onProgress))) return;
-    const events = yield* untilStop(start(unstopped)(signal, onProgress), request);
-    if (events === undefined) return;
-    const promptTokens = await promptTokensOf(start({ ...request, sampling: { ...sampling, maxTokens: 1 } })(signal, onProgress)).catch(
-      () => 0,
-    );
-    yield { choices: [{ finish_reason: 'stop' }], usage: { prompt_tokens: promptTokens, completion_tokens: events } };
-  };
+/** The agent applies the stop strings to every reply. The server gets them too where it would stop at the same place, which saves work. */
+
+function withoutStops(request: GenerationRequest): GenerationRequest {
+  return { ...request, sampling: { ...request.sampling, stop: [] } };
 }
 
-/** A server reports the length of the prompt only at the end of a reply. */
-async function promptTokensOf(chunks: AsyncIterable<Chunk>): Promise<number> {
-  for await (const { usage } of chunks) if (usage) return usage.prompt_tokens;
-  return 0;
+/**
+ * Withholds the stop strings if the server would match them in the model's own syntax of calls, drop the log-probabilities of their tokens,
+ * or leave open which one it found.
+ *
+ * @param namesStop the server reports the string at which it stopped
+ */
+export function withServerStops(request: GenerationRequest, namesStop: boolean): GenerationRequest {
+  const { toolUse, sampling } = request;
+  const mayCall = toolUse !== undefined && toolUse.choice !== 'none';
+  return mayCall || sampling.logprobs !== undefined || (sampling.includeStop === true && !namesStop) ? withoutStops(request) : request;
+}
+
+/** Finds the stop strings in the answer. The empty line after the reasoning is not a part of it. */
+export function answerStops({ sampling: { stop, includeStop }, thinking }: GenerationRequest): StopStrings {
+  const stops = createStopStrings(stop, includeStop === true ? stop : []);
+  if (thinking === undefined || stop.length === 0) return stops;
+  const splitter = new ReasoningSplitter();
+  let isAfterReasoning = false;
+  function shown(parts: readonly ReasoningPart[]): ReturnType<StopStrings['push']> {
+    let all = '';
+    for (const { type, text } of parts) {
+      const piece = type === 'answer' ? stops.push(isAfterReasoning ? text.trimStart() : text) : { text, stopped: false };
+      isAfterReasoning = type !== 'answer' || (isAfterReasoning && text.trim() === '');
+      all += piece.text;
+      if (piece.stopped) return { text: all, stopped: true };
+    }
+    return { text: all, stopped: false };
+  }
+  return { push: (text) => shown(splitter.push(text)), end: () => shown(splitter.end()).text + stops.end() };
+}
+
+/** A server also finds stop strings in the reasoning. Unless a reply begins with its answer, the request is repeated without them. */
+export function stoppingInAnswer(request: GenerationRequest, start: (request: GenerationRequest) => ChunkStream): ChunkStream {
+  if (request.thinking === undefined || request.sampling.stop.length === 0) return start(request);
+  return async function* chunks(signal, onProgress) {
+    if (!(yield* unlessReasoning(start(request)(signal, onProgress)))) yield* start(withoutStops(request))(signal, onProgress);
+  };
 }
 
 /** Returns false, without having yielded any output, if the reply begins with reasoning or is stopped before its first word. */
@@ -46,32 +66,4 @@ async function* unlessReasoning(chunks: AsyncIterable<Chunk>): AsyncGenerator<Ch
     if (isAnswering || (held.length === 1 && !delta?.content)) yield* held.splice(0);
   }
   return true;
-}
-
-/** Returns the number of events with output if it has found a stop string, and undefined if the server has ended the reply. */
-async function* untilStop(chunks: AsyncIterable<Chunk>, { sampling }: GenerationRequest): AsyncGenerator<Chunk, number | undefined> {
-  const shown = textWithReasoning({ ...sampling, replyEnds: [] }, undefined, 'free');
-  let events = 0;
-  let isAfterReasoning = false;
-  for await (const chunk of chunks) {
-    const [choice] = chunk.choices;
-    if (choice === undefined) {
-      yield chunk;
-      continue;
-    }
-    const { delta, finish_reason: finish } = choice;
-    const thought = delta?.reasoning_content ?? delta?.reasoning;
-    if (thought || delta?.content || delta?.tool_calls?.length) events += 1;
-    isAfterReasoning ||= Boolean(thought);
-    // The empty line after the reasoning is not part of the answer.
-    const content = isAfterReasoning && !shown.answering ? delta?.content?.trimStart() : delta?.content;
-    const { text, stopped } = shown.push(content ?? '');
-    const rest = finish && !stopped ? shown.end() : '';
-    yield {
-      ...chunk,
-      choices: [{ ...choice, delta: { ...delta, content: text + rest }, finish_reason: finish && (stopped ? 'stop' : finish) }],
-    };
-    if (stopped) return events;
-  }
-  return undefined;
 }

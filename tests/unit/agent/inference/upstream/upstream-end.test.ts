@@ -26,7 +26,7 @@ async function ask(reply: Reply, received: () => void = () => {}, sampling: Part
   const texts: string[] = [];
   const server = await scriptedHttp({ '/v1/chat/completions': reply });
   const end: Promise<CompletionEnd> = completeByUpstream(
-    { host, http: createHttpClient(`${server.url}/v1`, undefined), model: 'm' },
+    { host, http: createHttpClient(`${server.url}/v1`, undefined), model: 'm', kind: 'vllm' },
     {
       request: {
         messages: [{ role: 'user', content: 'hi' }],
