@@ -9,6 +9,11 @@ import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-ab
 import type { CrashRecords } from './crash-guard.ts';
 import type { OfferedUpstream } from './offered-model.ts';
 
+function writesJsonArguments({ template }: UpstreamTraits): boolean {
+  if (template === undefined) return false;
+  return template.calls === undefined ? !template.showsTools : template.calls.arguments === undefined;
+}
+
 /** What an offer says about the model, with defaults for what its server does not report. */
 export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUpstream, 'name' | 'engine'> {
   const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages, modelKind: kind } = traits;
@@ -17,6 +22,7 @@ export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUps
     takesPrefill: traits.kind !== 'other',
     // Ollama refuses tools that its template would drop.
     takesTools: traits.template !== undefined || traits.kind === 'ollama',
+    keepsArgumentWhitespace: writesJsonArguments(traits),
     takesTokenTypes: traits.mayLoseTokenTypes !== true,
     showsControlTokens: traits.kind === 'llama-server',
     showsEnclosingTokens: hasTokenizer(traits.kind),

@@ -4,6 +4,8 @@ export const SERVER_ABILITIES = [
   'takesPrefill',
   // Its model sees the tools of a request, through the template or in the messages.
   'takesTools',
+  // Its model writes arguments as JSON. The parsers of llama-server and vLLM trim the raw strings of other formats.
+  'keepsArgumentWhitespace',
   // It gives the two texts of a reranker's pair different token types.
   'takesTokenTypes',
   // It shows which names are control tokens.

@@ -19,6 +19,9 @@ export function serverDifferences(found: FoundModel, requests: readonly Generati
     ignored: [
       ...entryIf('unverified=prefill', ({ messages }) => found.takesPrefill !== true && messages?.at(-1)?.role === 'assistant'),
       ...entryIf('unverified=tools', (request) => found.takesTools !== true && needsTools(request)),
+      ...entryIf('unverified=argument_whitespace', (request) => found.keepsArgumentWhitespace !== true && mayCallTools(request)),
+      // A server may leave out tokens that add no text to its stream, such as the first bytes of a character.
+      ...entryIf('unverified=logprobs', ({ sampling }) => sampling.logprobs !== undefined),
       ...entryIf('unverified=control_tokens', (request) => doubtfulNames(quotedText(request)).length > 0),
     ],
     // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.

@@ -163,8 +163,8 @@ describe('the engines', () => {
       send('python-plain', COMPLETIONS.path, { ...limited([user('Go.')], 1), tools: [CHAT.tool('f', text, {})] });
     const [short, long] = [await ask('a'), await ask(TEXT)];
     expect(long.promptTokens - short.promptTokens, long.json).toBeGreaterThan(TOLERANCE);
-    expect(short.ignored).toBe('unverified=tools');
-    await expect.poll(async () => (await ask('a')).ignored, { timeout: 30_000 }).toBeNull();
+    expect(short.ignored).toContain('unverified=tools');
+    await expect.poll(async () => (await ask('a')).ignored, { timeout: 30_000 }).toBe('unverified=argument_whitespace');
   });
 
   it('python refuses a suffix, embeddings and reranking for good', async () => {

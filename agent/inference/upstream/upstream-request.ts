@@ -205,7 +205,9 @@ export function upstreamCall(model: string | undefined, request: RequestForm, ki
       // vLLM refuses a limit beyond the context. A chat without a limit may fill the context; a text completion would get 16 tokens.
       ...(sampling.maxTokens !== NO_TOKEN_LIMIT && { max_tokens: sampling.maxTokens }),
       ...conversationOf(request, kind),
-      ...(logprobs !== undefined && { logprobs: true, top_logprobs: logprobs }),
+      // llama-server refuses `logprobs` in a stream with tools, but not its own name for them.
+      ...(logprobs !== undefined &&
+        (kind === 'llama-server' && request.toolUse ? { n_probs: logprobs } : { logprobs: true, top_logprobs: logprobs })),
       ...(request.sendsGrammar && { grammar: request.grammar }),
       ...(schema !== undefined && { response_format: { type: 'json_schema', json_schema: { name: 'answer', strict: true, schema } } }),
     },

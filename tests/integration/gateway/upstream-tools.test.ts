@@ -30,7 +30,7 @@ it('tools are unverified until probes have confirmed them, which does not end th
 
   const running = ask();
   const held = await grid.host.hurry(first.promise, 60_000);
-  await expect.poll(() => grid.host.hurry(ask(), 60_000), { timeout: 20_000 }).toEqual([200, null]);
+  await expect.poll(() => grid.host.hurry(ask(), 60_000), { timeout: 20_000 }).toEqual([200, 'unverified=argument_whitespace']);
   held.end(end);
-  expect(await grid.host.hurry(running, 60_000)).toEqual([200, 'unverified=tools']);
+  expect(await grid.host.hurry(running, 60_000)).toEqual([200, 'unverified=tools, unverified=argument_whitespace']);
 });
