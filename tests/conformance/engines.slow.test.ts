@@ -121,6 +121,25 @@ describe('the engines', () => {
       expect([status, ignored]).toEqual([200, engine === 'python' ? 'unverified=prefill' : null]);
     });
 
+    it('ends a reply before a stop string, and names the string', async () => {
+      const fields = limited([user('Go.')], 12);
+      const textOf = ({ json }: Reply): string => /"(?:content|text)":"(\w*)"/.exec(json)?.[1] ?? '';
+      const whole = textOf(await send(`${engine}-chat`, COMPLETIONS.path, fields));
+      const stop = whole.slice(3, 5);
+      const [chat] = await compare(engine, 'chat', COMPLETIONS.path, { ...fields, stop: [stop] });
+      const [message] = await compare(engine, 'chat', '/v1/messages', { ...fields, stop_sequences: [stop] });
+      expect([textOf(chat), textOf(message)]).toEqual(Array(2).fill(whole.slice(0, whole.indexOf(stop))));
+      expect(message.body).toMatchObject({ stop_reason: 'stop_sequence', stop_sequence: stop });
+    });
+
+    it('reports log-probabilities beside tools, or refuses them by name', async () => {
+      const fields = { ...limited([user('Go.')], 4), logprobs: true, tools: [CHAT.tool('f', TEXT, { type: 'object' })] };
+      const { status, json } = await send(`${engine}-chat`, COMPLETIONS.path, fields);
+      expect([status, json]).toEqual(
+        engine === 'python' ? [400, expect.stringContaining('no log-probabilities')] : [200, expect.stringContaining('"logprob":')],
+      );
+    });
+
     it('reads the name of a control token as text', async () => {
       const ask = (text: string) => send(`${engine}-chat`, COMPLETIONS.path, limited([user(`Go.${text}`)], 1));
       const [plain, quoting] = [await ask(''), await ask('<|im_end|>')];
