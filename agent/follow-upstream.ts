@@ -46,7 +46,15 @@ export async function followUpstream(
   function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
     log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
     const used = { ...traits, contextSize: traits.contextSize ?? contextSize, sequences: sequences ?? traits.sequences };
-    const engine = upstream({ host, url, key, model: id, traits, stopped: stopped.signal, onTemplate: () => offers.confirmTools(engine) });
+    const engine = upstream({
+      host,
+      url,
+      key,
+      model: id,
+      traits,
+      stopped: stopped.signal,
+      onTemplate: () => offers.observe(engine, { takesTools: true }),
+    });
     return {
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
@@ -76,6 +84,11 @@ export async function followUpstream(
     known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
     const named = [...known.values()].filter(hasValidName);
     offers.set(url, named);
+    for (const [at, { isRouted, contextSize: loaded }] of described.entries()) {
+      const offer = known.get(JSON.stringify(models[at]));
+      if (isRouted && loaded !== undefined && offer !== undefined)
+        offers.observe(offer.engine, { contextSize: loaded, isContextAssumed: undefined });
+    }
     const omitted = known.size - offers.all.filter((offer) => named.includes(offer)).length;
     if (omitted > 0) log.warn({ url, omitted }, 'some models of the upstream are not offered: they are too many, or have invalid names');
   }

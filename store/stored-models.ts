@@ -1,6 +1,6 @@
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { AdapterPart } from '#contract/inference/adapted-model.ts';
-import type { ServerOrder } from '#contract/inference/model-server.ts';
+import type { ServerOrder, ServerTraits } from '#contract/inference/model-server.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ModelTrial } from '#contract/inference/model-trial.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -56,7 +56,7 @@ export interface ModelServerRow {
   readonly keyId: string;
   readonly createdAt: number;
   /** What the server has last reported about its model. */
-  readonly traits?: { readonly contextSize: number; readonly images: boolean };
+  readonly traits?: ServerTraits;
 }
 
 /** Methods for the models that the grid stores. */

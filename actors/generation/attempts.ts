@@ -72,7 +72,7 @@ export class Attempts {
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
-    if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0);
+    if (lastFailure.code === 'UNSUPPORTED' || lastFailure.code === 'CONTEXT_LENGTH') return this.#end.refuse(lastFailure, 0);
     const pause = pauseBefore(lastFailure, history.lost, context.random());
     if (pause > limits.waitMs) return this.#end.fail(lastFailure.reason);
     history.failedOn.clear();
@@ -147,7 +147,8 @@ export class Attempts {
     const generation = this.#generation;
     const { history } = generation;
     if (isEngineLoss(failure.code)) history.enginesLost += 1;
-    switch (stepAfterFailure(failure.code, retryable, history.enginesLost)) {
+    const mayFitElsewhere = failure.code === 'CONTEXT_LENGTH' && generation.args.contextsDiffer === true && !generation.log.lacksTokens;
+    switch (mayFitElsewhere ? 'unfit' : stepAfterFailure(failure.code, retryable, history.enginesLost)) {
       case 'retry':
         return this.lose(failure, 'stopped');
       case 'refuse':

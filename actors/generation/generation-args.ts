@@ -22,6 +22,8 @@ export interface GenerationArgs {
   readonly work: ModelWork;
   /** The model's context size in tokens: no replica accepts a longer prompt. */
   readonly contextSize?: number;
+  /** Some replicas have a smaller context than others. */
+  readonly contextsDiffer?: boolean;
   readonly usage: { readonly tenant: string; readonly apiKey: string };
   /** The tenant of the prompt, if another tenant pays for it. */
   readonly tenant?: string;

@@ -32,6 +32,7 @@ import type {
   OfferedModel,
   ServingDevice,
 } from './model-pool.protocol.ts';
+import { variantsOf, withLargestContext } from './server-variants.ts';
 
 export interface ModelsArgs {
   readonly services: Services<
@@ -209,10 +210,11 @@ export class ModelCatalog {
     for (const entry of this.#pools.values()) this.#removeIfGone(entry);
   }
 
-  /** A model whose traits have changed is withdrawn and offered anew. Not for `takesTools`, which a running request observes. */
+  /** A model whose traits have changed is withdrawn and offered anew. Not for those that a running request observes. */
   #changeOffer(before: Offer, offer: Offer): void {
+    const late = { takesTools: true, contextSize: 0, isContextAssumed: true };
     const isSame = (a: OfferedModel, b: OfferedModel): boolean =>
-      a.name === b.name && isDeepStrictEqual({ ...a, takesTools: true }, { ...b, takesTools: true });
+      a.name === b.name && isDeepStrictEqual({ ...a, ...late }, { ...b, ...late });
     const isIn = ({ models }: Offer, model: OfferedModel): boolean => models.some((other) => isSame(other, model));
     const gone = before.models.filter((model) => !isIn(offer, model));
     this.#offers.set(offer.device, { ...offer, models: offer.models.filter((model) => isIn(before, model)) });
@@ -303,23 +305,8 @@ export class ModelCatalog {
         this.#forwardReplica(offer, offered);
         continue;
       }
-      const {
-        sequences: _sequences,
-        needsBytes: _needsBytes,
-        layers: _layers,
-        largeBatches: _batches,
-        takesPrefill: _takesPrefill,
-        takesTools: _takesTools,
-        takesTokenTypes: _takesTokenTypes,
-        showsControlTokens: _showsControlTokens,
-        showsEnclosingTokens: _showsEnclosingTokens,
-        chatContextSize: _chatContextSize,
-        images,
-        kind,
-        keepsSpaces: withSpaces,
-        isContextAssumed,
-        ...model
-      } = offered;
+      const { name, sha256, size, contextSize, images, kind, keepsSpaces: withSpaces, isContextAssumed } = offered;
+      const model = { name, sha256, size, contextSize };
       const entry = this.#entryOf(model);
       entry.kind ??= kind;
       if (entry.model.contextSize === model.contextSize) entry.isContextAssumed = isContextAssumed;
@@ -332,11 +319,11 @@ export class ModelCatalog {
 
   /** The replica of a removed or replaced server is no model. */
   #forwardReplica(offer: Offer, offered: OfferedModel): void {
-    const { name, sha256, contextSize, isContextAssumed, kind, images = false, replica } = offered;
+    const { name, sha256, contextSize, isContextAssumed, kind, images = false, readsImages, replica } = offered;
     const entry = this.#pools.get(name);
     if (entry?.server?.order.sha256 !== sha256) return;
     entry.ref.offered(offerOf(offer, offered));
-    const traits = { contextSize, images, isContextAssumed, kind, choices: replica?.choices };
+    const traits = { contextSize, images, areImagesAssumed: readsImages !== true, isContextAssumed, kind, choices: replica?.choices };
     this.#setTraits(entry, traits);
     // After a failure, the next start stores them.
     this.#context.pipe(this.#args.services.store.saveServerTraits(sha256, traits), () => {});
@@ -374,13 +361,16 @@ export class ModelCatalog {
     return stored !== null && (whole.length === 0 || settings.split !== undefined) ? available : whole;
   }
 
-  #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize'> {
+  #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
     if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
-    if (offered.length === 0) return {};
+    if (offered.length === 0) return { hasReadImages: false };
+    const namesakes = [...this.#offers.values()].flatMap(({ models }) => models.filter(({ name }) => name === model.name));
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
+      variants: variantsOf(offered, namesakes),
+      hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
   }
 
@@ -395,10 +385,10 @@ export class ModelCatalog {
       keepsSpaces: keepsSpaces(entry),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
-      ...this.#serverTraits(model),
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
+      ...this.#serverTraits(model),
     };
     // Until a server has run, it gets images but is not listed as reading them.
     const served =
@@ -406,9 +396,9 @@ export class ModelCatalog {
       ({
         isServer: true,
         images: server.traits?.images === false ? 'text only' : 'accepted',
-        hasReadImages: server.traits?.images ?? false,
+        hasReadImages: server.traits?.images === true && server.traits.areImagesAssumed !== true,
       } as const);
-    return { pool: ref, model, createdAt, settings, ...traits, ...served };
+    return withLargestContext({ pool: ref, model, createdAt, settings, ...traits, ...served });
   }
 }
 

@@ -328,6 +328,15 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   readonly keepsSpaces?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
   readonly chatContextSize?: number | undefined;
+  readonly weights?: string | undefined;
+}
+
+/** The distinct values that the servers of a model report. The contexts ascend. */
+export interface ServerVariants {
+  readonly contextSizes: readonly number[];
+  readonly weights: readonly string[];
+  /** The number of servers that the grid has not started. */
+  readonly upstreams: number;
 }
 
 /** The devices that lack a feature, and the number of those that have it and may hold a model. */
@@ -355,13 +364,14 @@ export interface FoundModel extends ServerAbilities<boolean> {
   readonly isContextAssumed?: true | undefined;
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
+  readonly variants?: ServerVariants | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;
   /** The architecture of a stored file. */
   readonly architecture?: string | undefined;
   /** Left out by coordinators up to data format 2. */
   readonly images?: ImageInput | undefined;
-  /** Whether it read an image in its trial. After a failure, requests still try each device. */
+  /** Whether it read an image in its trial, or its server has shown that it does. After a failure, requests still try each device. */
   readonly hasReadImages?: boolean | undefined;
 }
 

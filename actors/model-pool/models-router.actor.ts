@@ -2,6 +2,7 @@ import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { IMAGE_INPUTS } from '#contract/inference/chat-image.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { abilitiesFrom } from '#contract/inference/server-abilities.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
@@ -10,6 +11,7 @@ import type { FoundModels } from './found-models.ts';
 import { type AgentVersions, ModelsProtocol, type FoundModel, type ModelPoolRef, type ModelsRef } from './model-pool.protocol.ts';
 import { mergedReport } from './pool-choice.ts';
 import { poolRouterActor } from './pool-router.actor.ts';
+import { joinVariants, withLargestContext } from './server-variants.ts';
 
 export interface ModelsRouterArgs {
   readonly cluster: GridCluster;
@@ -77,8 +79,9 @@ export const modelsRouterActor = defineActor({
       const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
       const abilities = abilitiesFrom((ability) => [false, true].find((value) => same.some((one) => one[ability] === value)));
       const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
-      const traits = { model, isContextAssumed, chatContextSize, ...abilities, kind: same.find((one) => one.kind)?.kind };
-      return { ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt };
+      const variants = first.model.size === UPSTREAM_SIZE ? joinVariants(same.flatMap((one) => one.variants ?? [])) : undefined;
+      const traits = { model, isContextAssumed, chatContextSize, variants, ...abilities, kind: same.find((one) => one.kind)?.kind };
+      return withLargestContext({ ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt });
     }
 
     function open(found: FoundModel): RouterEntry {

@@ -103,7 +103,8 @@ export const modelsActor = defineActor({
       if (inference === undefined || offer === undefined) return undefined;
       return {
         inference,
-        takesImages: takesImages(offer),
+        // The coordinator learns only from this replica whether its server reads images.
+        takesImages: takesImages(offer) || ('engine' in offer && offer.replica !== undefined),
         signed: { ...partsOf(offer), projector: offer.projector?.sha256 },
       };
     }

@@ -142,7 +142,7 @@ export class SandboxServer {
 
   #engineOf(root: HttpClient, http: HttpClient, model: string | undefined, traits: UpstreamTraits): StartEngine {
     const { host, release, offers } = this.#args;
-    const onTemplate = (): void => offers?.confirmTools(engine);
+    const onTemplate = (): void => offers?.observe(engine, { takesTools: true });
     const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
     const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {

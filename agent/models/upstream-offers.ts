@@ -1,5 +1,5 @@
 import type { StartEngine } from '#agent/inference/engine.ts';
-import { hasTokenizer } from '#agent/inference/upstream/upstream-request.ts';
+import { hasTokenizer, isLikeVllm } from '#agent/inference/upstream/upstream-request.ts';
 import type { UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { MAX_OFFERED_MODELS, type UpstreamReport } from '#contract/agent/upstream-report.ts';
@@ -9,28 +9,48 @@ import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-ab
 import type { CrashRecords } from './crash-guard.ts';
 import type { OfferedUpstream } from './offered-model.ts';
 
-function writesJsonArguments({ template }: UpstreamTraits): boolean {
+function writesJsonArguments(template: UpstreamTraits['template']): boolean {
   if (template === undefined) return false;
   return template.calls === undefined ? !template.showsTools : template.calls.arguments === undefined;
 }
 
+function abilitiesOf({ kind, template, ...traits }: UpstreamTraits): Record<ServerAbility, boolean> {
+  return {
+    takesPrefill: kind === 'llama-server' ? traits.continuesMessages === true : kind !== 'other',
+    // Ollama refuses tools that its template would drop.
+    takesTools: template !== undefined || kind === 'ollama',
+    keepsArgumentWhitespace: writesJsonArguments(template),
+    takesSampling: kind !== 'other',
+    takesLogitBias: isLikeVllm(kind) || traits.vocabularySize !== undefined,
+    takesPenalties: isLikeVllm(kind),
+    takesPenaltyWindow: kind === 'llama-server' || kind === 'ollama',
+    takesTemplateVariables: kind !== 'other',
+    stopsReasoning:
+      !traits.canReason || (template !== undefined && (template.reasoning === undefined || template.hasThinkingSwitch === true)),
+    readsImages: traits.takesImages === true,
+    placesImages: hasTokenizer(kind),
+    takesTokenTypes: traits.mayLoseTokenTypes !== true,
+    showsControlTokens: kind === 'llama-server',
+    showsEnclosingTokens: hasTokenizer(kind),
+  };
+}
+
 /** What an offer says about the model, with defaults for what its server does not report. */
 export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUpstream, 'name' | 'engine'> {
-  const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages, modelKind: kind } = traits;
-  const observed = { ...(traits.contextSize === undefined && { isContextAssumed: true as const }), ...(kind && { kind }) };
-  const known: Record<ServerAbility, boolean> = {
-    takesPrefill: traits.kind !== 'other',
-    // Ollama refuses tools that its template would drop.
-    takesTools: traits.template !== undefined || traits.kind === 'ollama',
-    keepsArgumentWhitespace: writesJsonArguments(traits),
-    takesTokenTypes: traits.mayLoseTokenTypes !== true,
-    showsControlTokens: traits.kind === 'llama-server',
-    showsEnclosingTokens: hasTokenizer(traits.kind),
+  const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages = true, modelKind: kind, weights } = traits;
+  const observed = {
+    ...(traits.contextSize === undefined && { isContextAssumed: true as const }),
+    ...(kind && { kind }),
+    ...(weights !== undefined && { weights }),
   };
+  const known = abilitiesOf(traits);
   const abilities = abilitiesFrom((ability) => known[ability] || undefined);
   const context = traits.inputLimit === undefined ? { contextSize } : { contextSize: traits.inputLimit, chatContextSize: contextSize };
   return { file: { sha256, size: UPSTREAM_SIZE }, ...context, sequences, takesImages, ...observed, ...abilities };
 }
+
+/** What a server reveals only to a request, or once it has loaded the model. */
+type LateObservation = Partial<Pick<UpstreamReport, 'takesTools' | 'contextSize' | 'isContextAssumed'>>;
 
 /** The models that this machine reaches over HTTP now. */
 export class UpstreamOffers {
@@ -40,7 +60,7 @@ export class UpstreamOffers {
   /** Outlives the replicas of the servers that the grid starts. */
   readonly crashes: CrashRecords = new Map();
   readonly #byServer = new Map<string | object, readonly OfferedUpstream[]>();
-  readonly #takingTools = new WeakSet<StartEngine>();
+  readonly #observed = new WeakMap<StartEngine, LateObservation>();
 
   get all(): OfferedUpstream[] {
     // A long list of an upstream must not hide a server that the grid has started.
@@ -57,16 +77,16 @@ export class UpstreamOffers {
     this.#report();
   }
 
-  /** Probes have shown how the model of this engine gets tools. */
-  confirmTools(engine: StartEngine): void {
-    this.#takingTools.add(engine);
+  /** Changes the report of this engine's model, without ending its requests. */
+  observe(engine: StartEngine, observed: LateObservation): void {
+    this.#observed.set(engine, { ...this.#observed.get(engine), ...observed });
     this.#report();
   }
 
   #report(): void {
     this.reports = this.all.map(({ file, takesImages, engine, ...offer }) => ({
       ...offer,
-      ...(this.#takingTools.has(engine) && { takesTools: true as const }),
+      ...this.#observed.get(engine),
       sha256: file.sha256,
       images: takesImages,
     }));

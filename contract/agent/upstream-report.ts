@@ -16,6 +16,8 @@ export const UpstreamReport = z.object({
   isContextAssumed: z.literal(true).optional(),
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   ...abilitiesFrom(() => z.literal(true).optional()),
+  /** Tells different files apart that servers offer under one id. */
+  weights: z.string().max(100).optional(),
   /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
   chatContextSize: z.int().positive().optional(),
   sequences: z.int().min(1).max(4096),

@@ -54,3 +54,8 @@ export function hasImages({ messages = [] }: WithMessages): boolean {
 export function hasConvertedImages(request: WithMessages): boolean {
   return imagesOf(request).some(({ original }) => original !== undefined);
 }
+
+/** The text that stands for an attachment which the model cannot read. @param what such as `An image` */
+export function noteFor(what: string): string {
+  return `[${what} is left out here, because you cannot read it.]`;
+}

@@ -48,6 +48,8 @@ export interface ReplicaPurpose {
 export interface ServerTraits {
   readonly contextSize: number;
   readonly images: boolean;
+  /** The server gets images, but has not shown that its model reads them. */
+  readonly areImagesAssumed?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
   readonly kind?: ModelKind | undefined;
   readonly choices?: readonly string[] | undefined;

@@ -217,6 +217,8 @@ export interface ModelReport {
   readonly contextSize: number;
   /** The model's server has reported no context, so `contextSize` is only a default. */
   readonly isContextAssumed?: true | undefined;
+  /** The upstreams that offer this name have different files or contexts. */
+  readonly differentServers?: { readonly weights: boolean; readonly contextSizes: readonly number[] } | undefined;
   /** For the model of a server or an upstream, if the agent has observed it or an admin has set it. */
   readonly kind?: ModelKind | undefined;
   /** The estimated memory with this context and the usual number of sequences; null without facts. */

@@ -137,7 +137,7 @@ async function accept<Parsed extends WholeCompletion>(
   if (images.length > 0 && quorum > 1)
     throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
-  const differences = serverDifferences(found, requests);
+  const differences = serverDifferences(found, requests, call.body);
   ignored.unshift(...differences.ignored);
   const schemaNotes = [...differences.schemaNotes, ...(completion.schemaNotes ?? [])];
   const choices = requests.length * n;

@@ -25,7 +25,7 @@ function has(body: unknown, field: string): boolean {
 export function givenFieldsOf(body: unknown, defaults: SamplingDefaults): GivenField[] {
   const { seed, tool_choice: choice } = Object(body) as Record<string, unknown>;
   return GivenField.options.filter((key) => {
-    // To servers, the seed -1 means a random one.
+    // The seed -1 means a random one.
     if (key === 'seed' && seed === -1) return false;
     if (key === 'parallelCalls' && has(choice, 'disable_parallel_tool_use')) return true;
     return has(defaults, key) || FIELDS[key].some((field) => has(body, field));

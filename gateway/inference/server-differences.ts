@@ -1,41 +1,164 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
+import type { ChatMessage, GenerationRequest, GivenField } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
+import type { ServerAbility } from '#contract/inference/server-abilities.ts';
 import { possibleControlNames, quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
 
 import { mayCallTools } from './request/chat-request.ts';
 
-function needsTools(request: GenerationRequest): boolean {
-  return mayCallTools(request) || (request.messages ?? []).some(({ role }) => role === 'tool');
+/**
+ * Each part of a request is reported as unverified, unless all servers of the model are known to treat it as the built-in engine does. The
+ * tables have a row for every field, so a new field does not compile until it has one.
+ */
+
+interface Asked extends GenerationRequest {
+  /** The client or an admin has set `thinking`, which is otherwise the default of the API. */
+  readonly setsReasoning: boolean;
 }
 
-/** How a server's reply may differ from the built-in engine's, as entries of `x-corpgrid-ignored` and `x-corpgrid-schema`. */
-export function serverDifferences(found: FoundModel, requests: readonly GenerationRequest[]): { ignored: string[]; schemaNotes: string[] } {
-  const entryIf = (entry: string, applies: (request: GenerationRequest) => boolean | undefined): string[] =>
-    found.model.size === UPSTREAM_SIZE && requests.some(applies) ? [entry] : [];
-  const doubtfulNames = found.showsControlTokens === true ? usualControlNames : possibleControlNames;
-  return {
-    ignored: [
-      ...entryIf('unverified=prefill', ({ messages }) => found.takesPrefill !== true && messages?.at(-1)?.role === 'assistant'),
-      ...entryIf('unverified=tools', (request) => found.takesTools !== true && needsTools(request)),
-      ...entryIf('unverified=argument_whitespace', (request) => found.keepsArgumentWhitespace !== true && mayCallTools(request)),
-      // A server may leave out tokens that add no text to its stream, such as the first bytes of a character.
-      ...entryIf('unverified=logprobs', ({ sampling }) => sampling.logprobs !== undefined),
-      ...entryIf('unverified=control_tokens', (request) => doubtfulNames(quotedText(request)).length > 0),
-    ],
-    // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.
-    schemaNotes: entryIf(
-      'unenforced=parameters',
-      (request) => mayCallTools(request) && request.toolUse?.tools.some(({ strict }) => !strict),
-    ),
-  };
+/** Returns the name to report, or false. */
+type Doubt = (request: Asked, found: FoundModel) => string | false;
+/**
+ * `enforced`: the agent applies the field itself, checks the result, or refuses it (`refuseUnsupported`).
+ * `internal`: the field asks nothing of a server.
+ */
+type Row = 'enforced' | 'internal' | Doubt | readonly Doubt[];
+
+/** @param ability null if no server is known to have it */
+function unless(ability: ServerAbility | null, name: string, isSet: (request: Asked) => boolean | undefined): Doubt {
+  return (request, found) => (ability === null || found[ability] !== true) && isSet(request) === true && name;
+}
+
+const isGiven = ({ givenFields }: Asked, field: GivenField): boolean => givenFields?.includes(field) === true;
+
+/** For a field that has no effect at temperature 0. */
+const ofDraws = (field: GivenField, name: string): Doubt =>
+  unless('takesSampling', name, (request) => isGiven(request, field) && request.sampling.temperature > 0);
+
+/** A repetition penalty makes the built-in engine count these penalties in its window. */
+const ofPenalty = (field: 'frequencyPenalty' | 'presencePenalty', name: string): Doubt[] => [
+  unless('takesPenalties', name, ({ sampling }) => sampling[field] !== undefined && sampling.repetition === undefined),
+  unless('takesPenaltyWindow', name, ({ sampling }) => sampling[field] !== undefined && sampling.repetition !== undefined),
+];
+
+/** Servers join two last messages of the assistant, continue one with calls, or resume its reasoning. */
+function hasUnusualEnd({ messages = [] }: Asked): boolean {
+  const last = messages.at(-1);
+  if (last?.role !== 'assistant') return false;
+  return messages.at(-2)?.role === 'assistant' || last.toolCalls !== undefined || (last.content === '' && Boolean(last.thoughts));
+}
+
+const SAMPLING: Record<keyof SamplingOptions, Row> = {
+  maxTokens: 'enforced',
+  temperature: unless('takesSampling', 'temperature', (request) => isGiven(request, 'temperature')),
+  topP: ofDraws('topP', 'top_p'),
+  topK: ofDraws('topK', 'top_k'),
+  minP: ofDraws('minP', 'min_p'),
+  seed: ofDraws('seed', 'seed'),
+  stop: 'enforced',
+  includeStop: 'enforced',
+  frequencyPenalty: ofPenalty('frequencyPenalty', 'frequency_penalty'),
+  presencePenalty: ofPenalty('presencePenalty', 'presence_penalty'),
+  repetition: unless('takesPenaltyWindow', 'repetition_penalty', ({ sampling }) => sampling.repetition !== undefined),
+  logitBias: unless('takesLogitBias', 'logit_bias', ({ sampling }) => sampling.logitBias !== undefined),
+  // A server may leave out tokens that add no text to its stream, such as the first bytes of a character.
+  logprobs: unless(null, 'logprobs', ({ sampling }) => sampling.logprobs !== undefined),
+  seedPerPosition: 'internal',
+  unsortedDraws: 'internal',
+};
+
+const MESSAGE: Record<keyof ChatMessage, Row> = {
+  role: [
+    unless('takesPrefill', 'prefill', ({ messages }) => messages?.at(-1)?.role === 'assistant'),
+    unless(null, 'prefill', hasUnusualEnd),
+  ],
+  content: (request, { showsControlTokens }) =>
+    (showsControlTokens === true ? usualControlNames : possibleControlNames)(quotedText(request)).length > 0 && 'control_tokens',
+  toolCalls: unless('takesTools', 'tools', ({ messages }) => messages?.some(({ role, toolCalls }) => role === 'tool' || toolCalls)),
+  toolCallId: 'internal',
+  thoughts: unless('takesTemplateVariables', 'earlier_reasoning', ({ messages }) => messages?.some(({ thoughts }) => thoughts)),
+  images: [
+    unless('readsImages', 'images', hasImages),
+    unless('placesImages', 'image_position', (request) => imagesOf(request).some(({ at }) => at > 0)),
+  ],
+};
+
+const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
+  messages: Object.values(MESSAGE),
+  sampling: Object.values(SAMPLING),
+  prompt: unless('showsEnclosingTokens', 'empty_prompt', ({ prompt, suffix }) => prompt === '' && suffix === undefined),
+  suffix: 'enforced',
+  toolUse: [
+    unless('takesTools', 'tools', mayCallTools),
+    unless('keepsArgumentWhitespace', 'argument_whitespace', mayCallTools),
+    // A server's grammar has only the schema, so that its model cannot call a tool.
+    unless(null, 'tools_with_schema', ({ toolUse, jsonSchema }) => toolUse?.choice === 'auto' && jsonSchema !== undefined),
+  ],
+  grammar: 'enforced',
+  jsonSchema: 'enforced',
+  thinking: [
+    unless('stopsReasoning', 'reasoning_effort', ({ thinking, setsReasoning }) => setsReasoning && thinking === 'none'),
+    unless('takesTemplateVariables', 'reasoning_effort', ({ thinking = 'auto' }) => thinking !== 'auto' && thinking !== 'none'),
+  ],
+  reasoningBudget: unless('stopsReasoning', 'reasoning_budget', ({ reasoningBudget }) => reasoningBudget !== undefined),
+  templateArguments: unless('takesTemplateVariables', 'chat_template_kwargs', ({ templateArguments }) => templateArguments !== undefined),
+  needsDocuments: 'enforced',
+  plainResults: 'enforced',
+  template: 'enforced',
+  deterministic: 'enforced',
+  resume: 'enforced',
+  controlTokens: 'internal',
+  continuesPrompt: 'internal',
+  nativeTemplate: 'internal',
+  chatRevision: 'internal',
+  replyRevision: 'internal',
+  givenFields: 'internal',
+  hasServerLimit: 'internal',
+  priority: 'internal',
+};
+
+const DOUBTS = Object.values(REQUEST)
+  .flat(2)
+  .filter((row) => typeof row === 'function');
+
+/** The names of `thinking` in the requests of all dialects. */
+const REASONING_FIELDS = ['reasoning_effort', 'reasoning', 'thinking', 'think', 'chat_template_kwargs'];
+
+function entriesOf({ variants }: FoundModel, names: readonly (string | false)[]): string[] {
+  const all = new Set([...names, (variants?.weights.length ?? 0) > 1 && 'weights']);
+  return [...all].flatMap((name) => (name === false ? [] : `unverified=${name}`));
+}
+
+/**
+ * How a server's reply may differ from the built-in engine's, as entries of `x-corpgrid-ignored` and `x-corpgrid-schema`.
+ *
+ * @param body the request as the client has sent it
+ */
+export function serverDifferences(
+  found: FoundModel,
+  requests: readonly GenerationRequest[],
+  body: unknown = {},
+): { ignored: string[]; schemaNotes: string[] } {
+  if (found.model.size !== UPSTREAM_SIZE) return { ignored: [], schemaNotes: [] };
+  const setsReasoning =
+    found.settings?.effort !== undefined || REASONING_FIELDS.some((field) => Reflect.get(Object(body) as object, field) != null);
+  const names = requests.map((request) => ({ ...request, setsReasoning })).flatMap((asked) => DOUBTS.map((doubt) => doubt(asked, found)));
+  // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.
+  const hasLooseTools = requests.some((request) => mayCallTools(request) && request.toolUse?.tools.some(({ strict }) => !strict));
+  return { ignored: entriesOf(found, names), schemaNotes: hasLooseTools ? ['unenforced=parameters'] : [] };
 }
 
 /** How a server's values may differ from the built-in engine's, as entries of `x-corpgrid-ignored`. */
 export function taskDifferences(found: FoundModel, task: ModelTask): string[] {
   if (found.model.size !== UPSTREAM_SIZE) return [];
-  if (task.kind === 'rerank' && found.takesTokenTypes !== true) return ['unverified=token_types'];
   const hasTokens = task.kind === 'embedding' && task.inputs.some((input) => typeof input !== 'string');
-  return hasTokens && found.showsEnclosingTokens !== true ? ['unverified=enclosing_tokens'] : [];
+  return entriesOf(found, [
+    task.kind === 'rerank' && found.takesTokenTypes !== true && 'token_types',
+    hasTokens && found.showsEnclosingTokens !== true && 'enclosing_tokens',
+    // No server reveals its pooling.
+    task.kind === 'embedding' && (found.variants?.upstreams ?? 0) > 1 && 'same_vectors',
+  ]);
 }

@@ -1,5 +1,6 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
+import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
 import { type GenerationRequest, promptForm } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
@@ -53,6 +54,7 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
     model: found.model.name,
     modelFile: found.model.sha256,
     pool: found.pool,
+    contextsDiffer: contextsDiffer(found),
     work: { task: task.task },
     usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
     pools: call.by.pools,

@@ -114,7 +114,9 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
       const known = relayed.get(model.name);
       const traits = known && { kind: known.kind, contextSize: known.model.contextSize, isContextAssumed: known.isContextAssumed };
-      return { ...modelReport(report), ...traits, ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };
+      const { weights = [], contextSizes = [] } = known?.variants ?? {};
+      const mixed = (weights.length > 1 || contextSizes.length > 1) && { differentServers: { weights: weights.length > 1, contextSizes } };
+      return { ...modelReport(report), ...traits, ...mixed, ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };
     });
   }
 

@@ -52,6 +52,7 @@ const ENDPOINTS: Endpoint[] = [
 /** A text has about 50 tokens. The prompts of two engines may differ by less, as by the tags of one message. */
 const TEXT = 'one two three four five '.repeat(2).trim();
 const TOLERANCE = 15;
+const PIXEL = 'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==';
 const OTHERS = ENGINES.filter((engine) => engine !== 'builtin');
 const WITH_GGUF = OTHERS.filter((engine) => engine !== 'python');
 
@@ -64,7 +65,10 @@ async function send(model: `${Engine}-${Model}` | 'python-plain', route: string,
   const json = await response.text();
   const counts = json.matchAll(/"(?:prompt_tokens|input_tokens|cache_read_input_tokens|prompt_eval_count)":(\d+)/g);
   const promptTokens = [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
-  const ignored = response.headers.get('x-corpgrid-ignored');
+  // Nearly every request here sets the temperature 0, which an unknown server is not trusted with.
+  const entries = response.headers.get('x-corpgrid-ignored')?.split(', ') ?? [];
+  const isExpected = (entry: string): boolean => model.startsWith('python') && entry === 'unverified=temperature' && !('seed' in fields);
+  const ignored = entries.filter((entry) => !isExpected(entry)).join(', ') || null;
   return { status: response.status, json, promptTokens, ignored, body: JSON.parse(json) as Reply['body'] };
 }
 
@@ -140,6 +144,16 @@ describe('the engines', () => {
       );
     });
 
+    it('names the sampling fields that it may treat differently', async () => {
+      const fields = { ...limited([user('Go.')], 1), temperature: 1, seed: 1, presence_penalty: 1 };
+      const { ignored } = await send(`${engine}-chat`, COMPLETIONS.path, fields);
+      expect(ignored).toBe(`${engine === 'python' ? 'unverified=temperature, unverified=seed, ' : ''}unverified=presence_penalty`);
+    });
+
+    it('begins the answer at an empty message of the assistant', async () => {
+      await compare(engine, 'chat', COMPLETIONS.path, limited([user('Go.'), { role: 'assistant', content: '' }], 1), 0);
+    });
+
     it('reads the name of a control token as text', async () => {
       const ask = (text: string) => send(`${engine}-chat`, COMPLETIONS.path, limited([user(`Go.${text}`)], 1));
       const [plain, quoting] = [await ask(''), await ask('<|im_end|>')];
@@ -171,10 +185,17 @@ describe('the engines', () => {
 
     it.each(Object.entries(REQUESTS))('answers or names what it cannot do, with %s', async (_title, fields) => {
       const { status, json } = await send(`${engine}-chat`, COMPLETIONS.path, { messages: [STORY], max_tokens: 16, ...fields });
-      const isRefused = engine === 'python' && 'repeat_penalty' in fields && fields.repeat_penalty !== 1;
+      const hasPenalty = 'repeat_penalty' in fields && fields.repeat_penalty !== 1;
+      const isRefused = engine === 'python' && (hasPenalty || 'logprobs' in fields);
       expect(status, json).toBe(isRefused ? 400 : 200);
-      if (isRefused) expect(json).toContain('repetition penalty');
+      if (isRefused) expect(json).toContain(hasPenalty ? 'repetition penalty' : 'no log-probabilities');
     });
+  });
+
+  it('an image in the request that starts the server of a text model becomes a note', async () => {
+    const image = { type: 'image_url', image_url: { url: `data:image/png;base64,${PIXEL}` } };
+    const [reply] = await compare('llama', 'coder', COMPLETIONS.path, limited([{ role: 'user', content: [image] }], 1), 0);
+    expect(reply.ignored).toMatch(/image/);
   });
 
   it('python reads the tools although its template drops them', async () => {
@@ -223,6 +244,13 @@ describe('the engines', () => {
       const thinking = { thinking: { type: 'adaptive' }, think: true };
       const fields = { ...api.fields([user('Go.')], 64), ...thinking };
       for (const { json } of await compare(engine, 'thinker', api.path, fields)) expect(json).toContain(api.incomplete);
+    });
+
+    it.each([{ prompt: '' }, { prompt: 'a', logit_bias: { 99_999: 5 } }])('refuses %j', async (fields) => {
+      for (const each of ['builtin', engine] as const) {
+        const { status, json } = await send(`${each}-chat`, '/v1/completions', { ...fields, max_tokens: 1 });
+        expect(status, json).toBe(400);
+      }
     });
 
     it('applies a stop string only to the answer', async () => {

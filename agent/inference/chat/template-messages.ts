@@ -45,16 +45,26 @@ export function templateVariables(conversation: Conversation, traits: TemplateTr
 /** The same repairs for a server, which applies the template itself and knows the syntax of its calls. */
 export function serverMessages(conversation: Omit<Conversation, 'parse'>, traits: ServerTemplate, alternates: boolean): ChatMessage[] {
   const { tools, plainResults = false } = conversation;
-  const messages = plainResults && !traits.showsResults ? withPlainResults(conversation.messages) : conversation.messages;
+  // A template that shows tools may have a syntax that only the server knows.
+  const isGeneric = traits.calls === undefined && !(traits.showsTools && traits.showsResults);
+  const hasResults = traits.showsResults && !isGeneric;
+  const idOf = (id: string): string => (traits.shape?.shortIds === true ? shortId(id) : id);
+  const messages = plainResults && isGeneric ? withPlainResults(conversation.messages) : conversation.messages;
   const instructed = tools.length === 0 || traits.showsTools ? messages : withInstructions(messages, tools, traits);
   const given = withSystemRole(withOneCallPerMessage(instructed, traits), traits).map(({ toolCalls, ...message }): ChatMessage => {
-    const { role, content } = message;
-    if (role === 'tool' && !traits.showsResults) return resultMessage(message);
-    if (toolCalls === undefined || traits.showsCalls)
-      return { ...message, ...(toolCalls && { toolCalls: toolCalls.map(withObjectArguments) }) };
+    const { role, content, toolCallId } = message;
+    if (role === 'tool') return hasResults ? { ...message, toolCallId: toolCallId && idOf(toolCallId) } : resultMessage(message);
+    if (toolCalls === undefined) return message;
+    if (traits.showsCalls) return { ...message, toolCalls: toolCalls.map((call) => ({ ...withObjectArguments(call), id: idOf(call.id) })) };
     return { ...message, content: withCalls(content, writeCalls(traits.calls ?? HERMES, toolCalls)) };
   });
-  return alternates ? withAlternatingRoles(given) : given;
+  if (alternates) return withAlternatingRoles(given);
+  return hasResults ? given : withJoinedUsers(given);
+}
+
+/** Mistral's templates refuse an id that is not nine letters or digits. */
+function shortId(id: string): string {
+  return /^[A-Za-z0-9]{9}$/.test(id) ? id : sha256Hex(new TextEncoder().encode(id)).slice(0, 9);
 }
 
 /** Servers refuse arguments that are not a JSON object, such as those of a call that the token limit has cut. */
@@ -74,8 +84,7 @@ function templateMessage(
   const { role, toolCalls = [], toolCallId = '' } = message;
   const { shape, calls: format } = traits;
   const content = shield.protect(message.content);
-  const idOf = (id: string): string =>
-    shape.shortIds && !/^[A-Za-z0-9]{9}$/.test(id) ? sha256Hex(new TextEncoder().encode(id)).slice(0, 9) : shield.protect(id);
+  const idOf = (id: string): string => (shape.shortIds ? shortId(id) : shield.protect(id));
   if (role === 'tool') {
     if (format === undefined || !traits.showsResults) return { role: 'user', content: contentOf(resultText(content), shape) };
     const name = names.get(toolCallId);
@@ -159,6 +168,19 @@ function withInlineResults(messages: readonly Record<string, unknown>[]): Record
   return joined;
 }
 
+const gapBefore = (text: string): string => (text.startsWith('<tool_response>') ? '\n' : '\n\n');
+
+/** As `joinedUsers`, for the messages of a server. */
+function withJoinedUsers(messages: readonly ChatMessage[]): ChatMessage[] {
+  const joined: ChatMessage[] = [];
+  for (const message of messages) {
+    const before = joined.at(-1);
+    if (before?.role !== 'user' || message.role !== 'user') joined.push(message);
+    else joined[joined.length - 1] = { role: 'user', ...joinedContent(before, { content: gapBefore(message.content) }, message) };
+  }
+  return joined;
+}
+
 function joinedUsers(messages: readonly Record<string, unknown>[]): Record<string, unknown>[] {
   const joined: Record<string, unknown>[] = [];
   for (const message of messages) {
@@ -167,7 +189,7 @@ function joinedUsers(messages: readonly Record<string, unknown>[]): Record<strin
     const second = message['content'];
     if (before?.['role'] !== 'user' || message['role'] !== 'user') joined.push(message);
     else if (typeof first !== 'string' || typeof second !== 'string') before['content'] = [first, second].flat();
-    else before['content'] = `${first}\n${second.startsWith('<tool_response>') ? '' : '\n'}${second}`;
+    else before['content'] = first + gapBefore(second) + second;
   }
   return joined;
 }

@@ -35,7 +35,7 @@ export interface TemplateTraits {
 export type ServerTemplate = Pick<
   TemplateTraits,
   'calls' | 'showsTools' | 'showsCalls' | 'showsResults' | 'showsSystem' | 'showsLaterSystem' | 'reasoning'
->;
+> & { readonly hasThinkingSwitch?: boolean; readonly shape?: Pick<MessageShape, 'shortIds'> };
 
 export interface MessageShape {
   /** Content is a list of typed blocks. */

@@ -1,9 +1,10 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import type { ServerTemplate } from '../chat/template-traits.ts';
-import { ServedError } from '../http-engine/http-client.ts';
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
 import { Usage } from './upstream-infill.ts';
+import { routedTemplate } from './upstream-models.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** What is assumed of a template that its server does not reveal. It may drop a later system message without an error. */
@@ -33,12 +34,19 @@ export type TemplateSource = (request: GenerationRequest, signal: AbortSignal) =
  * @param onObserved not called if the lengths show nothing. The tools are then sent as usual, and the gateway reports them as unverified
  */
 export function templateSource(
-  { http, model }: UpstreamModel,
-  { kind, template }: UpstreamTraits,
+  { http, root, model }: UpstreamModel & { readonly root: HttpClient },
+  { kind, template, isRouted }: UpstreamTraits,
   onObserved?: (template: KnownTemplate) => void,
 ): TemplateSource {
   let known: KnownTemplate | undefined = template ?? (kind === 'ollama' ? USUAL : undefined);
   return async ({ messages = [], toolUse }, signal) => {
+    // After a failure, the request itself gets the router's answer.
+    const routed =
+      isRouted && known === undefined && messages.length > 0 && (await routedTemplate(root, model ?? '', signal).catch(() => {}));
+    if (routed) {
+      known = routed;
+      onObserved?.(routed);
+    }
     if (known !== undefined || (toolUse === undefined && messages.every(({ role }) => role !== 'tool'))) return known ?? USUAL;
     async function lengthOf(content: string, tools?: object[]): Promise<number> {
       const body = { model, messages: [{ role: 'user', content }], tools, max_tokens: 1 };

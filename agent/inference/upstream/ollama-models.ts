@@ -30,6 +30,7 @@ interface Model {
   /** Undefined if the server's default applies. */
   readonly configured: number | undefined;
   readonly can: (capability: string) => boolean;
+  readonly listsCapabilities: boolean;
 }
 
 async function show(http: HttpClient, { name, size }: Pick<Model, 'name' | 'size'>): Promise<Model> {
@@ -41,7 +42,7 @@ async function show(http: HttpClient, { name, size }: Pick<Model, 'name' | 'size
   // A cloud model runs with its full context.
   const remote = shown.remote_host !== undefined && trained < Infinity ? trained : undefined;
   const can = (capability: string): boolean => shown.capabilities?.includes(capability) ?? true;
-  return { name, size, trained, configured: parameter > 0 ? parameter : remote, can };
+  return { name, size, trained, configured: parameter > 0 ? parameter : remote, can, listsCapabilities: shown.capabilities !== undefined };
 }
 
 /** Loads as few and as small models as possible. The result is a lower bound if no model exceeds the default, or a load fails. */
@@ -93,12 +94,12 @@ export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string
     );
   const fallback = await defaultContext(http, models);
   return new Map(
-    models.map(({ name, trained, configured = fallback, can }) => [
+    models.map(({ name, trained, configured = fallback, can, listsCapabilities }) => [
       name,
       {
         kind: 'ollama',
         contextSize: Math.min(configured, trained),
-        takesImages: can('vision'),
+        takesImages: listsCapabilities ? can('vision') : undefined,
         canReason: can('thinking'),
         modelKind: kindOf(can),
       },

@@ -17,6 +17,7 @@ import { SharedContext } from './shared-context.ts';
 import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
 import { inAcceptedForm } from './upstream-conversation.ts';
 import { UpstreamInfill } from './upstream-infill.ts';
+import { withReadableInputs } from './upstream-inputs.ts';
 import { routedTraits } from './upstream-kind.ts';
 import { hasTokenizer, isLikeVllm } from './upstream-request.ts';
 import { shielded } from './upstream-shield.ts';
@@ -89,7 +90,8 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
       const sendForm = (request: GenerationRequest): Promise<CompletionEnd> =>
         context.run({ ...watched, request }, () => sendWithinContext({ ...watched, request }));
       const template = await templateFor(watched.request, watched.signal);
-      const request = await shielded(root, await infill.prepare(watched.request, watched.signal), watched.signal);
+      const filled = await infill.prepare(watched.request, watched.signal);
+      const request = await shielded(root, await withReadableInputs(root, traits, filled, watched.signal), watched.signal);
       const mayRepeat = (): boolean => !hasBegun;
       const probe = (): Promise<CompletionEnd> => probeFor(completion)(watched.signal);
       return refusingRepeatedFailure(() => inAcceptedForm(request, template, sendForm, mayRepeat), probe, mayRepeat);

@@ -11,9 +11,17 @@ import { type RequestForm, withDocumentsAsText } from './upstream-request.ts';
 
 /** Repairs a conversation for a server's chat template, in the steps that `ModelChat.prompt` takes for the agent's own engines. */
 
+/** The built-in engine begins the answer at an empty last message of the assistant, without reasoning. Servers do not render one. */
+function withoutEmptyPrefill(request: GenerationRequest, { reasoning }: KnownTemplate): GenerationRequest {
+  const { messages = [], thinking } = request;
+  const [before, last] = messages.slice(-2);
+  if (last?.role !== 'assistant' || before?.role === 'assistant' || last.content !== '' || last.toolCalls || last.thoughts) return request;
+  return { ...request, messages: messages.slice(0, -1), ...(reasoning && thinking && { thinking: 'none' }) };
+}
+
 /** The forms of a request, from the closest to the one that most templates take. */
 function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<RequestForm> {
-  const request = withDocumentsAsText(asked);
+  const request = withoutEmptyPrefill(withDocumentsAsText(asked), template);
   const { messages, toolUse, plainResults } = request;
   if (messages === undefined) return yield request;
   const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
@@ -29,7 +37,10 @@ function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<
     for (const form of [closest, alternating]) yield { ...form, sendsGrammar: true };
   yield closest;
   yield alternating;
-  if (template.isHidden === true) yield formOf({ ...template, showsSystem: false }, true);
+  if (template.isHidden === true) {
+    yield formOf({ ...template, shape: { shortIds: true } }, true);
+    yield formOf({ ...template, showsSystem: false }, true);
+  }
   // The server builds its grammar from the schemas that it gets, so a strict tool keeps its own.
   if (toolUse !== undefined)
     yield { ...alternating, toolUse: { ...toolUse, tools: toolUse.tools.map((tool) => (tool.strict ? tool : withFlatSchema(tool))) } };

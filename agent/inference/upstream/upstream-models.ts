@@ -5,6 +5,7 @@ import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 import { ModelChat } from '../chat/model-chat.ts';
 import type { HttpClient } from '../http-engine/http-client.ts';
 import { ollamaModels } from './ollama-models.ts';
+import { continuesMessages, observedImages } from './upstream-abilities.ts';
 import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
@@ -25,10 +26,14 @@ const Card = z.object({
   /** The context size in OpenRouter and in Groq. */
   context_length: Tokens,
   context_window: Tokens,
-  /** Another grid lists it. */
+  /** Another grid lists this field and the next. */
+  input_modalities: z.array(z.string()).optional().catch(undefined),
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   /** The context size of each slot in llama-server. */
-  meta: z.object({ n_ctx: Tokens, vocab_type: z.unknown().optional() }).optional().catch(undefined),
+  meta: z
+    .object({ n_ctx: Tokens, n_vocab: Tokens, n_params: Tokens, size: Tokens, vocab_type: z.unknown().optional() })
+    .optional()
+    .catch(undefined),
   /** llama-server's router lists this field and the next. The content of `status` changes with each load, and is dropped. */
   status: z.object({}).optional().catch(undefined),
   architecture: z
@@ -43,6 +48,8 @@ const Props = z.object({
   default_generation_settings: z.object({ n_ctx: Tokens }).optional(),
   total_slots: z.int().min(1).max(4096).optional().catch(undefined),
   chat_template: z.string().optional().catch(undefined),
+  bos_token: z.string().catch(''),
+  eos_token: z.string().catch(''),
   modalities: z.object({ vision: z.boolean() }).optional(),
 });
 
@@ -50,10 +57,21 @@ export interface ListedModel extends UpstreamTraits {
   readonly id: string;
 }
 
+function chatOf(props: z.infer<typeof Props> | null): ModelChat | null {
+  const { chat_template: source = '', bos_token: bos = '', eos_token: eos = '' } = props ?? {};
+  return ModelChat.of(source, { controlNames: [], bos, eos, isSpaced: false });
+}
+
+/** The template of a model behind llama-server's router, which loads the model for that. @throws ServedError */
+export async function routedTemplate(root: HttpClient, model: string, signal: AbortSignal): Promise<UpstreamTraits['template']> {
+  return chatOf(await root.get(`/props?model=${encodeURIComponent(model)}`, Props, signal))?.traits;
+}
+
 async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {
   // Older releases of llama-server report the context only here. A proxy may not pass this path on.
   const props = await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
-  const template = ModelChat.of(props?.chat_template ?? '', { controlNames: [], bos: '', eos: '', isSpaced: false })?.traits;
+  const chat = chatOf(props);
+  const template = chat?.traits;
   const { efforts = [] } = template ?? {};
   const isRouted = cards[0]?.status !== undefined;
   // A server with several models would load each one that is asked, and a router refuses requests that name none.
@@ -61,6 +79,7 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
   const contextOf = ({ meta }: Card): number | undefined => meta?.n_ctx ?? props?.default_generation_settings?.n_ctx;
   const whole = observed && observed.modelKind !== 'chat' ? cards.map(contextOf)[0] : undefined;
   const inputLimit = whole && (await withinBatch(root, whole, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
+  const continues = observed && chat && (await continuesMessages(root, chat, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
   return cards.map((card) => ({
     ...UNKNOWN_TRAITS,
     id: card.id,
@@ -72,7 +91,10 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
     contextSize: contextOf(card),
     ...(inputLimit !== whole && { inputLimit }),
     sequences: props?.total_slots,
-    takesImages: card.architecture?.input_modalities.includes('image') ?? props?.modalities?.vision ?? true,
+    takesImages: card.architecture?.input_modalities.includes('image') ?? props?.modalities?.vision,
+    ...(continues && { continuesMessages: true }),
+    vocabularySize: card.meta?.n_vocab,
+    weights: card.meta?.size === undefined ? undefined : `${card.meta.n_params}/${card.meta.size}`,
     // The router does not reveal the vocabulary.
     ...((card.meta?.vocab_type ?? WORDPIECE) === WORDPIECE && { mayLoseTokenTypes: true }),
   }));
@@ -91,12 +113,16 @@ export async function describeCards(root: HttpClient, cards: readonly Card[]): P
   // Ollama's list reports no context.
   const ollama = [...contexts.values()].every((context) => context === undefined) ? await ollamaModels(root) : null;
   const observed = owner === 'vllm' && (await vllmKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
-  return cards.map(({ id, parent = id, kind }) => ({
+  const serverKind = owner === 'vllm' || owner === 'sglang' ? owner : 'other';
+  const images = await observedImages(root, serverKind, cards[0]?.id, AbortSignal.timeout(QUERY_TIMEOUT_MS));
+  return cards.map(({ id, parent = id, kind, architecture, input_modalities: listed }) => ({
     ...UNKNOWN_TRAITS,
     id,
     ...(kind && { modelKind: kind }),
     ...observed,
-    kind: owner === 'vllm' || owner === 'sglang' ? owner : 'other',
+    kind: serverKind,
+    // Another grid also omits images that it passes on unverified.
+    takesImages: architecture?.input_modalities.includes('image') ?? (listed?.includes('image') || images),
     contextSize: contexts.get(id) ?? contexts.get(parent),
     ...ollama?.get(id),
   }));

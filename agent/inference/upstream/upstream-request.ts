@@ -83,7 +83,8 @@ export function samplingOf(request: GenerationRequest, kind: ServerKind): object
   return {
     temperature: given('temperature', sampling.temperature),
     top_p: given('topP', sampling.topP),
-    seed: given('seed', sampling.seed),
+    // llama.cpp takes the largest seed as a request for a random one.
+    seed: given('seed', Math.min(sampling.seed, 0xffff_fffe)),
     stop: stop.length === 0 ? undefined : stop,
     frequency_penalty: given('frequencyPenalty', sampling.frequencyPenalty, 0),
     presence_penalty: given('presencePenalty', sampling.presencePenalty, 0),
@@ -178,8 +179,8 @@ function templateFieldsOf(request: GenerationRequest, kind: ServerKind): object 
 /** The fields from which the server makes the prompt of a chat. */
 export function conversationOf(request: GenerationRequest, kind: ServerKind): object {
   const { messages = [] } = request;
-  // llama-server and Ollama continue a last message of the assistant without being asked.
-  const prefill = isLikeVllm(kind) && continuesText(request) && { continue_final_message: true, add_generation_prompt: false };
+  // Ollama continues a last message of the assistant without being asked.
+  const prefill = hasTokenizer(kind) && continuesText(request) && { continue_final_message: true, add_generation_prompt: false };
   return { messages: messagesOf(messages, kind), ...prefill, ...templateFieldsOf(request, kind), ...toolsOf(request, kind) };
 }
 
@@ -190,14 +191,16 @@ export interface UpstreamCall {
 
 /** The path below `/v1`, and the body, of a streamed completion. */
 export function upstreamCall(model: string | undefined, request: RequestForm, kind: ServerKind = 'other'): UpstreamCall {
-  const { prompt, suffix, sampling, jsonSchema } = request;
+  const { prompt, suffix, sampling, jsonSchema, toolUse } = request;
   // llama-server reports no log-probabilities without an alternative.
   const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
   const progress = kind === 'llama-server' && { return_progress: true };
   const common = { model, stream: true, stream_options: { include_usage: true }, ...progress, ...samplingOf(request, kind) };
   const limit = request.hasServerLimit === true ? undefined : sampling.maxTokens;
   if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: limit, prompt, suffix, logprobs } };
-  const schema = jsonSchema === undefined || request.sendsGrammar ? undefined : parseExactJson(jsonSchema);
+  // The schema is for an answer, and a server would enforce it in place of a forced call.
+  const isCall = toolUse !== undefined && toolUse.choice !== 'auto' && toolUse.choice !== 'none';
+  const schema = jsonSchema === undefined || request.sendsGrammar || isCall ? undefined : parseExactJson(jsonSchema);
   return {
     path: '/chat/completions',
     body: {

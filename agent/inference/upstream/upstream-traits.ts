@@ -13,8 +13,9 @@ export interface UpstreamTraits {
   readonly inputLimit?: number | undefined;
   /** The requests that the server runs at once, if it reports that. */
   readonly sequences?: number | undefined;
-  /** This field and the next are true unless the server reports otherwise. */
-  readonly takesImages: boolean;
+  /** Undefined if the server does not reveal it. */
+  readonly takesImages?: boolean | undefined;
+  /** True unless the server reports otherwise. */
   readonly canReason: boolean;
   /** The reasoning efforts of the model's template, if the server reveals them. */
   readonly efforts?: readonly EffortLevel[] | undefined;
@@ -22,6 +23,11 @@ export interface UpstreamTraits {
   readonly modelKind?: ServerModelKind | undefined;
   /** The model is behind llama-server's router, which lists no kind, and a context only while the model is loaded. */
   readonly isRouted?: true | undefined;
+  /** This field and the next two are llama-server's. It has rendered a last message of the assistant as the built-in engine does. */
+  readonly continuesMessages?: boolean | undefined;
+  readonly vocabularySize?: number | undefined;
+  /** Differs between files that have different numbers of parameters or bytes. */
+  readonly weights?: string | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;
   /** llama-server gives both texts of a pair the same token type, which changes the scores of a BERT reranker. */
@@ -30,7 +36,7 @@ export interface UpstreamTraits {
   readonly sharesContext?: boolean | undefined;
 }
 
-export const UNKNOWN_TRAITS: UpstreamTraits = { kind: 'other', contextSize: undefined, takesImages: true, canReason: true };
+export const UNKNOWN_TRAITS: UpstreamTraits = { kind: 'other', contextSize: undefined, canReason: true };
 
 /** The URL without its `/v1`, below which a server has the routes that are not part of OpenAI's API. */
 export function rootOf(url: string): string {

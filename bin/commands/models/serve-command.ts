@@ -116,7 +116,7 @@ export function failureFix(name: string, { job, retryAt }: ServerFailure): strin
   return `${log}correct it with \`${CLI} models serve\`, or ${retry}`;
 }
 
-export function printServer({ name, server }: ModelReport): void {
+export function printServer({ name, server, differentServers }: ModelReport): void {
   const { jobs = [], choices, failure } = server ?? {};
   for (const { id, state, reason } of jobs)
     print(`${name} is ${state} as job ${id}${reason === undefined ? '' : `: ${onOneLine(reason)}`}`);
@@ -125,6 +125,11 @@ export function printServer({ name, server }: ModelReport): void {
     print(
       `warning: the server of ${name} lists several models (${listed}), and the first answers. Add --model ID to \`${CLI} models serve\``,
     );
+  }
+  if (differentServers !== undefined) {
+    const { weights, contextSizes } = differentServers;
+    const what = weights ? 'different weights' : `different contexts (${contextSizes.join(', ')})`;
+    print(`warning: the servers of ${name} have ${what}, and any may answer. Give different models their own names, as with --alias`);
   }
   if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
 }

@@ -1,9 +1,8 @@
-import { type ChatImage, imagesOf, MAX_IMAGE_BYTES } from '#contract/inference/chat-image.ts';
+import { type ChatImage, imagesOf, MAX_IMAGE_BYTES, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
 
-import { noteFor } from '../request/attachments.ts';
 import { BadChatRequest } from '../request/bad-request.ts';
 import { MAX_BYTES } from '../request/final-check.ts';
 import { convertImages } from './converter-process.ts';

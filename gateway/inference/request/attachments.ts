@@ -1,4 +1,4 @@
-import type { ImageInput } from '#contract/inference/chat-image.ts';
+import { type ImageInput, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';
 
 import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
@@ -61,8 +61,4 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
   });
   for (const field of leftOut) ignored.push(field);
   return messages.reverse();
-}
-
-export function noteFor(what: string): string {
-  return `[${what} is left out here, because you cannot read it.]`;
 }

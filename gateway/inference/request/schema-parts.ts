@@ -121,8 +121,8 @@ export function samplingOf(
     temperature,
     // 0 means: only the likeliest token. The engine always keeps one.
     topP: Math.max(body.top_p ?? 1, 1e-9),
-    // OpenAI's seeds are 64 bits wide and may be negative; the engine's are 32.
-    seed: body.seed == null ? randomSeed() : Number(BigInt.asUintN(32, BigInt(body.seed))),
+    // OpenAI's seeds are 64 bits wide and may be negative; the engine's are 32. To model servers, -1 means a random one.
+    seed: body.seed == null || body.seed === -1 ? randomSeed() : Number(BigInt.asUintN(32, BigInt(body.seed))),
     stop: [body.stop ?? []].flat().filter((text) => text !== ''),
     ...(body.top_k == null || body.top_k <= 0 ? {} : { topK: body.top_k }),
     ...(body.min_p == null || body.min_p === 0 ? {} : { minP: body.min_p }),

@@ -41,8 +41,8 @@ export interface Scene {
   readonly tried: { readonly name: string; readonly at: number; readonly asked: Asked }[];
   /** An agent. Each request runs the next act, whichever agent gets it. The last act repeats. */
   readonly join: (name: string, options?: { readonly loads?: () => boolean }) => Promise<ScriptedAgent>;
-  /** An agent that serves an upstream with this chat handler. */
-  readonly joinUpstream: (chat: Reply) => Promise<{ readonly device: string; readonly calls: () => number }>;
+  /** An agent that serves an upstream with this chat handler, and these fields in its list of models. */
+  readonly joinUpstream: (chat: Reply, card?: object) => Promise<{ readonly device: string; readonly calls: () => number }>;
   /** Streams a completion to its end, however long that takes. */
   readonly ask: () => Promise<Got>;
   /** The total usage that was charged. */
@@ -95,8 +95,8 @@ export async function startScene(acts: readonly Act[]): Promise<Scene> {
       leaving.push(() => agent.close());
       return agent;
     },
-    async joinUpstream(chat) {
-      const server = await scriptedHttp({ '/v1/models': json({ data: [{ id: MODEL }] }), '/v1/chat/completions': chat });
+    async joinUpstream(chat, card) {
+      const server = await scriptedHttp({ '/v1/models': json({ data: [{ id: MODEL, ...card }] }), '/v1/chat/completions': chat });
       const connected = Promise.withResolvers<void>();
       const agent = await startAgent({
 systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],

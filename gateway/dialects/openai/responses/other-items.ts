@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
+import { noteFor } from '#contract/inference/chat-image.ts';
 import { isRecord } from '#contract/json-value.ts';
-import { noteFor } from '#gateway/inference/request/attachments.ts';
 import { piecesOf, textsIn } from '#gateway/inference/request/unknown-text.ts';
 import { unknownFieldFilter } from '#gateway/inference/request/unknown-fields.ts';
 

@@ -60,3 +60,46 @@ describe.each(['llama-server', 'vllm', 'sglang', 'ollama', 'other'] as const)('a
     expect(taskDifferences(found, { kind: 'embedding', inputs: ['a fox'] })).toEqual([]);
   });
 });
+
+const ALL = ['llama-server', 'vllm', 'sglang', 'ollama', 'other'] as const;
+const USER = { role: 'user', content: 'Go.' };
+const REPLY = { role: 'assistant', content: 'Well,' };
+const WINDOW = { penalty: 1.1, window: 64 };
+
+it.each([
+  ['temperature', { sampling: { temperature: 0 }, givenFields: ['temperature', 'seed', 'topP'] }, ['other']],
+  ['seed', { sampling: { temperature: 1 }, givenFields: ['seed'] }, ['other']],
+  ['presence_penalty', { sampling: { presencePenalty: 1 } }, ['llama-server', 'ollama', 'other']],
+  ['repetition_penalty', { sampling: { repetition: WINDOW } }, ['vllm', 'sglang', 'other']],
+  ['logit_bias', { sampling: { logitBias: [] } }, ['llama-server', 'ollama', 'other']],
+  ['images', { messages: [{ ...USER, images: [{ at: 0 }] }] }, ALL],
+  ['prefill', { messages: [USER, REPLY] }, ['llama-server', 'other']],
+  ['prefill', { messages: [USER, REPLY, REPLY] }, ALL],
+  ['earlier_reasoning', { messages: [USER, { ...REPLY, thoughts: 'Hm.' }, USER] }, ['other']],
+  ['empty_prompt', { prompt: '' }, ['ollama', 'other']],
+  ['reasoning_effort', { thinking: 'low' }, ['other']],
+  ['chat_template_kwargs', { templateArguments: '{"a":1}' }, ['other']],
+])('%s is unverified on a server of which only the kind is known (%#)', (name, request, kinds) => {
+  for (const kind of ALL) expect(ignoredOf(servedBy(kind), request), kind).toEqual(kinds.includes(kind) ? [`unverified=${name}`] : []);
+});
+
+it('tools beside a schema are unverified, unless a call is forced', () => {
+  const entriesOf = (choice: string): string[] => ignoredOf(servedBy('vllm'), { toolUse: { tools: [], choice }, jsonSchema: '{}' });
+  expect(entriesOf('auto')).toContain('unverified=tools_with_schema');
+  expect(entriesOf('required')).not.toContain('unverified=tools_with_schema');
+});
+
+it('a request against reasoning is unverified for a template without a switch', () => {
+  function entriesOf(hasThinkingSwitch: boolean, body: object): string[] {
+    const template = { reasoning: {}, hasThinkingSwitch } as ServerTemplate;
+    const found = { ...servedBy('llama-server'), ...termsOf('', { ...UNKNOWN_TRAITS, kind: 'llama-server', template }) } as FoundModel;
+    return serverDifferences(found, [{ sampling: {}, thinking: 'none' } as GenerationRequest], body).ignored;
+  }
+  expect(entriesOf(false, { think: false })).toEqual(['unverified=reasoning_effort']);
+  expect([...entriesOf(true, { think: false }), ...entriesOf(false, {})]).toEqual([]);
+});
+
+it('vectors are unverified if several upstreams may compute them', () => {
+  const found = { ...servedBy('llama-server'), variants: { contextSizes: [], weights: [], upstreams: 2 } };
+  expect(taskDifferences(found, { kind: 'embedding', inputs: ['a'] })).toEqual(['unverified=same_vectors']);
+});

@@ -32,7 +32,7 @@ it('waits for an upstream, follows its list, and keeps what a failed query canno
   expect(await after({ '/v1/models': restarted, '/props': json({ total_slots: 2 }) })).toEqual(['b 2']);
 });
 
-it('keeps the offer and the confirmed tools of a model that a router loads and unloads', async () => {
+it('keeps the offer, the confirmed tools and the loaded context of a model that a router loads and unloads', async () => {
   const listing = (meta?: object): Reply => json({ data: [{ id: 'a', owned_by: 'llamacpp', status: {}, meta }] });
   const replies = { '/v1/models': listing() };
   const { url } = await scriptedHttp(replies);
@@ -41,13 +41,13 @@ it('keeps the offer and the confirmed tools of a model that a router loads and u
   const offers = new UpstreamOffers();
   await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
   const [offer] = offers.all;
-  if (offer !== undefined) offers.confirmTools(offer.engine);
+  if (offer !== undefined) offers.observe(offer.engine, { takesTools: true });
   for (const meta of [{ n_ctx: 64, vocab_type: 1 }, undefined]) {
     replies['/v1/models'] = listing(meta);
     timers.pop()?.();
     await vi.waitUntil(() => timers.length > 0, 30_000);
     expect(offers.all[0]).toBe(offer);
-    expect(offers.reports).toMatchObject([{ takesTools: true }]);
+    expect(offers.reports).toMatchObject([{ takesTools: true, contextSize: 64, isContextAssumed: undefined }]);
   }
 });
 

@@ -151,6 +151,62 @@ it.each([
   expect(violations).toEqual([undefined, expect.any(String)]);
 });
 
+describe('a conversation', () => {
+  const ok = { [CHAT]: saying({ content: 'ok' }) };
+  const user = { role: 'user', content: 'Hi' } as const;
+  const messages: GenerationRequest['messages'] = [
+    user,
+    { role: 'assistant', content: '', toolCalls: [{ id: 'call_1', name: 'f', arguments: '{}' }] },
+    { role: 'tool', toolCallId: 'call_1', content: '7' },
+  ];
+
+  it.each([
+    ['revealed', { template: { ...WITH_TOOLS.template, shape: { shortIds: true } } }],
+    ['hidden', {}],
+  ])('gets the short ids that a %s template demands', async (_title, traits) => {
+    const reply = by((body) => (JSON.stringify(body).includes('call_1') ? json({ error: 'ids have length 9' }, 400) : ok[CHAT]));
+    const { ask, bodies } = await serverOf(traits, { [CHAT]: reply });
+    expect(await ask({ messages })).toMatchObject({ text: 'ok' });
+    expect(JSON.stringify(bodies().at(-1))).toMatch(/"id":"(\w{9})".*"tool_call_id":"\1"/);
+  });
+
+  it('has plain results for a template that only prints the role `tool`', async () => {
+    const { ask, bodies } = await serverOf({ template: { ...GENERIC.template, showsResults: true } }, ok);
+    await ask({ messages: [...messages, user], plainResults: true });
+    expect(bodies()).toMatchObject([{ messages: [user, {}, { role: 'user', content: 'The result is:\n7\n\nHi' }] }]);
+  });
+
+  it('has a note for an image that the model cannot read', async () => {
+    const { ask, bodies } = await serverOf({ takesImages: false }, ok);
+    await ask({ messages: [{ ...user, images: [{ mediaType: 'image/png', data: 'AA==', at: 2 }] }] });
+    expect(bodies()).toMatchObject([{ messages: [{ content: expect.stringMatching(/^Hi\n\[An image is left out/) }] }]);
+  });
+
+  it('gets the grammar of a required call behind a router', async () => {
+    const template = '{% for m in messages %}{{ m.role }}: {{ m.content }}{% endfor %}';
+    const { ask, bodies } = await serverOf(ROUTED, { ...ok, '/props?model=m': json({ chat_template: template }) });
+    await ask({ toolUse: toolUse('required'), grammar: 'G' });
+    expect(bodies()[0]).toMatchObject({ grammar: 'G' });
+  });
+
+  it('has no schema in place of a required call', async () => {
+    const { ask, bodies } = await serverOf(WITH_TOOLS, ok);
+    await ask({ toolUse: toolUse('required'), jsonSchema: SCORE });
+    expect(bodies()[0]).not.toHaveProperty('response_format');
+  });
+});
+
+it.each([
+  ['vllm', '/tokenize', by((body) => json({ count: JSON.stringify(body).length })), true],
+  ['vllm', '/tokenize', json({ error: 'm is not a multimodal model' }, 400), false],
+  ['vllm', '/tokenize', json({ count: 1 }), undefined],
+  ['sglang', '/get_model_info', json({ has_image_understanding: true }), true],
+  ['anyone', '/tokenize', json({}), undefined],
+])('the images of %s are observed at %s (%#)', async (owner, route, reply, takesImages) => {
+  const { url } = await scriptedHttp({ '/v1/models': json({ data: [{ id: 'm', owned_by: owner }] }), [route]: reply });
+  expect((await upstreamModels(`${url}/v1`, undefined))[0]?.takesImages).toBe(takesImages);
+});
+
 describe('the inputs of an encoder', () => {
   const replies = {
     '/tokenize': by(({ content, add_special: encloses }) => {
@@ -228,6 +284,14 @@ describe('the list of a llama-server', () => {
     expect(await listed([{ meta: { n_ctx: 2048 } }], { '/v1/embeddings': embeddings })).toMatchObject([
       { contextSize: 512, chatContextSize: 2048 },
     ]);
+  });
+
+  it.each([
+    ['user:cgxquestion assistant:Well,', true],
+    ['user:cgxquestion assistant:Well, assistant:', undefined],
+  ])('vouches for a prefill only if the server renders it as the built-in engine does (%s)', async (prompt, takesPrefill) => {
+    const props = json({ chat_template: '{% for m in messages %}{{ m.role }}:{{ m.content }} {% endfor %}' });
+    expect(await listed([{}], { '/props': props, '/apply-template': json({ prompt }) })).toMatchObject([{ takesPrefill }]);
   });
 
   it('does not vouch for the token types of BERT', async () => {

@@ -37,9 +37,13 @@ describe('a chat request', () => {
     }); // prettier-ignore
   });
 
+  it('takes the seed -1 for a random one, as model servers do', () => {
+    expect(parse({ ...minimal, seed: -1 }).request.sampling.seed).toBe(parse(minimal).request.sampling.seed);
+  });
+
   it('accepts every supported field', () => {
     const request = parse({
-      ...minimal, stream: true, stream_options: { include_usage: true }, max_completion_tokens: 9, temperature: 0, top_p: 0.5, seed: -1, stop: ['a', 'b'],
+      ...minimal, stream: true, stream_options: { include_usage: true }, max_completion_tokens: 9, temperature: 0, top_p: 0.5, seed: -2, stop: ['a', 'b'],
       n: 1, frequency_penalty: 0, presence_penalty: 0, logprobs: false, response_format: { type: 'text' }, user: 'u', metadata: { a: 'b' }, store: true,
       messages: [
         { role: 'developer', content: 'Be brief.' },
@@ -49,7 +53,7 @@ describe('a chat request', () => {
       ],
     }); // prettier-ignore
     expect(request.stream && request.includeUsage).toBe(true);
-    expect(request.request.sampling).toEqual({ maxTokens: 9, temperature: 0, topP: 0.5, seed: 0xffff_ffff, stop: ['a', 'b'] });
+    expect(request.request.sampling).toEqual({ maxTokens: 9, temperature: 0, topP: 0.5, seed: 0xffff_fffe, stop: ['a', 'b'] });
     expect(parse({ ...minimal, top_k: 5, min_p: 0.1, logit_bias: { 7: -100 }, frequency_penalty: 1, presence_penalty: -1, logprobs: true, top_logprobs: 3, n: 2 })).toMatchObject({
       n: 2, logprobs: true,
       request: { sampling: { topK: 5, minP: 0.1, logitBias: [{ token: 7, bias: -100 }], frequencyPenalty: 1, presencePenalty: -1, logprobs: 3 } },

@@ -1,0 +1,34 @@
+import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.protocol.ts';
+
+/** Upstreams that list one id count as one model, although their files and contexts may differ. */
+
+/** @param namesakes all offers under the model's name. If their ids differ, another one may have the name after a restart */
+export function variantsOf(offered: readonly OfferedModel[], namesakes: readonly OfferedModel[]): ServerVariants {
+  const ids = new Set(namesakes.flatMap(({ sha256, replica }) => (replica === undefined ? sha256 : [])));
+  const isContested = ids.size > 1 && offered.some(({ sha256 }) => ids.has(sha256));
+  return joinVariants(
+    offered.map(({ contextSize, isContextAssumed, weights, replica }) => ({
+      contextSizes: isContextAssumed === true ? [] : [contextSize],
+      weights: isContested ? [...ids] : weights === undefined ? [] : [weights],
+      upstreams: Number(replica === undefined),
+    })),
+  );
+}
+
+export function joinVariants(all: readonly ServerVariants[]): ServerVariants {
+  return {
+    contextSizes: [...new Set(all.flatMap(({ contextSizes }) => contextSizes))].sort((a, b) => a - b),
+    weights: [...new Set(all.flatMap(({ weights }) => weights))],
+    upstreams: all.reduce((sum, { upstreams }) => sum + upstreams, 0),
+  };
+}
+
+/** The model has the largest context of its servers, because a request that one of them finds too long goes to the next. */
+export function withLargestContext(found: FoundModel): FoundModel {
+  const contextSize = found.variants?.contextSizes.at(-1);
+  return contextSize === undefined ? found : { ...found, model: { ...found.model, contextSize }, isContextAssumed: undefined };
+}
+
+export function contextsDiffer({ variants }: FoundModel): boolean {
+  return (variants?.contextSizes.length ?? 0) > 1;
+}

@@ -1,0 +1,49 @@
+import { expect, it } from 'vitest';
+
+import { events, json, type Reply } from '#tests/support/scripted-http.ts';
+
+import { answers, MODEL, type Scene, startScene } from './failover-scene.ts';
+
+const OK = events([{ choices: [{ delta: { content: 'ok' }, finish_reason: 'stop' }] }, '[DONE]']);
+
+const within =
+  (context: number): Reply =>
+  (response, call) =>
+    (JSON.stringify(call.body).length > context ? json({ error: 'the request exceeds the context' }, 400) : OK)(response, call);
+
+function clientOf({ grid }: Scene) {
+  const headers = { authorization: `Bearer ${grid.key}`, 'content-type': 'application/json' };
+  return {
+    listed: async (): Promise<unknown> => (await grid.host.hurry(fetch(`${grid.url}/v1/models/${MODEL}`, { headers }), 60_000)).json(),
+    ask: async (content: string): Promise<[status: number, ignored: string | null]> => {
+      const body = JSON.stringify({ model: MODEL, messages: [{ role: 'user', content }] });
+      const response = await grid.host.hurry(fetch(`${grid.url}/v1/chat/completions`, { method: 'POST', headers, body }), 60_000);
+      await response.text();
+      return [response.status, response.headers.get('x-corpgrid-ignored')];
+    },
+  };
+}
+
+it('different upstreams with one id list the largest context, which a long request gets, and are reported', async () => {
+  const scene = await startScene([answers]);
+  const { listed, ask } = clientOf(scene);
+  const join = (context: number) => scene.joinUpstream(within(context), { owned_by: 'llamacpp', meta: { n_ctx: context, size: context } });
+  await join(512);
+  expect(await ask('a')).toEqual([200, null]);
+  await join(2_048);
+  await scene.grid.host.pass(1_000);
+  await expect.poll(listed, { timeout: 20_000 }).toMatchObject({ context_length: 2_048 });
+  for (let turn = 0; turn < 3; turn++) expect(await ask('a'.repeat(1_000))).toEqual([200, 'unverified=weights']);
+  expect((await ask('a'.repeat(3_000)))[0]).toBe(400);
+});
+
+it('an unknown server is not listed with images, and a name that two ids share is reported', async () => {
+  const scene = await startScene([answers]);
+  const { listed, ask } = clientOf(scene);
+  await scene.joinUpstream(OK, { id: `acme/${MODEL}` });
+  expect(await ask('a')).toEqual([200, null]);
+  expect(await listed()).toMatchObject({ input_modalities: ['text'] });
+  await scene.joinUpstream(OK, { id: `other/${MODEL}` });
+  await scene.grid.host.pass(1_000);
+  await expect.poll(() => ask('a'), { timeout: 20_000 }).toEqual([200, 'unverified=weights']);
+});
