@@ -3,7 +3,7 @@ import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
-import { isStoreUnavailable } from '#runtime/objects/s3-errors.ts';
+import { isStoreUnavailable } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 /** The number of tries while the database is unavailable: a few minutes in total. The caller then restarts from the stored state. */

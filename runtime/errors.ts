@@ -56,6 +56,14 @@ export class GridError extends Refusal {
   }
 }
 
+/** The `path` of every error about the object store. */
+export const STORE_PATH = 'S3_ENDPOINT';
+
+/** Whether any S3 request failed. A retry may succeed. */
+export function isStoreUnavailable(error: unknown): boolean {
+  return Refusal.is(error) && error.code === 'UNREACHABLE' && error.path === STORE_PATH;
+}
+
 /** The message of any thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);

@@ -1,5 +1,4 @@
-import { Refusal } from '#runtime/actor/errors.ts';
-import { BODY_LIMIT_FIX, bodyLimitText, GridError } from '#runtime/errors.ts';
+import { BODY_LIMIT_FIX, bodyLimitText, GridError, STORE_PATH } from '#runtime/errors.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 
 import type { S3Settings } from './s3-settings.ts';
@@ -44,19 +43,12 @@ function regionFix(error: unknown, configured: string): string | undefined {
   return `The bucket is in ${region}: set S3_REGION=${region} and, on AWS, S3_ENDPOINT=https://s3.${region}.amazonaws.com`;
 }
 
-const ERROR_PATH = 'S3_ENDPOINT';
-
-/** Whether any S3 request failed. A retry may succeed. */
-export function isStoreUnavailable(error: unknown): boolean {
-  return Refusal.is(error) && error.code === 'UNREACHABLE' && error.path === ERROR_PATH;
-}
-
 /** Describes a failure of the server or the connection for users. The SDK's error is omitted, because it contains the request. */
 export function unreachable(error: unknown, { endpoint, bucket, region }: S3Settings): GridError {
   const { name = '', code = '', message = '' } = error as { name?: string; code?: string; message?: string };
   if (name === 'CredentialsProviderError') {
     return new GridError('UNREACHABLE', `There are no credentials for the object store at ${endpoint}.`, {
-      path: ERROR_PATH,
+      path: STORE_PATH,
       fix: 'Set S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY, or give the AWS SDK credentials: AWS_PROFILE, AWS_ACCESS_KEY_ID or a role.',
     });
   }
@@ -71,7 +63,7 @@ export function unreachable(error: unknown, { endpoint, bucket, region }: S3Sett
     FIXES_BY_STATUS[status ?? 0] ??
     'Check that the server runs and can be reached from here.';
   return new GridError('UNREACHABLE', `The object store at ${endpoint}, bucket ${bucket}, does not work: ${why}${viaProxy(endpoint)}.`, {
-    path: ERROR_PATH,
+    path: STORE_PATH,
     fix,
   });
 }

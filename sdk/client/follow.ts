@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { GridError } from '#runtime/errors.ts';
-import { isStoreUnavailable } from '#runtime/objects/s3-errors.ts';
+import { GridError, isStoreUnavailable } from '#runtime/errors.ts';
 
 const FIRST_POLL_MS = 100;
 const LONGEST_POLL_MS = 1_000;
