@@ -20,6 +20,7 @@ function abilitiesOf({ kind, template, ...traits }: UpstreamTraits): Record<Serv
     // Ollama refuses tools that its template would drop.
     takesTools: template !== undefined || kind === 'ollama',
     keepsArgumentWhitespace: writesJsonArguments(template),
+    enforcesContext: kind !== 'other',
     takesSampling: kind !== 'other',
     takesLogitBias: isLikeVllm(kind) || traits.vocabularySize !== undefined,
     takesPenalties: isLikeVllm(kind),

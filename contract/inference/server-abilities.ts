@@ -4,6 +4,8 @@ export const SERVER_ABILITIES = [
   'takesPrefill',
   // Its model sees the tools of a request, through the template or in the messages.
   'takesTools',
+  // It refuses a prompt that exceeds the listed context.
+  'enforcesContext',
   // It applies the temperature, the seed, `top_p`, `top_k` and `min_p`.
   'takesSampling',
   // It applies a logit bias, and a bias for a token that the model lacks is refused.

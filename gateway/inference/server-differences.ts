@@ -1,3 +1,4 @@
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest, GivenField } from '#contract/inference/generation.ts';
@@ -49,6 +50,13 @@ function hasUnusualEnd({ messages = [] }: Asked): boolean {
   const last = messages.at(-1);
   if (last?.role !== 'assistant') return false;
   return messages.at(-2)?.role === 'assistant' || last.toolCalls !== undefined || (last.content === '' && Boolean(last.thoughts));
+}
+
+/** A prompt has at most about as many tokens as bytes. */
+function mayExceedContext(request: Asked, found: FoundModel): string | false {
+  if (found.enforcesContext === true) return false;
+  const text = typeof request.prompt === 'string' ? request.prompt : quotedText(request);
+  return Buffer.byteLength(text) > (knownContext(found) ?? Infinity) && 'context';
 }
 
 const SAMPLING: Record<keyof SamplingOptions, Row> = {
@@ -120,9 +128,7 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   priority: 'internal',
 };
 
-const DOUBTS = Object.values(REQUEST)
-  .flat(2)
-  .filter((row) => typeof row === 'function');
+const DOUBTS = [...Object.values(REQUEST), mayExceedContext].flat(2).filter((row) => typeof row === 'function');
 
 /** The names of `thinking` in the requests of all dialects. */
 const REASONING_FIELDS = ['reasoning_effort', 'reasoning', 'thinking', 'think', 'chat_template_kwargs'];

@@ -14,7 +14,8 @@ const within =
 function clientOf({ grid }: Scene) {
   const headers = { authorization: `Bearer ${grid.key}`, 'content-type': 'application/json' };
   return {
-    listed: async (): Promise<unknown> => (await grid.host.hurry(fetch(`${grid.url}/v1/models/${MODEL}`, { headers }), 60_000)).json(),
+    listed: async (route = `/v1/models/${MODEL}`): Promise<unknown> =>
+      (await grid.host.hurry(fetch(grid.url + route, { headers }), 60_000)).json(),
     ask: async (content: string): Promise<[status: number, ignored: string | null]> => {
       const body = JSON.stringify({ model: MODEL, messages: [{ role: 'user', content }] });
       const response = await grid.host.hurry(fetch(`${grid.url}/v1/chat/completions`, { method: 'POST', headers, body }), 60_000);
@@ -32,9 +33,10 @@ it('different upstreams with one id list the largest context, which a long reque
   expect(await ask('a')).toEqual([200, null]);
   await join(2_048);
   await scene.grid.host.pass(1_000);
-  await expect.poll(listed, { timeout: 20_000 }).toMatchObject({ context_length: 2_048 });
+  await expect.poll(() => listed(), { timeout: 20_000 }).toMatchObject({ context_length: 2_048 });
   for (let turn = 0; turn < 3; turn++) expect(await ask('a'.repeat(1_000))).toEqual([200, 'unverified=weights']);
   expect((await ask('a'.repeat(3_000)))[0]).toBe(400);
+  expect(await listed('/api/models')).toMatchObject([{ differentServers: { weights: true, contextSizes: [512, 2_048] } }]);
 });
 
 it('an unknown server is not listed with images, and a name that two ids share is reported', async () => {

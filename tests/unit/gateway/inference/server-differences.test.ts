@@ -99,6 +99,17 @@ it('a request against reasoning is unverified for a template without a switch', 
   expect([...entriesOf(true, { think: false }), ...entriesOf(false, {})]).toEqual([]);
 });
 
+it('a prompt that may exceed the listed context is unverified on an unknown server', () => {
+  const entriesOf = (kind: ServerKind, length: number): string[] => {
+    const found = servedBy(kind);
+    return ignoredOf(
+      { ...found, model: { ...found.model, contextSize: 256 }, isContextAssumed: undefined },
+      { prompt: 'a'.repeat(length) },
+    );
+  };
+  expect([entriesOf('other', 257), entriesOf('other', 256), entriesOf('vllm', 257)]).toEqual([['unverified=context'], [], []]);
+});
+
 it('vectors are unverified if several upstreams may compute them', () => {
   const found = { ...servedBy('llama-server'), variants: { contextSizes: [], weights: [], upstreams: 2 } };
   expect(taskDifferences(found, { kind: 'embedding', inputs: ['a'] })).toEqual(['unverified=same_vectors']);
