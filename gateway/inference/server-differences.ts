@@ -134,7 +134,9 @@ const DOUBTS = [...Object.values(REQUEST), mayExceedContext].flat(2).filter((row
 const REASONING_FIELDS = ['reasoning_effort', 'reasoning', 'thinking', 'think', 'chat_template_kwargs'];
 
 function entriesOf({ variants }: FoundModel, names: readonly (string | false)[]): string[] {
-  const all = new Set([...names, (variants?.weights.length ?? 0) > 1 && 'weights']);
+  // No server reveals its weights or its pooling, so two that list one id may run different models.
+  const mayMix = variants !== undefined && (variants.upstreams > 1 || variants.weights.length > 1);
+  const all = new Set([...names, mayMix && 'weights']);
   return [...all].flatMap((name) => (name === false ? [] : `unverified=${name}`));
 }
 
@@ -164,7 +166,5 @@ export function taskDifferences(found: FoundModel, task: ModelTask): string[] {
   return entriesOf(found, [
     task.kind === 'rerank' && found.takesTokenTypes !== true && 'token_types',
     hasTokens && found.showsEnclosingTokens !== true && 'enclosing_tokens',
-    // No server reveals its pooling.
-    task.kind === 'embedding' && (found.variants?.upstreams ?? 0) > 1 && 'same_vectors',
   ]);
 }

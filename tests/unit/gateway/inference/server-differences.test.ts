@@ -112,5 +112,5 @@ it('a prompt that may exceed the listed context is unverified on an unknown serv
 
 it('vectors are unverified if several upstreams may compute them', () => {
   const found = { ...servedBy('llama-server'), variants: { contextSizes: [], weights: [], upstreams: 2 } };
-  expect(taskDifferences(found, { kind: 'embedding', inputs: ['a'] })).toEqual(['unverified=same_vectors']);
+  expect(taskDifferences(found, { kind: 'embedding', inputs: ['a'] })).toEqual(['unverified=weights']);
 });
