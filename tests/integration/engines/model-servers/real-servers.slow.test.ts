@@ -102,10 +102,11 @@ import openai
 client = openai.OpenAI(max_retries=0)
 for _ in range(2):
     reply = client.chat.completions.create(model="llama", messages=[dict(role="user", content="${QUESTION}")], max_tokens=8, temperature=0)
-    print(reply.choices[0].message.content)`;
+    print(repr(reply.choices[0].message.content))`;
   const args = ['run', '--no-workdir', '--grid-models', '--array', '1-4', '--pip', 'openai', '--', 'python', '-c', script];
   const { code, stdout, stderr } = await runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: key });
-  expect([code, stdout.match(/Paris/g)?.length], stderr).toEqual([0, 8]);
+  // A reply may name the city twice.
+  expect([code, stdout.trimEnd().split('\n')], stderr).toEqual([0, Array(8).fill(expect.stringContaining('Paris'))]);
 });
 
 it('fails a job that holds the GPU of the server that it calls, and names the cause', async () => {

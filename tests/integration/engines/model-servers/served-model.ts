@@ -25,7 +25,11 @@ export function servedModel(grid: Grid, model: string, apiKey = grid.adminKey, u
     expect(code, stderr).toBe(0);
     return stdout;
   }
-  const job = async () => (await report())?.jobs?.[0]?.id ?? '';
+  /** Queued requests add a job that waits for a second machine, and is cancelled when they have been answered. */
+  async function job(): Promise<string> {
+    const { jobs: open = [] } = (await report()) ?? {};
+    return (open.find(({ state }) => state !== 'waiting') ?? open[0])?.id ?? '';
+  }
   return {
     report,
     jobs,
