@@ -68,9 +68,10 @@ export async function followUpstream(
     unreached = 0;
     if (JSON.stringify(cards) === listed) return;
     const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
+    const isFinal = isComplete || queries === MAX_QUERIES - 1;
     models = described.map((model) => {
       const before = models.find(({ id }) => id === model.id) ?? model;
-      return isComplete && (stopped.signal.aborted || !differsByLoad(before, model)) ? model : before;
+      return isFinal && (stopped.signal.aborted || !differsByLoad(before, model)) ? model : before;
     });
     queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
     listed = queries === 0 ? JSON.stringify(cards) : '';

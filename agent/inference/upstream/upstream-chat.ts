@@ -15,13 +15,15 @@ import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstr
 import { logprobsOf } from './upstream-logprobs.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
 import { isLikeVllm, refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
-import { answerStops, withServerStops } from './upstream-stops.ts';
+import { answerStops, callStops, withServerStops } from './upstream-stops.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** Relays the completion of a server that reports text and no tokens. No other device can continue such a completion. */
 
 /** Only the usage follows the finish reason. Some servers send none, and do not end the stream. */
 const USAGE_TIMEOUT_MS = 1_000;
+
+const CHARACTERS_PER_TOKEN = 4;
 
 /** The finish reasons of a completion that the server could not finish. */
 const ABORTED: ReadonlySet<string> = new Set(['error', 'abort']);
@@ -77,7 +79,9 @@ class ReplyWriter {
   readonly #completion: Completion;
   readonly #calls: UpstreamCalls;
   readonly #written: (choice: Choice) => string;
-  readonly #stops: StopStrings;
+  #stops: StopStrings;
+  #isInCalls = false;
+  #characters = 0;
   readonly #check: ReplyCheck;
   #hasContent = false;
   #hasLogprobs = false;
@@ -120,9 +124,24 @@ class ReplyWriter {
   }
 
   #untilStop(whole: string): string {
+    if (!this.#isInCalls && this.#calls.count > 0) {
+      this.#isInCalls = true;
+      const at = whole.indexOf(CALL_OPEN);
+      const before = this.#untilStop(whole.slice(0, at));
+      if (this.isStopped) return before;
+      const held = this.#stops.end();
+      this.#stops = callStops(this.#completion.request);
+      return before + held + this.#untilStop(whole.slice(at));
+    }
     const { text, stopped } = this.#stops.push(whole);
     this.isStopped = stopped;
+    this.#characters += whole.length;
     return text;
+  }
+
+  /** For a reply that the server has not counted. An event usually has one token, but a proxy may join many. */
+  get estimatedTokens(): number {
+    return Math.max(this.pieces, Math.floor(this.#characters / (2 * CHARACTERS_PER_TOKEN)));
   }
 }
 
@@ -173,7 +192,8 @@ export async function relayCompletion(
   reply.end(outcome);
   if (reply.isStopped && !usage) {
     const shortest = start({ ...request, sampling: { ...request.sampling, stop: [], maxTokens: 1 } });
-    usage = { prompt_tokens: await promptTokensOf(shortest(signal, onProgress)).catch(() => 0) };
+    const counted = await promptTokensOf(shortest(signal, onProgress)).catch(() => estimatedPromptTokens(request));
+    usage = { prompt_tokens: counted, completion_tokens: reply.estimatedTokens };
   }
   return { outcome: reply.isStopped ? 'stop' : outcome, ...countsOf(usage, reply.pieces) };
 }
@@ -182,6 +202,11 @@ export async function relayCompletion(
 async function promptTokensOf(chunks: AsyncIterable<Chunk>): Promise<number> {
   for await (const { usage } of chunks) if (usage) return usage.prompt_tokens;
   return 0;
+}
+
+function estimatedPromptTokens({ prompt = '', messages = [], toolUse }: GenerationRequest): number {
+  const texts = [prompt, ...messages.map(({ content }) => content), ...(toolUse?.tools ?? []).map((tool) => JSON.stringify(tool))];
+  return Math.ceil(texts.reduce((sum, { length }) => sum + length, 0) / CHARACTERS_PER_TOKEN);
 }
 
 function countsOf(usage: Chunk['usage'], pieces: number): Omit<CompletionEnd, 'outcome'> {

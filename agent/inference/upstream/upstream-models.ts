@@ -114,7 +114,9 @@ export async function describeCards(root: HttpClient, cards: readonly Card[]): P
   const ollama = [...contexts.values()].every((context) => context === undefined) ? await ollamaModels(root) : null;
   const observed = owner === 'vllm' && (await vllmKind(root, AbortSignal.timeout(QUERY_TIMEOUT_MS)));
   const serverKind = owner === 'vllm' || owner === 'sglang' ? owner : 'other';
-  const images = await observedImages(root, serverKind, cards[0]?.id, AbortSignal.timeout(QUERY_TIMEOUT_MS));
+  // Behind a router, the answer for one model says nothing of the others.
+  const hasOneBase = new Set(cards.map(({ id, parent }) => parent ?? id)).size <= 1;
+  const images = hasOneBase ? await observedImages(root, serverKind, cards[0]?.id, AbortSignal.timeout(QUERY_TIMEOUT_MS)) : undefined;
   return cards.map(({ id, parent = id, kind, architecture, input_modalities: listed }) => ({
     ...UNKNOWN_TRAITS,
     id,

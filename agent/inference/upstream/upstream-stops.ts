@@ -1,5 +1,6 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { type ReasoningPart, ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
+import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
 
 import { createStopStrings, type StopStrings } from '../stop-strings.ts';
 import type { Chunk, ChunkStream } from './upstream-chunks.ts';
@@ -39,6 +40,15 @@ export function answerStops({ sampling: { stop, includeStop }, thinking }: Gener
     return { text: all, stopped: false };
   }
   return { push: (text) => shown(splitter.push(text)), end: () => shown(splitter.end()).text + stops.end() };
+}
+
+/** The text that the agent writes around the calls that a server has parsed. */
+const FRAMING = [`${CALL_CLOSE}\n${CALL_OPEN}${CALL_NAME}"`, `"${CALL_ARGUMENTS}`];
+
+/** Finds the stop strings in such calls, except those that their framing has, such as a line break. */
+export function callStops({ sampling: { stop, includeStop } }: GenerationRequest): StopStrings {
+  const inner = stop.filter((text) => !FRAMING.some((framing) => framing.includes(text)));
+  return createStopStrings(inner, includeStop === true ? inner : []);
 }
 
 /** A server also finds stop strings in the reasoning. Unless a reply begins with its answer, the request is repeated without them. */

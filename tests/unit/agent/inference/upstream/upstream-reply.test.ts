@@ -74,6 +74,21 @@ describe('a stop string', () => {
     expect(reply).toMatchObject({ text: '<think>a</think>b' });
   });
 
+  it('is counted by its length if the server joins events, and refuses to count the prompt', async () => {
+    const fields = { messages: [{ role: 'user' as const, content: 'word'.repeat(500) }] };
+    const reply = await ask(
+      (body) => (body['max_tokens'] === 1 ? failing('busy') : saying('word'.repeat(200), '.', 'x')),
+      { stop: ['.'] },
+      fields,
+    );
+    expect(reply).toMatchObject({ outcome: 'stop', promptTokens: 500, completionTokens: 100 });
+  });
+
+  it.each(['\n', 'name', '}'])('%j does not match the text that the agent writes around a call', async (stop) => {
+    const reply = await ask(() => calling('{"city": "Paris"}'), { stop: [stop] }, TOOLS);
+    expect(reply).toMatchObject({ outcome: 'stop', text: `${HEAD}{"city": "Paris"}}\n</tool_call>` });
+  });
+
   it('cuts a call without adding to its arguments', async () => {
     const reply = await ask(() => calling('{"city": "Paris"}'), { stop: ['Paris'] }, TOOLS);
     expect(reply).toMatchObject({ outcome: 'stop', text: `${HEAD}{"city": "`, stops: [undefined] });
