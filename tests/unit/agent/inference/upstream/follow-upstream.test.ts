@@ -1,6 +1,8 @@
 import { expect, it, vi } from 'vitest';
 
 import { followUpstream } from '#agent/follow-upstream.ts';
+import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
+import { describeCards } from '#agent/inference/upstream/upstream-models.ts';
 import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -30,6 +32,19 @@ it('waits for an upstream, follows its list, and keeps what a failed query canno
   // A route that the server has turned off is no failed query.
   const restarted = json({ data: [{ id: 'b', owned_by: 'llamacpp', meta: { n_ctx: 64 } }] });
   expect(await after({ '/v1/models': restarted, '/props': json({ total_slots: 2 }) })).toEqual(['b 2']);
+  // A query that keeps failing does not preserve the traits of an earlier server.
+  await after({ '/v1/models': json({ data: [{ id: 'b', owned_by: 'llamacpp', meta: { n_ctx: 32 } }] }), '/props': busy });
+  for (let query = 2; query <= 4; query++) await after({});
+  expect(offers.reports).toMatchObject([{ contextSize: 32 }]);
+});
+
+it.each([
+  [{ parent: 'text' }, false],
+  [{}, undefined],
+])('lets a model that reads no images stand only for its own adapters (%j)', async (second, takesImages) => {
+  const { url } = await scriptedHttp({ '/tokenize': json({ error: { message: 'text is not a multimodal model' } }, 400) });
+  const cards = [{ id: 'text' }, { id: 'other', ...second }].map((card) => ({ ...card, owned_by: 'vllm', max_model_len: 64 }));
+  expect((await describeCards(createHttpClient(url, undefined), cards))[1]?.takesImages).toBe(takesImages);
 });
 
 it('keeps the offer, the confirmed tools and the loaded context of a model that a router loads and unloads', async () => {
