@@ -210,7 +210,7 @@ export class ModelCatalog {
     for (const entry of this.#pools.values()) this.#removeIfGone(entry);
   }
 
-  /** A model whose traits have changed is withdrawn and offered anew. Not for those that a running request observes. */
+  /** A model whose traits have changed is withdrawn and offered again, unless a running request has observed them. */
   #changeOffer(before: Offer, offer: Offer): void {
     const late = { takesTools: true, contextSize: 0, isContextAssumed: true };
     const isSame = (a: OfferedModel, b: OfferedModel): boolean =>

@@ -87,7 +87,7 @@ def test_a_change_at_the_end_of_a_large_array_is_found() -> None:
 
 
 @pytest.mark.parametrize("size", [4096, 4097])
-@pytest.mark.parametrize("mode", ["r+", "w+", "c"])
+@pytest.mark.parametrize("mode", ["r", "r+", "w+", "c"])
 def test_a_change_of_a_mapped_file_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int, mode: Any) -> None:
     monkeypatch.setattr("corpgrid._worker.module_values._MAX_READ_BYTES", 4096)
     (tmp_path / "array").write_bytes(bytes(size))
@@ -95,5 +95,8 @@ def test_a_change_of_a_mapped_file_is_found(tmp_path: Path, monkeypatch: pytest.
     array = np.asarray(np.memmap(tmp_path / "array", "u1", mode, shape=size))
     before = Fingerprint(array)
     assert before.matches(Fingerprint(array))
-    array[-1] = 1
+    if mode == "r":
+        (tmp_path / "array").write_bytes(b"x" * size)
+    else:
+        array[-1] = 1
     assert not before.matches(Fingerprint(array))

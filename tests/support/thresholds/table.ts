@@ -106,7 +106,7 @@ export const TESTED: readonly Tested[] = [
   ['sdk/client/late-inputs.ts', 'MIN_LATE_BYTES', 'a job starts during its upload', 'tests/unit/sdk/client/late-inputs.test.ts › uploads only several inputs of some size'],
   ['sdk/client/pack/step-files.ts', 'MAX_SCRIPTS', 'another step’s file stays, with a message', SCRIPTS],
   ['sdk/client/pack/step-files.ts', 'MAX_SCRIPT_BYTES', 'another step’s file stays, with a message', SCRIPTS],
-  [`${PYTHON}/_worker/module_values.py`, '_MAX_READ_BYTES', 'a mapped file is compared by its time', 'sdk/python/tests/test_late_changes.py › test_a_change_of_a_mapped_file'],
+  [`${PYTHON}/_worker/module_values.py`, '_MAX_READ_BYTES', 'a read-only memmap counts by its time', 'sdk/python/tests/test_late_changes.py › test_a_change_of_a_mapped_file'],
   [`${PYTHON}/_program/changes.py`, '_MAX_VALUE_BYTES', 'a changed value stays, with a warning', 'sdk/python/tests/test_changes.py › test_a_large_changed_value'],
   [`${PYTHON}/_pickling.py`, '_SHARED_BYTES', 'a repeated argument is a file', ARGUMENTS],
   [`${PYTHON}/_pickling.py`, '_PAYLOAD_BYTES', 'a pickle is cut around the value', ARGUMENTS],

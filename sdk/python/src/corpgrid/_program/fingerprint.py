@@ -48,8 +48,6 @@ class _Pickler(pickle.Pickler):
 
     def reducer_override(self, value: Any) -> Any:
         if (mapping := large_mapping_of(value)) is not None:
-            # After this, the next write through the mapping changes the file's time.
-            mapping.flush()
             return int, (self._fingerprint.identify(mapping), value.shape, os.stat(mapping.filename).st_mtime_ns)
         if is_memmap(value):
             return int, (value.__array__(),)

@@ -63,13 +63,13 @@ def is_data(value: Any) -> bool:
 
 
 def large_mapping_of(value: Any) -> Any:
-    """The `numpy.memmap` whose file has the value's content, if that is a large array. Reading such a file could take hours."""
+    """The read-only `numpy.memmap` of a large array. Its file stands for its content, because reading that could take hours."""
     numpy = sys.modules.get("numpy")
     if numpy is None or type(value).__module__ != "numpy" or not isinstance(value, numpy.ndarray) or value.nbytes <= _MAX_READ_BYTES:
         return None
     while isinstance(value.base, numpy.ndarray):
         value = value.base
-    return value if isinstance(value, numpy.memmap) and value.mode != "c" and value.filename else None
+    return value if isinstance(value, numpy.memmap) and value.mode == "r" and value.filename else None
 
 
 def is_memmap(value: object) -> bool:

@@ -80,8 +80,7 @@ def _parts_of(value: Any) -> list[object]:
         return [value.pattern]
     if issubclass(kind, enum.EnumMeta):
         return [{name: member.value for name, member in value.__members__.items()}] if is_user_class(value) else []
-    # In the mode "w+", the import has written the file.
-    if (mapping := large_mapping_of(value)) is not None and mapping.mode != "w+":
+    if large_mapping_of(value) is not None:
         return [value.shape, value.dtype]
     if is_memmap(value):
         return [value.__array__()]
