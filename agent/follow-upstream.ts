@@ -75,7 +75,7 @@ export async function followUpstream(
     });
     queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
     listed = queries === 0 ? JSON.stringify(cards) : '';
-    // Only a withdrawal makes the grid load a changed model anew.
+    // Only a withdrawal makes the grid load a changed model again.
     const kept = stopped.signal.aborted ? [] : models.flatMap((model) => known.get(JSON.stringify(model)) ?? []);
     if (kept.length < known.size) offers.set(url, kept.filter(hasValidName));
     if (stopped.signal.aborted) {

@@ -240,6 +240,8 @@ export interface Store
   recordModels(models: readonly ModelRow[], at: number): Promise<void>;
   /** When each of these models was first recorded, in the same order; 0 if it never was. */
   modelsFirstSeen(models: readonly Pick<ModelRow, 'name' | 'sha256'>[]): Promise<readonly number[]>;
+  /** For each name of an upstream's model, the hash that was recorded first. The lowest wins a tie. */
+  firstUpstreamModels(): Promise<ReadonlyMap<string, string>>;
   setKeyLimits(key: string, limits: KeyLimits): Promise<void>;
   /** A key without stored limits has none. */
   keyLimits(key: string): Promise<KeyLimits>;

@@ -156,6 +156,7 @@ export const DeviceProtocol = protocol('device', {
     announceEnd?: boolean;
     /** Permits speculative decoding. Coordinators up to data format 3 omit it. */
     drafts?: boolean;
+    followsHang?: boolean;
   }>(),
   compute: tell<{
     generation: string;
@@ -163,6 +164,7 @@ export const DeviceProtocol = protocol('device', {
     task: ModelTask;
     tenant?: string;
     pools?: WorkScope['pools'];
+    followsHang?: boolean;
     owner: GenerationRef;
   }>(),
   cancelGeneration: tell<string>(),

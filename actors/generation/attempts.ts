@@ -12,6 +12,9 @@ import { asOlderAgentsDo } from './legacy/older-work.ts';
 import { isDelivered, isEngineLoss, stepAfterFailure } from './generation.state.ts';
 import type { AttemptState, Generation } from './generation.ts';
 
+/** An agent gives a server up after five minutes of silence. A request that has waited for most of that time may be the cause. */
+const HANG_MS = 240_000;
+
 type Replica = Pick<GenerationAttempt, 'device' | 'ref' | 'pool'>;
 
 /**
@@ -21,6 +24,7 @@ type Replica = Pick<GenerationAttempt, 'device' | 'ref' | 'pool'>;
 export class Attempts {
   readonly #generation: Generation;
   readonly #end: GenerationEnd;
+  #followsHang = false;
 
   constructor(generation: Generation, end: GenerationEnd) {
     this.#generation = generation;
@@ -143,10 +147,12 @@ export class Attempts {
   }
 
   /** The device has reported that the attempt failed. */
-  failed({ device }: GenerationAttempt, failure: WorkFailure, retryable: boolean, tooOld: boolean): void {
+  failed({ device, began, output, values }: GenerationAttempt, failure: WorkFailure, retryable: boolean, tooOld: boolean): void {
     const generation = this.#generation;
     const { history } = generation;
     if (isEngineLoss(failure.code)) history.enginesLost += 1;
+    const waitedMs = began > 0 && output.text === '' && values === 0 ? generation.context.clock.wall() - began : 0;
+    if (isEngineLoss(failure.code) && waitedMs >= HANG_MS) this.#followsHang = true;
     const mayFitElsewhere = failure.code === 'CONTEXT_LENGTH' && generation.args.contextsDiffer === true && !generation.log.lacksTokens;
     switch (mayFitElsewhere ? 'unfit' : stepAfterFailure(failure.code, retryable, history.enginesLost)) {
       case 'retry':
@@ -217,7 +223,8 @@ export class Attempts {
     if (generation.isAudit) log.values = 0;
     args.sink.started(replica.device);
     const { work } = generation;
-    const order = { generation: id, model: args.model, tenant: args.tenant ?? args.usage.tenant, pools: args.pools, owner: context.self };
+    const scope = { tenant: args.tenant ?? args.usage.tenant, pools: args.pools };
+    const order = { generation: id, model: args.model, ...scope, owner: context.self, ...(this.#followsHang && { followsHang: true }) };
     const admission =
       'task' in work
         ? replica.ref.compute({ ...order, task: work.task })

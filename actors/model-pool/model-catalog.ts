@@ -36,6 +36,7 @@ import { variantsOf, withLargestContext } from './server-variants.ts';
 
 export interface ModelsArgs {
   readonly services: Services<
+    | 'firstUpstreamModels'
     | 'listModelServers'
     | 'saveServerTraits'
     | 'listModelSettings'
@@ -79,7 +80,8 @@ interface Entry {
  * The pool and the settings of each model name.
  *
  * A name refers to one file: the one that the grid stores, or else the one that a connected device offered first. Another file offered
- * under the same name gets a hash prefix appended, and takes the name once no device has the first file.
+ * under the same name gets a hash prefix appended, and takes the name once no device has the first file. The name with
+ * the hash prefix refers to its file at all times.
  */
 export class ModelCatalog {
   readonly #context: Context<typeof ModelsProtocol>;
@@ -90,6 +92,8 @@ export class ModelCatalog {
   readonly #offers = new Map<string, Offer>();
   /** By model name, also of models that nobody offers now. */
   readonly #settings = new Map<string, ModelSettings>();
+  /** The hash of the first upstream model that has ever had each name. */
+  #firstUpstreams = new Map<string, string>();
   #poolsStarted = 0;
 
   constructor(context: Context<typeof ModelsProtocol>, args: ModelsArgs, serving: ReadonlyMap<string, ServingDevice>) {
@@ -112,7 +116,9 @@ export class ModelCatalog {
     // A model's own name takes precedence over another model's alias.
     const found =
       this.#pools.get(name) ?? [...this.#pools.values()].find(({ model }) => this.#settings.get(model.name)?.aliases.includes(name));
-    return found === undefined ? null : this.#foundOf(found);
+    if (found !== undefined) return this.#foundOf(found);
+    const hashed = [...this.#pools.values()].find(({ model }) => hashedName(model.name, model.sha256) === name);
+    return hashed === undefined ? null : { ...this.#foundOf(hashed), fixedName: undefined };
   }
 
   all(): FoundModel[] {
@@ -145,6 +151,11 @@ export class ModelCatalog {
   firstSeen(model: ModelRow, at: number): void {
     for (const entry of this.#pools.values())
       if (entry.stored === null && entry.server === undefined && isServedBy(model, entry.model)) entry.createdAt = at;
+  }
+
+  /** The store's order replaces the one in which this coordinator has seen them. */
+  firstUpstreams(recorded: ReadonlyMap<string, string>): void {
+    this.#firstUpstreams = new Map([...this.#firstUpstreams, ...recorded]);
   }
 
   stored(row: StoredModelRow): void {
@@ -308,6 +319,7 @@ export class ModelCatalog {
       const { name, sha256, size, contextSize, images, kind, keepsSpaces: withSpaces, isContextAssumed } = offered;
       const model = { name, sha256, size, contextSize };
       const entry = this.#entryOf(model);
+      if (size === UPSTREAM_SIZE && !this.#firstUpstreams.has(name)) this.#firstUpstreams.set(name, sha256);
       entry.kind ??= kind;
       if (entry.model.contextSize === model.contextSize) entry.isContextAssumed = isContextAssumed;
       entry.isOfferedWithSpaces ??= withSpaces;
@@ -365,13 +377,17 @@ export class ModelCatalog {
     if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
     if (offered.length === 0) return { hasReadImages: false };
-    const namesakes = [...this.#offers.values()].flatMap(({ models }) => models.filter(({ name }) => name === model.name));
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
-      variants: variantsOf(offered, namesakes),
+      variants: variantsOf(offered),
       hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
+  }
+
+  #fixedNameOf({ model: { name, sha256, size }, server }: Entry): string | undefined {
+    const isFirst = (this.#firstUpstreams.get(name) ?? sha256) === sha256;
+    return size !== UPSTREAM_SIZE || server !== undefined || isFirst ? undefined : hashedName(name, sha256);
   }
 
   #foundOf(entry: Entry): FoundModel {
@@ -389,6 +405,7 @@ export class ModelCatalog {
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
       ...this.#serverTraits(model),
+      fixedName: this.#fixedNameOf(entry),
     };
     // Until a server has run, it gets images but is not listed as reading them.
     const served =

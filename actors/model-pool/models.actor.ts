@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { haveSamePools } from '#contract/pools/pool-rules.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -51,6 +52,7 @@ export const modelsActor = defineActor({
     }
 
     catalog.replaceStored(...(await services.retrying(readStore)));
+    catalog.firstUpstreams(await services.retrying(() => services.store.firstUpstreamModels()));
     context.every(CATALOG_CHECK_MS, () => {
       reload();
       catalog.review();
@@ -58,20 +60,24 @@ export const modelsActor = defineActor({
       context.pipe(cancelOrphans(), () => {});
     });
 
-    async function firstSeen(models: readonly ModelRow[]): Promise<readonly number[]> {
-      await services.store.recordModels(models, context.clock.wall());
-      return services.store.modelsFirstSeen(models);
+    async function record(models: readonly ModelRow[]): Promise<[firstSeen: readonly number[], upstreams: ReadonlyMap<string, string>]> {
+      const { store } = services;
+      await store.recordModels(models, context.clock.wall());
+      const hasUpstreams = models.some(({ size }) => size === UPSTREAM_SIZE);
+      return Promise.all([store.modelsFirstSeen(models), hasUpstreams ? store.firstUpstreamModels() : new Map()]);
     }
 
     return {
       offered(offer) {
-        const { models } = offer;
         catalog.offered(offer);
         // A lookup from before a server's start has neither its context nor its kind.
-        for (const { name, replica } of models) if (replica !== undefined) args.foundModels?.forget(name);
-        context.pipe(firstSeen(models), (result) => {
+        for (const { name, replica } of offer.models) if (replica !== undefined) args.foundModels?.forget(name);
+        const models = offer.models.filter(({ replica }) => replica === undefined);
+        context.pipe(record(models), (result) => {
           if (!result.ok) return services.log.warn({ error: result.error }, 'models not recorded');
-          for (const [index, model] of models.entries()) catalog.firstSeen(model, result.value[index] ?? 0);
+          const [firstSeen, upstreams] = result.value;
+          for (const [index, model] of models.entries()) catalog.firstSeen(model, firstSeen[index] ?? 0);
+          catalog.firstUpstreams(upstreams);
         });
       },
       serving(device) {

@@ -2,14 +2,11 @@ import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.prot
 
 /** Upstreams that list one id count as one model, although their files and contexts may differ. */
 
-/** @param namesakes all offers under the model's name. If their ids differ, another one may have the name after a restart */
-export function variantsOf(offered: readonly OfferedModel[], namesakes: readonly OfferedModel[]): ServerVariants {
-  const ids = new Set(namesakes.flatMap(({ sha256, replica }) => (replica === undefined ? sha256 : [])));
-  const isContested = ids.size > 1 && offered.some(({ sha256 }) => ids.has(sha256));
+export function variantsOf(offered: readonly OfferedModel[]): ServerVariants {
   return joinVariants(
     offered.map(({ contextSize, isContextAssumed, weights, replica }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
-      weights: isContested ? [...ids] : weights === undefined ? [] : [weights],
+      weights: weights === undefined ? [] : [weights],
       upstreams: Number(replica === undefined),
     })),
   );

@@ -43,6 +43,8 @@ export interface GenerateCommand {
   readonly drafts?: boolean | undefined;
   /** A request without `replyRevision` fails at the first space that its text would lose. */
   readonly mustKeepSpaces?: boolean | undefined;
+  /** A server has hung with this request. */
+  readonly followsHang?: true | undefined;
   /** The number of tokens that the host may send before it needs more credit. */
   readonly credit: number;
 }
@@ -51,6 +53,7 @@ export interface ComputeCommand {
   readonly id: string;
   readonly task: ModelTask;
   readonly tenant?: string | undefined;
+  readonly followsHang?: true | undefined;
 }
 
 /** A batch of a task's results; see contract/inference/model-task.ts. `from` is the index of the first result. */

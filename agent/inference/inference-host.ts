@@ -213,7 +213,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       session.useThreads(threads);
     },
     limitSaved: (bytes) => session?.limitSaved(bytes),
-    compute: ({ generation, task, tenant }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, task, tenant }),
+    compute: ({ generation, ...terms }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, ...terms }),
     unload,
   };
 }

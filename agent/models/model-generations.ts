@@ -52,7 +52,7 @@ export class ModelGenerations {
   }
 
   generate(order: GenerateOrder, served: ServingEngine | undefined): void {
-    const { generation, model, request, tenant, note, receipt, announceEnd, drafts, reportsPrompt = false } = order;
+    const { generation, model, request, tenant, note, receipt, announceEnd, drafts, followsHang, reportsPrompt = false } = order;
     const { host, signatory, logs, send } = this.#args;
     if (served === undefined) return this.#failed(generation, 'the model is not loaded here');
     // The model's engine would silently ignore the images.
@@ -69,7 +69,7 @@ export class ModelGenerations {
     if (drafts === true) this.#toCount.add(generation);
     const signer = receipt && createAnswerSigner(signatory, { generation, ...served.signed, request });
     const handle = served.inference.generate(
-      { generation, request, tenant, likelihoods: receipt === 2, drafts, mustKeepSpaces: order.mayLoseSpaces !== true },
+      { generation, request, tenant, followsHang, likelihoods: receipt === 2, drafts, mustKeepSpaces: order.mayLoseSpaces !== true },
       {
         tokens(from, tokens, text, logprobs) {
           signer?.append(tokens, text);
@@ -90,7 +90,7 @@ export class ModelGenerations {
     this.#onStarted(generation, served.inference, handle, tenant);
   }
 
-  compute({ generation, task, tenant }: ComputeOrder, inference: InferenceHost | undefined): void {
+  compute({ generation, task, tenant, followsHang }: ComputeOrder, inference: InferenceHost | undefined): void {
     const { send } = this.#args;
     if (inference === undefined) return this.#failed(generation, 'the model is not loaded here');
     const sink: GenerationSink = {
@@ -99,7 +99,7 @@ export class ModelGenerations {
       alive: () => send({ type: 'values', generation, from: 0 }),
       ended: (end) => this.#tellEnd(generation, end),
     };
-    this.#onStarted(generation, inference, inference.compute({ generation, task, tenant }, sink), tenant);
+    this.#onStarted(generation, inference, inference.compute({ generation, task, tenant, followsHang }, sink), tenant);
   }
 
   cancel(generation: string): void {

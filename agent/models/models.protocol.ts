@@ -28,9 +28,10 @@ export interface GenerateOrder {
   readonly announceEnd?: true | undefined;
   readonly drafts?: true | undefined;
   readonly mayLoseSpaces?: true | undefined;
+  readonly followsHang?: true | undefined;
 }
 
-export type ComputeOrder = Pick<GenerateOrder, 'generation' | 'model' | 'tenant'> & { readonly task: ModelTask };
+export type ComputeOrder = Pick<GenerateOrder, 'generation' | 'model' | 'tenant' | 'followsHang'> & { readonly task: ModelTask };
 
 /** The models that this machine serves: one inference host process for each that is loaded. */
 export const ModelsProtocol = protocol('agent-models', {

@@ -78,9 +78,9 @@ export class SandboxServer {
     });
   }
 
-  #lose(reason: string): void {
+  #lose(reason: string, how?: 'hung'): void {
     if (this.#state !== 'offered') return;
-    this.#crashGuard.serverFailed(reason);
+    this.#crashGuard.serverFailed(reason, how);
     this.withdraw();
     this.#failing = this.#args.host.scheduler.after(EXIT_MS, () => this.#args.fail(reason));
   }
@@ -146,7 +146,10 @@ export class SandboxServer {
     const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
     const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {
-        const requests = upstreamRequests({ host, ping, http, root, model, onStall: (reason) => this.#lose(reason), onTemplate }, traits);
+        const requests = upstreamRequests(
+          { host, ping, http, root, model, onStall: (reason) => this.#lose(reason, 'hung'), onTemplate },
+          traits,
+        );
         this.#onExit = (reason) => {
           requests.cancelProbe();
           onExit(reason);
@@ -156,7 +159,7 @@ export class SandboxServer {
           ...this.#crashGuard.guard(requests),
           open: ({ contextSize }) => Promise.resolve({ memoryBytes: 0, contextSize }),
           close: (how) => {
-            if (how === 'at once') this.#lose('the server has stopped answering');
+            if (how === 'at once') this.#lose('the server has stopped answering', 'hung');
             if (this.#state !== 'offered') return;
             this.#state = 'unloading';
             release();

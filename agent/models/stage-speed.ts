@@ -21,7 +21,7 @@ export class StageSpeed {
     this.#balanceWhenAlone = isHead ? 0 : 1;
   }
 
-  /** Call when the ring of stages starts anew, which abandons the frames in flight. */
+  /** Call when the ring of stages restarts, which abandons the frames in flight. */
   rerouted(): void {
     this.#balance = 0;
     this.#since = null;

@@ -33,6 +33,8 @@ function abilitiesOf({ kind, template, ...traits }: UpstreamTraits): Record<Serv
     takesTokenTypes: traits.mayLoseTokenTypes !== true,
     showsControlTokens: kind === 'llama-server',
     showsEnclosingTokens: hasTokenizer(kind),
+    // SGLang is asked too, but its older versions ignore that.
+    countsEachEvent: kind === 'llama-server' || kind === 'vllm',
   };
 }
 

@@ -32,14 +32,27 @@ export function tellModels(message: ModelCommand, models: ModelsRef, logs: Gener
         reportsPrompt,
         drafts,
         mayLoseSpaces,
+        followsHang,
         ...request
       } = message;
-      models.generate({ generation, model, request, tenant, note, receipt, announceEnd, reportsPrompt, drafts, mayLoseSpaces });
+      models.generate({
+        generation,
+        model,
+        request,
+        tenant,
+        note,
+        receipt,
+        announceEnd,
+        reportsPrompt,
+        drafts,
+        mayLoseSpaces,
+        followsHang,
+      });
       return;
     }
     case 'compute': {
-      const { generation, model, task, tenant } = message;
-      models.compute({ generation, model, task, tenant });
+      const { generation, model, task, tenant, followsHang } = message;
+      models.compute({ generation, model, task, tenant, followsHang });
       return;
     }
     case 'reattach':

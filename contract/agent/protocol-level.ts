@@ -97,8 +97,11 @@ export const PROMPT_POOLS = 'prompt-pools';
 /** The agent understands a `CaptureIndex`, and `hasOuterOutputs` and `variables` of a `Capture`. */
 export const CHECKED_CAPTURES = 'checked-captures';
 
-/** The agent understands `serverModel` of a model server. */
+/** The agent understands `serverModel` of a model server, and reports `isContextAssumed`. */
 export const SERVER_MODELS = 'server-models';
+
+/** The agent understands `followsHang` in `generate` and `compute`. */
+export const HANG_SUSPECTS = 'hang-suspects';
 
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and each later one the next. */
 const LEVELS: readonly (readonly string[])[] = [
@@ -129,7 +132,7 @@ const LEVELS: readonly (readonly string[])[] = [
     MODEL_SERVERS,
     PROMPT_POOLS,
   ],
-  [CHECKED_CAPTURES, SERVER_MODELS],
+  [CHECKED_CAPTURES, SERVER_MODELS, HANG_SUSPECTS],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

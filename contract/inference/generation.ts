@@ -198,6 +198,9 @@ export const PromptTenant = z.string().max(200).optional();
 /** The device pools of the job that sent the prompt, for its erasure. Only for agents with the feature `prompt-pools`. */
 export const PromptPools = DataScope.shape.pools;
 
+/** An earlier attempt waited for minutes until its engine failed. Only for agents with the feature `hang-suspects`. */
+export const FollowsHang = z.literal(true).optional();
+
 /** The feature of agents that understand `reportsPrompt`. */
 export const PROMPT_REPORTS = 'prompt-reports';
 
@@ -211,6 +214,7 @@ export const GenerateMessage = z.strictObject({
   ...requestFields,
   tenant: PromptTenant,
   pools: PromptPools,
+  followsHang: FollowsHang,
   /** Opaque data that the coordinator needs back after its own restart. The agent keeps it with the generation's log. */
   note: z.string().max(MAX_NOTE).optional(),
   /** Asks for a signed statement with the end message; 2 adds likelihoods. Only for agents with the feature `receipts` or `receipts-2`. */

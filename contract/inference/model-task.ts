@@ -2,7 +2,16 @@ import { z } from 'zod';
 
 import { Bytes, Sha256 } from '../primitives.ts';
 import { AnswerStatement } from '../receipts/answer-receipt.ts';
-import { ChatMessage, GenerationId, GenerationRequest, PromptPools, PromptTenant, TokenLogprob, ToolUse } from './generation.ts';
+import {
+  ChatMessage,
+  FollowsHang,
+  GenerationId,
+  GenerationRequest,
+  PromptPools,
+  PromptTenant,
+  TokenLogprob,
+  ToolUse,
+} from './generation.ts';
 import { KvCache } from './model-settings.ts';
 import { Count, Prompt, Text, Token, tokenList } from './token-fields.ts';
 
@@ -106,6 +115,7 @@ export const ComputeMessage = z.strictObject({
   task: ModelTask,
   tenant: PromptTenant,
   pools: PromptPools,
+  followsHang: FollowsHang,
 });
 
 /** Results of a task; `from` is the index of the first. A message without results is a keep-alive. */

@@ -219,6 +219,8 @@ export interface ModelReport {
   readonly isContextAssumed?: true | undefined;
   /** The upstreams that offer this name have different files or contexts. */
   readonly differentServers?: { readonly weights: boolean; readonly contextSizes: readonly number[] } | undefined;
+  /** The name first meant an upstream's model with another id. This name always means the present model. */
+  readonly fixedName?: string | undefined;
   /** For the model of a server or an upstream, if the agent has observed it or an admin has set it. */
   readonly kind?: ModelKind | undefined;
   /** The estimated memory with this context and the usual number of sequences; null without facts. */

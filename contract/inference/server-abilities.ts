@@ -30,6 +30,8 @@ export const SERVER_ABILITIES = [
   'showsControlTokens',
   // It shows which tokens the model expects around a text.
   'showsEnclosingTokens',
+  // Each event of its stream has the numbers of tokens so far.
+  'countsEachEvent',
 ] as const;
 
 export type ServerAbility = (typeof SERVER_ABILITIES)[number];

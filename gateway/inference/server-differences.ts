@@ -66,7 +66,8 @@ const SAMPLING: Record<keyof SamplingOptions, Row> = {
   topK: ofDraws('topK', 'top_k'),
   minP: ofDraws('minP', 'min_p'),
   seed: ofDraws('seed', 'seed'),
-  stop: 'enforced',
+  // If the agent ends a reply at a stop string, the server's final counts never arrive.
+  stop: unless('countsEachEvent', 'usage', ({ sampling }) => sampling.stop.length > 0),
   includeStop: 'enforced',
   frequencyPenalty: ofPenalty('frequencyPenalty', 'frequency_penalty'),
   presencePenalty: ofPenalty('presencePenalty', 'presence_penalty'),
@@ -133,10 +134,10 @@ const DOUBTS = [...Object.values(REQUEST), mayExceedContext].flat(2).filter((row
 /** The names of `thinking` in the requests of all dialects. */
 const REASONING_FIELDS = ['reasoning_effort', 'reasoning', 'thinking', 'think', 'chat_template_kwargs'];
 
-function entriesOf({ variants }: FoundModel, names: readonly (string | false)[]): string[] {
+function entriesOf({ variants, fixedName }: FoundModel, names: readonly (string | false)[]): string[] {
   // No server reveals its weights or its pooling, so two that list one id may run different models.
   const mayMix = variants !== undefined && (variants.upstreams > 1 || variants.weights.length > 1);
-  const all = new Set([...names, mayMix && 'weights']);
+  const all = new Set([...names, (mayMix || fixedName !== undefined) && 'weights']);
   return [...all].flatMap((name) => (name === false ? [] : `unverified=${name}`));
 }
 

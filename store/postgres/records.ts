@@ -1,10 +1,12 @@
 import { sql } from 'kysely';
 
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+
 import { storableText } from '../rules/storable-text.ts';
 import type { Store } from '../store.ts';
 import type { Database } from './transaction.ts';
 
-export function modelRecordMethods(db: Database): Pick<Store, 'recordModels' | 'modelsFirstSeen'> {
+export function modelRecordMethods(db: Database): Pick<Store, 'recordModels' | 'modelsFirstSeen' | 'firstUpstreamModels'> {
   return {
     /** Rows are sorted so that concurrent callers with the same files cannot deadlock. */
     async recordModels(models, at) {
@@ -31,6 +33,13 @@ export function modelRecordMethods(db: Database): Pick<Store, 'recordModels' | '
         order by asked.n
       `.execute(db);
       return rows.map(({ at }) => Number(at ?? 0));
+    },
+    async firstUpstreamModels() {
+      const { rows } = await sql<{ name: string; sha256: string }>`
+        select distinct on (name) name, sha256 from models where size = ${UPSTREAM_SIZE}
+        order by name, first_seen_at nulls first, sha256 collate "C"
+      `.execute(db);
+      return new Map(rows.map(({ name, sha256 }) => [name, sha256]));
     },
   };
 }

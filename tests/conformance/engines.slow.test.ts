@@ -131,9 +131,12 @@ describe('the engines', () => {
       const whole = textOf(await send(`${engine}-chat`, COMPLETIONS.path, fields));
       const stop = whole.slice(3, 5);
       const [chat] = await compare(engine, 'chat', COMPLETIONS.path, { ...fields, stop: [stop] });
-      const [message] = await compare(engine, 'chat', '/v1/messages', { ...fields, stop_sequences: [stop] });
+      const [message, control] = await compare(engine, 'chat', '/v1/messages', { ...fields, stop_sequences: [stop] });
       expect([textOf(chat), textOf(message)]).toEqual(Array(2).fill(whole.slice(0, whole.indexOf(stop))));
       expect(message.body).toMatchObject({ stop_reason: 'stop_sequence', stop_sequence: stop });
+      const outputOf = ({ json }: Reply): string | undefined => /"output_tokens":(\d+)/.exec(json)?.[1];
+      if (engine === 'python') expect(message.ignored).toContain('unverified=usage');
+      else expect(outputOf(message)).toBe(outputOf(control) ?? 'a count');
     });
 
     it('reports log-probabilities beside tools, or refuses them by name', async () => {

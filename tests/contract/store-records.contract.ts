@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+
 import { object, type OpenStore, Scene } from './store-scene.ts';
 
 export function storeRecordsContract(open: OpenStore): void {
@@ -38,6 +40,15 @@ export function storeRecordsContract(open: OpenStore): void {
       const more = { ...usage, completionTokens: 30, at: 50 };
       for (const again of [[more, { ...usage, completionTokens: 20 }], [usage]]) await store.recordUsage(again);
       expect(await store.usageSums({ ...all, apiKey: 'key-1', to: 7 })).toEqual([{ ...sum, completionTokens: 32 }]);
+    });
+
+    it('knows which model of an upstream had each name first', async () => {
+      const { store } = await Scene.open(open);
+      const model = (name: string, digit: string, size = UPSTREAM_SIZE) => ({ name, sha256: digit.repeat(64), size, contextSize: 512 });
+      await store.recordModels([model('chat', 'f', 900), model('file', 'f', 900)], 1);
+      await store.recordModels([model('chat', 'b'), model('tie', 'e'), model('tie', '7')], 2);
+      await store.recordModels([model('chat', 'a'), model('chat', 'b')], 3);
+      expect(Object.fromEntries(await store.firstUpstreamModels())).toEqual({ chat: 'b'.repeat(64), tie: '7'.repeat(64) });
     });
 
     it('stores the limits of keys, and returns none for other keys', async () => {

@@ -1,12 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 
+import type { OfferedModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { engineSupportOf } from '#actors/services/models/engine-support.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { CHAT_REVISION_2, MODEL_TRIALS, REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
+import { CHAT_REVISION_2, MODEL_TRIALS, REPLY_REVISION_2, SERVER_MODELS } from '#contract/agent/protocol-level.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { UPSTREAM_CONTEXT, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
 import type { DeviceArgs } from '../device-args.ts';
@@ -99,7 +100,7 @@ export class DeviceInference {
     this.announce();
     this.generations.setMoveAdvice(status.condition.moveAdvice);
     if (args.hello.vitals.upstreams !== undefined) this.offerUpstreams(args.hello.vitals);
-    else if (models.length > 0) args.models().offered({ ...sender, models });
+    else if (models.length > 0) args.models().offered({ ...sender, models: models.map(this.#withAssumedContext) });
     for (const { model, isHead } of this.stages.held) if (isHead) args.models().foundHead({ ...sender, model });
   }
 
@@ -110,8 +111,14 @@ export class DeviceInference {
     this.#upstreams = upstreams;
     const files = args.hello.capabilities.models.filter(({ size }) => size !== UPSTREAM_SIZE);
     const models = [...files, ...upstreams.map((model) => ({ ...model, size: UPSTREAM_SIZE }))];
-    args.models().offered({ device: status.row.id, ref: context.self, models });
+    args.models().offered({ device: status.row.id, ref: context.self, models: models.map(this.#withAssumedContext) });
   }
+
+  /** Agents up to version 0.4.0 report the default for a server that names no context, and do not say so. */
+  readonly #withAssumedContext = (model: OfferedModel): OfferedModel => {
+    const isDefault = model.size === UPSTREAM_SIZE && model.contextSize === UPSTREAM_CONTEXT;
+    return isDefault && !this.#parts.status.features.has(SERVER_MODELS) ? { ...model, isContextAssumed: true } : model;
+  };
 
   announce(): void {
     const { context, args, status } = this.#parts;

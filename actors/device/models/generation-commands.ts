@@ -1,4 +1,4 @@
-import { REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
+import { HANG_SUSPECTS, REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
 import { DRAFTS } from '#contract/inference/drafts.ts';
 import { EARLY_ENDS, PROMPT_REPORTS } from '#contract/inference/generation.ts';
 import type { StateHandlers } from '#runtime/actor/shared-handlers.ts';
@@ -19,6 +19,13 @@ import { refuse, refuseAsTooOld } from './open-generations.ts';
 
 type Messages = 'generate' | 'compute' | 'cancelGeneration' | 'orphaned';
 
+function sharedOptions(
+  { tenant, pools, followsHang }: Parameters<typeof promptScopeFor>[0] & { readonly followsHang?: boolean },
+  features: Parameters<typeof promptScopeFor>[1],
+): ReturnType<typeof promptScopeFor> & { followsHang?: true } {
+  return { ...promptScopeFor({ tenant, pools }, features), ...(followsHang === true && features.has(HANG_SUSPECTS) && { followsHang }) };
+}
+
 /** The DeviceActor's handlers that start and cancel completions and model tasks, in the form that the agent's version accepts. */
 export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, DeviceParts>, Messages> = {
   generate({ inference: { generations }, downlink: { send }, status: { features } }, order) {
@@ -26,7 +33,7 @@ export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, Devic
     const adapted = requestFor(request, features);
     if (adapted === null) return refuseAsTooOld(generation, owner);
     const options = {
-      ...promptScopeFor({ tenant, pools }, features),
+      ...sharedOptions(order, features),
       ...(note !== undefined && features.has(GENERATION_2) && { note }),
       ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
       ...(receipt && receiptOrderFor(request, features)),
@@ -41,13 +48,14 @@ export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, Devic
       home,
     );
   },
-  compute({ inference: { generations }, downlink: { send }, status: { features } }, { generation, model, task, tenant, pools, owner }) {
+  compute({ inference: { generations }, downlink: { send }, status: { features } }, order) {
+    const { generation, model, task, tenant, pools, owner } = order;
     if (lacksTokenizer(task, features) || lacksSearchTasks(task, features)) return refuseAsTooOld(generation, owner);
     if (task.kind === 'audit' && !canAudit(task.request, features, task))
       return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
     generations.begin(
       { owner, scope: { tenant: tenant ?? '', pools } },
-      { type: 'compute', generation, model, task: taskFor(task, features), ...promptScopeFor({ tenant, pools }, features) },
+      { type: 'compute', generation, model, task: taskFor(task, features), ...sharedOptions(order, features) },
       send,
     );
   },

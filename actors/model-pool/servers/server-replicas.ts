@@ -309,7 +309,7 @@ export class ServerReplicas {
     });
   }
 
-  /** The pool handles messages meanwhile, so each step reads the fields anew. */
+  /** The pool handles messages meanwhile, so each step reads the fields again. */
   async #reconcile(): Promise<void> {
     const jobs = this.#args.jobs();
     if (!this.#knowsFailures) await this.#readFailures(jobs);

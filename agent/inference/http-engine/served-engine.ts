@@ -8,9 +8,10 @@ import type { Host } from '#runtime/actor/host.ts';
 
 import { ServedError } from './http-client.ts';
 import type { ServedTask } from './served-tasks.ts';
+import type { WatchedWork } from './stall-watch.ts';
 
 /** The inputs and callbacks of one generation on an HTTP engine. */
-export interface Completion {
+export interface Completion extends WatchedWork {
   readonly request: GenerationRequest;
   /** The owner of the prompt. */
   readonly tenant?: string | undefined;
@@ -24,7 +25,6 @@ export interface Completion {
   readonly onPromptProgress?: () => void;
   /** Call this before the first token, if the length of the prompt is known by then. */
   readonly onPrompt: (tokens: number) => void;
-  readonly signal: AbortSignal;
 }
 
 export type CompletionEnd = Pick<GenerationEnd, 'promptTokens' | 'completionTokens'> & {
@@ -149,7 +149,7 @@ export function serveEngine(
     }
   }
 
-  async function generate({ id, request, tenant, credit: initial }: Extract<ToHost, { type: 'generate' }>): Promise<void> {
+  async function generate({ id, request, tenant, followsHang, credit: initial }: Extract<ToHost, { type: 'generate' }>): Promise<void> {
     const credit = new Credit(initial);
     const signal = requests.begin(id, credit);
     let completionTokens = request.resume?.tokens.length ?? 0;
@@ -167,7 +167,7 @@ export function serveEngine(
     let end: GenerationEnd;
     try {
       if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
-      end = await backend.complete({ request, tenant, options: loaded, batcher, take, onProgress, onPrompt, signal });
+      end = await backend.complete({ request, tenant, followsHang, options: loaded, batcher, take, onProgress, onPrompt, signal });
       batcher.flush();
     } catch (error) {
       batcher.flush();
@@ -176,13 +176,13 @@ export function serveEngine(
     requests.end(id, end);
   }
 
-  async function compute({ id, task }: Extract<ToHost, { type: 'compute' }>): Promise<void> {
+  async function compute({ id, task, followsHang }: Extract<ToHost, { type: 'compute' }>): Promise<void> {
     const signal = requests.begin(id);
     const values: ServedTask['values'] = (computed) => emit({ type: 'values', id, values: computed });
     const end = await (
       loaded === undefined
         ? Promise.reject(new ServedError('NOT_READY', 'the model is not loaded'))
-        : backend.compute({ task, values, onProgress, signal })
+        : backend.compute({ task, followsHang, values, onProgress, signal })
     ).then(
       (promptTokens): GenerationEnd => ({ outcome: 'stop', promptTokens, completionTokens: 0 }),
       (error: unknown) => endOf(error, signal),

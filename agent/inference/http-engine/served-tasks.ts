@@ -6,6 +6,7 @@ import type { ModelTask, Truncation } from '#contract/inference/model-task.ts';
 
 import { type HttpClient, ServedError, undefinedIfUnsupported } from './http-client.ts';
 import { cannotTruncate, embeddingInputs, refuseUncutPairs, type ServerTokenizer } from './served-inputs.ts';
+import type { WatchedWork } from './stall-watch.ts';
 
 /** The number of inputs per request. Long lists are split, because a server that is silent for a minute is considered dead. */
 const INPUTS_PER_REQUEST = 16;
@@ -17,12 +18,11 @@ const Embeddings = z.object({ data: z.array(z.object({ index: Index, embedding: 
 const Ranks = z.object({ results: z.array(z.object({ index: Index, relevance_score: z.number() })), usage: Usage });
 
 /** A task with numeric results, such as embeddings, on an HTTP engine. */
-export interface ServedTask {
+export interface ServedTask extends WatchedWork {
   readonly task: ModelTask;
   readonly values: (values: TaskValues) => void;
   /** Call this on any activity of the server, to reset the watchdog. */
   readonly onProgress: () => void;
-  readonly signal: AbortSignal;
 }
 
 /** How to send tasks to a particular server. */

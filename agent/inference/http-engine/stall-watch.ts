@@ -3,12 +3,24 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { ServedError } from './http-client.ts';
 
-/** After this much silence the server gets a probe. It comes before the five minutes that `tolerateSilence` allows one request. */
-const SILENCE_MS = 240_000;
+/** After this much silence the server gets a probe. Both times add up to the five minutes that `tolerateSilence` allows. */
+const SILENCE_MS = 180_000;
 const PROBE_MS = 120_000;
+/** The same for a request that an earlier server had when it hung. Other requests wait for it. */
+const SUSPECT_SILENCE_MS = 10_000;
+const SUSPECT_PROBE_MS = 50_000;
 
 /** Sends the smallest request of the sort that the server is working on. */
 type Probe = (signal: AbortSignal) => Promise<unknown>;
+
+/** What the watch needs of a completion or a task. */
+export interface WatchedWork {
+  readonly signal: AbortSignal;
+  /** A server, perhaps on another machine, has hung with this request. */
+  readonly followsHang?: true | undefined;
+  /** Set if the request may have hung an earlier server. It is called once this server has shown that it still works. */
+  readonly onCleared?: (() => void) | undefined;
+}
 
 /**
  * Detects a server that has requests and produces nothing, whatever its health route says. The silence adds up over requests that their
@@ -26,23 +38,27 @@ export class StallWatch {
   #timer: Cancellable | undefined;
   #probe: Probe | undefined;
   #endProbe: (() => void) | undefined;
+  #onCleared: WatchedWork['onCleared'];
 
   constructor(host: Pick<Host, 'clock' | 'scheduler'>, onStall: (reason: string) => void) {
     this.#host = host;
     this.#onStall = onStall;
   }
 
-  async during<T>(probe: Probe, request: () => Promise<T>): Promise<T> {
+  async during<T>(probe: Probe, request: () => Promise<T>, { signal, onCleared }: WatchedWork): Promise<T> {
     this.#probe = probe;
+    if (onCleared !== undefined) {
+      this.#onCleared = onCleared;
+      this.#stopTimer();
+    }
     this.#count(1);
     try {
       return await request();
     } finally {
+      // A cancelled request may still hold the server.
+      if (!signal.aborted && this.#onCleared === onCleared) this.#onCleared = undefined;
       this.#count(-1);
-      if (this.#waiting === 0) {
-        this.#timer?.cancel();
-        this.#timer = undefined;
-      }
+      if (this.#waiting === 0) this.#stopTimer();
     }
   }
 
@@ -52,15 +68,27 @@ export class StallWatch {
     await wait.finally(() => this.#count(1));
   }
 
-  readonly onOutput = (): void => {
+  /** The server has done some work, such as a part of a prompt. */
+  readonly onProgress = (): void => {
     this.lastOutputAt = this.#countedAt = this.#host.clock.now();
     this.#silentMs = 0;
     this.cancelProbe();
   };
 
+  readonly onOutput = (): void => {
+    this.onProgress();
+    this.#onCleared?.();
+    this.#onCleared = undefined;
+  };
+
   /** Call it when the engine ends, because a probe outlasts the requests. */
   cancelProbe(): void {
     this.#endProbe?.();
+  }
+
+  #stopTimer(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
   }
 
   #count(change: number): void {
@@ -69,25 +97,27 @@ export class StallWatch {
     this.#countedAt = now;
     this.#waiting += change;
     if (this.#waiting === 0 || this.#timer !== undefined) return;
-    if (this.#silentMs >= SILENCE_MS) this.#sendProbe();
-    this.#timer = this.#host.scheduler.after(SILENCE_MS - this.#silentMs, () => {
+    const [silenceMs, probeMs] = this.#onCleared === undefined ? [SILENCE_MS, PROBE_MS] : [SUSPECT_SILENCE_MS, SUSPECT_PROBE_MS];
+    if (this.#silentMs >= silenceMs) this.#sendProbe(probeMs, silenceMs + probeMs);
+    this.#timer = this.#host.scheduler.after(silenceMs - this.#silentMs, () => {
       this.#timer = undefined;
       this.#count(0);
     });
   }
 
-  #sendProbe(): void {
+  #sendProbe(probeMs: number, totalMs: number): void {
+    this.#silentMs = 0;
+    if (this.#endProbe !== undefined) return;
     const abort = new AbortController();
-    const deadline = this.#host.scheduler.after(PROBE_MS, () => {
+    const deadline = this.#host.scheduler.after(probeMs, () => {
       end();
-      this.#onStall(`the server has had requests and produced nothing for ${(SILENCE_MS + PROBE_MS) / 60_000} minutes`);
+      this.#onStall(`the server has had requests and produced nothing for ${totalMs / 1_000} s`);
     });
     const end = (): void => {
       this.#endProbe = undefined;
       deadline.cancel();
       abort.abort();
     };
-    this.#silentMs = 0;
     this.#endProbe = end;
     this.#probe?.(abort.signal).then(this.onOutput, (error: unknown) => {
       // A server that refuses the probe as invalid has shown nothing.

@@ -99,8 +99,11 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
     // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
     const mayBeSilent = (): boolean => !hasBegun || kind === 'ollama' || completion.request.toolUse !== undefined;
     const queueMovedAt = (): number => (hasBegun ? 0 : watch.lastOutputAt);
-    const end = await watch.during(probeFor(completion), () =>
-      tolerateSilence({ ...server, mayBeSilent, queueMovedAt }, { ...completion, take, onPromptProgress: watch.onOutput }, complete),
+    const end = await watch.during(
+      probeFor(completion),
+      () =>
+        tolerateSilence({ ...server, mayBeSilent, queueMovedAt }, { ...completion, take, onPromptProgress: watch.onProgress }, complete),
+      completion,
     );
     if (end.outcome !== 'cancelled') watch.onOutput();
     return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
@@ -146,6 +149,7 @@ function computer(server: Server, listed: UpstreamTraits, watch: StallWatch, tem
     return watch.during(
       (signal) => send({ task: small, signal, values() {}, onProgress() {} }),
       () => tolerateSilence({ ...server, queueMovedAt: () => watch.lastOutputAt }, { ...work, values }, send),
+      work,
     );
   };
 }

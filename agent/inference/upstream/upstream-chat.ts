@@ -141,7 +141,7 @@ class ReplyWriter {
 
   /** For a reply that the server has not counted. An event usually has one token, but a proxy may join many. */
   get estimatedTokens(): number {
-    return Math.max(this.pieces, Math.floor(this.#characters / (2 * CHARACTERS_PER_TOKEN)));
+    return Math.max(this.pieces, Math.floor(this.#characters / CHARACTERS_PER_TOKEN));
   }
 }
 
@@ -169,7 +169,7 @@ export async function relayCompletion(
       const [choice] = chunk.choices;
       // The server writes on after the stop string.
       if (reply.isStopped && choice !== undefined && !choice.finish_reason) break;
-      usage = chunk.usage ?? usage;
+      usage = chunk.usage ?? usageIn(chunk) ?? usage;
       if (chunk.prompt_progress != null) completion.onPromptProgress?.();
       if (choice !== undefined && !reply.isStopped) {
         await reply.add(choice);
@@ -196,6 +196,10 @@ export async function relayCompletion(
     usage = { prompt_tokens: counted, completion_tokens: reply.estimatedTokens };
   }
   return { outcome: reply.isStopped ? 'stop' : outcome, ...countsOf(usage, reply.pieces) };
+}
+
+function usageIn({ timings }: Chunk): Chunk['usage'] {
+  return timings && { prompt_tokens: timings.cache_n + timings.prompt_n, completion_tokens: timings.predicted_n };
 }
 
 /** A server reports the length of the prompt only at the end of a reply. */

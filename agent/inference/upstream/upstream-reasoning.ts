@@ -52,8 +52,12 @@ export function controlledChunks(request: GenerationRequest, send: Start, levels
     }
     if (thoughts.length <= budget) return;
     const answer = atFirstAccepted(answerRequest(request, thoughts.slice(0, budget)), start, ['none', ...COMMON_LEVELS]);
-    for await (const { usage, ...chunk } of answer(signal, onProgress))
-      yield { ...chunk, usage: usage && { ...usage, completion_tokens: usage.completion_tokens && usage.completion_tokens + budget } };
+    for await (const { usage, timings, ...chunk } of answer(signal, onProgress))
+      yield {
+        ...chunk,
+        usage: usage && { ...usage, completion_tokens: usage.completion_tokens && usage.completion_tokens + budget },
+        timings: timings && { ...timings, predicted_n: timings.predicted_n + budget },
+      };
   };
 }
 

@@ -16,6 +16,8 @@ export type ServerKind = 'vllm' | 'sglang' | 'llama-server' | 'ollama' | 'other'
 export interface RequestForm extends GenerationRequest {
   /** The server gets `grammar` in place of the tools and the schema, of which it would enforce less. */
   readonly sendsGrammar?: true;
+  /** The agent may end the reply before the server's final counts, so each event should have them. */
+  readonly countsEachEvent?: true;
 }
 
 /** SGLang follows vLLM's extensions of OpenAI's API. */
@@ -195,7 +197,11 @@ export function upstreamCall(model: string | undefined, request: RequestForm, ki
   // llama-server reports no log-probabilities without an alternative.
   const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
   const progress = kind === 'llama-server' && { return_progress: true };
-  const common = { model, stream: true, stream_options: { include_usage: true }, ...progress, ...samplingOf(request, kind) };
+  const counts = {
+    stream_options: { include_usage: true, ...(isLikeVllm(kind) && request.countsEachEvent && { continuous_usage_stats: true }) },
+    ...(kind === 'llama-server' && request.countsEachEvent && { timings_per_token: true }),
+  };
+  const common = { model, stream: true, ...counts, ...progress, ...samplingOf(request, kind) };
   const limit = request.hasServerLimit === true ? undefined : sampling.maxTokens;
   if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: limit, prompt, suffix, logprobs } };
   // The schema is for an answer, and a server would enforce it in place of a forced call.

@@ -4,6 +4,7 @@ import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/infe
 
 import { createStopStrings, type StopStrings } from '../stop-strings.ts';
 import type { Chunk, ChunkStream } from './upstream-chunks.ts';
+import type { RequestForm } from './upstream-request.ts';
 
 /** The agent applies the stop strings to every reply. The server gets them too where it would stop at the same place, which saves work. */
 
@@ -17,10 +18,12 @@ function withoutStops(request: GenerationRequest): GenerationRequest {
  *
  * @param namesStop the server reports the string at which it stopped
  */
-export function withServerStops(request: GenerationRequest, namesStop: boolean): GenerationRequest {
+export function withServerStops(request: GenerationRequest, namesStop: boolean): RequestForm {
   const { toolUse, sampling } = request;
+  if (sampling.stop.length === 0) return request;
   const mayCall = toolUse !== undefined && toolUse.choice !== 'none';
-  return mayCall || sampling.logprobs !== undefined || (sampling.includeStop === true && !namesStop) ? withoutStops(request) : request;
+  const isWithheld = mayCall || sampling.logprobs !== undefined || (sampling.includeStop === true && !namesStop);
+  return { ...(isWithheld ? withoutStops(request) : request), countsEachEvent: true };
 }
 
 /** Finds the stop strings in the answer. The empty line after the reasoning is not a part of it. */

@@ -44,7 +44,7 @@ export class WorkOverlay {
   }
 
   /**
-   * Mounts the overlay anew, without the last command's changes. That command must have no process left. Resolves to null or the problem.
+   * Mounts the overlay again, without the last command's changes. That command must have no process left. Resolves to null or the problem.
    */
   async renew(): Promise<string | null> {
     this.#release();

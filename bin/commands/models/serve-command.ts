@@ -116,7 +116,7 @@ export function failureFix(name: string, { job, retryAt }: ServerFailure): strin
   return `${log}correct it with \`${CLI} models serve\`, or ${retry}`;
 }
 
-export function printServer({ name, server, differentServers }: ModelReport): void {
+export function printServer({ name, server, differentServers, fixedName }: ModelReport): void {
   const { jobs = [], choices, failure } = server ?? {};
   for (const { id, state, reason } of jobs)
     print(`${name} is ${state} as job ${id}${reason === undefined ? '' : `: ${onOneLine(reason)}`}`);
@@ -131,5 +131,7 @@ export function printServer({ name, server, differentServers }: ModelReport): vo
     const what = weights ? 'different weights' : `different contexts (${contextSizes.join(', ')})`;
     print(`warning: the servers of ${name} have ${what}, and any may answer. Give different models their own names, as with --alias`);
   }
+  if (fixedName !== undefined)
+    print(`note: ${name} first meant a model with another id, and may do so again. To be sure of this one, ask for ${fixedName}`);
   if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
 }

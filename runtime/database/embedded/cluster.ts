@@ -54,7 +54,7 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   const original = options.binaries ?? (await findBinaries());
   const binaries = runAs.way === 'nobody' ? await relocateBinaries(original, relocationFolder) : original;
   const stored = await readClusterState(folder.state).catch((error: unknown) => {
-    // The state can be created anew, unless the cluster was relocated: only this file says where to.
+    // The state can be created again, unless the cluster was relocated: only this file says where to.
     if (!(error instanceof GridError) || !existsSync(folder.data)) throw error;
     options.log?.warn({ file: folder.state }, 'Replacing a damaged state file of the database.');
     return null;

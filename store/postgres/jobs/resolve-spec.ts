@@ -12,7 +12,7 @@ import { isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
 /**
- * Replaces the spec of a queued job once its dependencies are resolved, and creates its shards anew if `each` had left their number open.
+ * Replaces the spec of a queued job once its dependencies are resolved, and creates its shards again if `each` had left their number open.
  * No other transaction locks the shards of a queued job, so the job's row may be locked before them.
  */
 export async function resolveSpec(db: Database, id: string, epoch: number, resolved: JobSpec): Promise<boolean> {

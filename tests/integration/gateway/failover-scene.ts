@@ -7,7 +7,7 @@ import { onTestFinished } from 'vitest';
 import { startAgent } from '#agent/agent.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type GridInTime, startGridInTime } from '#tests/support/grid-in-time.ts';
-import { type Asked, type ScriptedAgent, startScriptedAgent } from '#tests/support/scripted-agent.ts';
+import { type Asked, type ScriptedAgent, type ScriptedAgentOptions, startScriptedAgent } from '#tests/support/scripted-agent.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -40,7 +40,7 @@ export interface Scene {
   /** The agents that were asked, in order, and when. */
   readonly tried: { readonly name: string; readonly at: number; readonly asked: Asked }[];
   /** An agent. Each request runs the next act, whichever agent gets it. The last act repeats. */
-  readonly join: (name: string, options?: { readonly loads?: () => boolean }) => Promise<ScriptedAgent>;
+  readonly join: (name: string, options?: Pick<ScriptedAgentOptions, 'loads' | 'features' | 'contextSize'>) => Promise<ScriptedAgent>;
   /** An agent that serves an upstream with this chat handler, and these fields in its list of models. */
   readonly joinUpstream: (chat: Reply, card?: object) => Promise<{ readonly device: string; readonly calls: () => number }>;
   /** Streams a completion to its end, however long that takes. */

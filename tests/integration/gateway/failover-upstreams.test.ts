@@ -1,6 +1,7 @@
 import { BadRequestError, InternalServerError, RateLimitError } from 'openai';
 import { describe, expect, it } from 'vitest';
 
+import { HANG_SUSPECTS } from '#contract/agent/protocol-level.ts';
 import { asEvents, events, json, type Reply } from '#tests/support/scripted-http.ts';
 
 import { ANSWER, answers, fails, type Scene, startScene, WHOLE } from './failover-scene.ts';
@@ -74,6 +75,16 @@ describe('FailoverBench, with an upstream that', () => {
     expect(ms).toBeLessThan(370_000);
     // The request once, and the probe that tells a slow server from a hung one.
     expect(calls()).toBe(2);
+  });
+
+  it.each([
+    [[HANG_SUSPECTS], true],
+    [[], undefined],
+  ])('hangs: the next agent is told so if it has the features %j', async (features, followsHang) => {
+    const { ask, join, tried } = await withUpstream([() => {}]);
+    await join('b', { features });
+    expect(await ask()).toMatchObject(RESCUED);
+    expect(tried.map(({ asked }) => asked.message.followsHang)).toEqual([followsHang]);
   });
 
   it('7: has the first token after 20 s: it is waited for', async () => {

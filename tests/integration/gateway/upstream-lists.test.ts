@@ -1,5 +1,8 @@
 import { expect, it } from 'vitest';
 
+import { SERVER_MODELS } from '#contract/agent/protocol-level.ts';
+import { UPSTREAM_CONTEXT, UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import { events, json, type Reply } from '#tests/support/scripted-http.ts';
 
 import { answers, MODEL, type Scene, startScene } from './failover-scene.ts';
@@ -16,8 +19,8 @@ function clientOf({ grid }: Scene) {
   return {
     listed: async (route = `/v1/models/${MODEL}`): Promise<unknown> =>
       (await grid.host.hurry(fetch(grid.url + route, { headers }), 60_000)).json(),
-    ask: async (content: string): Promise<[status: number, ignored: string | null]> => {
-      const body = JSON.stringify({ model: MODEL, messages: [{ role: 'user', content }] });
+    ask: async (content: string, model = MODEL): Promise<[status: number, ignored: string | null]> => {
+      const body = JSON.stringify({ model, messages: [{ role: 'user', content }] });
       const response = await grid.host.hurry(fetch(`${grid.url}/v1/chat/completions`, { method: 'POST', headers, body }), 60_000);
       await response.text();
       return [response.status, response.headers.get('x-corpgrid-ignored')];
@@ -39,13 +42,33 @@ it('different upstreams with one id list the largest context, which a long reque
   expect(await listed('/api/models')).toMatchObject([{ differentServers: { weights: true, contextSizes: [512, 2_048] } }]);
 });
 
-it('an unknown server is not listed with images, and a name that two ids share is reported', async () => {
+it('an unknown server is not listed with images', async () => {
+  const scene = await startScene([answers]);
+  await scene.joinUpstream(OK);
+  expect(await clientOf(scene).listed()).toMatchObject({ input_modalities: ['text'] });
+});
+
+it('a reply says so if its name first meant a model with another id, and the name with a hash always means one model', async () => {
   const scene = await startScene([answers]);
   const { listed, ask } = clientOf(scene);
-  await scene.joinUpstream(OK, { id: `acme/${MODEL}` });
-  expect(await ask('a')).toEqual([200, null]);
-  expect(await listed()).toMatchObject({ input_modalities: ['text'] });
-  await scene.joinUpstream(OK, { id: `other/${MODEL}` });
-  await scene.grid.host.pass(1_000);
-  await expect.poll(() => ask('a'), { timeout: 20_000 }).toEqual([200, 'unverified=weights']);
+  const hashOf = (id: string): string => sha256Hex(Buffer.from(`upstream:${id}`));
+  await scene.grid.store.recordModels([{ name: MODEL, sha256: hashOf(`acme/${MODEL}`), size: UPSTREAM_SIZE, contextSize: 4_096 }], 1);
+  const other = await scene.joinUpstream(OK, { id: `other/${MODEL}` });
+  const fixedName = `${MODEL}@${hashOf(`other/${MODEL}`).slice(0, 8)}`;
+  await expect.poll(() => listed('/api/models'), { timeout: 20_000 }).toMatchObject([{ name: MODEL, fixedName }]);
+  expect(await ask('a')).toEqual([200, 'unverified=weights']);
+  const acme = await scene.joinUpstream(OK, { id: `acme/${MODEL}` });
+  expect(await ask('a', fixedName)).toEqual([200, null]);
+  expect(await ask('a', `${MODEL}@${hashOf(`acme/${MODEL}`).slice(0, 8)}`)).toEqual([200, null]);
+  expect([other.calls(), acme.calls()]).toEqual([2, 1]);
+});
+
+it.each([
+  [UPSTREAM_CONTEXT, [], null],
+  [UPSTREAM_CONTEXT, [SERVER_MODELS], UPSTREAM_CONTEXT],
+  [8_192, [], 8_192],
+])('a context of %i from an agent with the features %j is listed as %s', async (contextSize, features, expected) => {
+  const scene = await startScene([answers]);
+  await scene.join('a', { contextSize, features });
+  await expect.poll(() => clientOf(scene).listed(), { timeout: 20_000 }).toMatchObject({ context_length: expected });
 });

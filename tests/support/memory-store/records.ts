@@ -1,9 +1,16 @@
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Store } from '#store/store.ts';
 import type { Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
-export function recordMethods(connection: Connection, tables: Tables): Pick<Store, 'recordModels'> {
+export function recordMethods(connection: Connection, tables: Tables): Pick<Store, 'recordModels' | 'firstUpstreamModels'> {
   return {
+    firstUpstreamModels: () =>
+      connection.read('firstUpstreamModels', () => {
+        const seenAt = (key: string): number => tables.modelsFirstSeen.get(key) ?? 0;
+        const lastFirst = [...tables.models].sort(([a], [b]) => seenAt(b) - seenAt(a) || (a < b ? 1 : -1));
+        return new Map(lastFirst.flatMap(([, { name, sha256, size }]) => (size === UPSTREAM_SIZE ? [[name, sha256] as const] : [])));
+      }),
     recordModels: (models, at) =>
       connection.transaction('recordModels', async (tx) => {
         await tx.statement();

@@ -14,8 +14,8 @@ function servedBy(kind: ServerKind): FoundModel {
   return { ...terms, model: terms.file } as unknown as FoundModel;
 }
 
-const ignoredOf = (found: FoundModel, request: object): string[] =>
-  serverDifferences(found, [{ sampling: {}, ...request } as GenerationRequest]).ignored;
+const ignoredOf = (found: FoundModel, request: object & { sampling?: object }): string[] =>
+  serverDifferences(found, [{ ...request, sampling: { stop: [], ...request.sampling } } as GenerationRequest]).ignored;
 
 it.each([
   ['Hermes', false],
@@ -39,7 +39,7 @@ describe.each(['llama-server', 'vllm', 'sglang', 'ollama', 'other'] as const)('a
     ['Go. <s>', kind !== 'llama-server'],
     ['Go. [gMASK]', kind !== 'llama-server'],
   ])('to %j says whether control tokens may differ', (content, isUnverified) => {
-    const request = { messages: [{ role: 'user', content }], sampling: {} } as GenerationRequest;
+    const request = { messages: [{ role: 'user', content }], sampling: { stop: [] } } as GenerationRequest;
     expect(serverDifferences(servedBy(kind), [request]).ignored).toEqual(isUnverified ? ['unverified=control_tokens'] : []);
   });
 
@@ -76,6 +76,7 @@ it.each([
   ['prefill', { messages: [USER, REPLY] }, ['llama-server', 'other']],
   ['prefill', { messages: [USER, REPLY, REPLY] }, ALL],
   ['earlier_reasoning', { messages: [USER, { ...REPLY, thoughts: 'Hm.' }, USER] }, ['other']],
+  ['usage', { sampling: { stop: ['.'] } }, ['sglang', 'ollama', 'other']],
   ['empty_prompt', { prompt: '' }, ['ollama', 'other']],
   ['reasoning_effort', { thinking: 'low' }, ['other']],
   ['chat_template_kwargs', { templateArguments: '{"a":1}' }, ['other']],
@@ -93,7 +94,7 @@ it('a request against reasoning is unverified for a template without a switch', 
   function entriesOf(hasThinkingSwitch: boolean, body: object): string[] {
     const template = { reasoning: {}, hasThinkingSwitch } as ServerTemplate;
     const found = { ...servedBy('llama-server'), ...termsOf('', { ...UNKNOWN_TRAITS, kind: 'llama-server', template }) } as FoundModel;
-    return serverDifferences(found, [{ sampling: {}, thinking: 'none' } as GenerationRequest], body).ignored;
+    return serverDifferences(found, [{ sampling: { stop: [] }, thinking: 'none' } as GenerationRequest], body).ignored;
   }
   expect(entriesOf(false, { think: false })).toEqual(['unverified=reasoning_effort']);
   expect([...entriesOf(true, { think: false }), ...entriesOf(false, {})]).toEqual([]);

@@ -15,8 +15,10 @@ function watched(probe: () => Promise<unknown>) {
   async function ask(minutes: number, work = (wait: Promise<void>) => wait): Promise<void> {
     for (let n = 0; n < minutes; n++) {
       const { promise, resolve } = Promise.withResolvers<void>();
-      const ended = watch.during(probe, () => work(promise));
+      const client = new AbortController();
+      const ended = watch.during(probe, () => work(promise), client);
       await host.advance(MINUTE);
+      client.abort();
       resolve();
       await ended;
     }
@@ -26,11 +28,11 @@ function watched(probe: () => Promise<unknown>) {
 
 it('a hung server is noticed although each of its requests is cancelled, and its idle time does not count', async () => {
   const { host, stalls, ask } = watched(never);
-  await ask(3);
+  await ask(2);
   await host.advance(60 * MINUTE);
   await ask(2);
   expect(stalls).toEqual([]);
-  await ask(2);
+  await ask(1);
   expect(stalls).toEqual([expect.stringContaining('produced nothing')]);
   expect(host.pendingTimers).toBe(0);
 });
@@ -47,7 +49,7 @@ it.each([
 it('a server stays if any request gets output while the probe waits', async () => {
   const { watch, stalls, ask } = watched(never);
   for (let n = 0; n < 5; n++) {
-    await ask(5);
+    await ask(4);
     watch.onOutput();
   }
   expect(stalls).toEqual([]);

@@ -66,7 +66,7 @@ it('keeps the offer, the confirmed tools and the loaded context of a model that 
   }
 });
 
-it('ends the replicas of an upstream that has stopped, and offers its models anew when it is back', async () => {
+it('ends the replicas of an upstream that has stopped, and offers its models again when it is back', async () => {
   const listing = json({ data: [{ id: 'a', max_model_len: 64 }] });
   const replies = { '/v1/models': listing };
   const { url } = await scriptedHttp(replies);

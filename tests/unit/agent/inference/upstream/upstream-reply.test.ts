@@ -29,10 +29,18 @@ const failing =
   (response) =>
     response.end(`data: {"error": "${text}"}\n\n`);
 
-async function ask(reply: (body: Body) => Reply, sampling: Partial<SamplingOptions>, fields: Partial<GenerationRequest> = {}) {
+async function ask(
+  reply: (body: Body) => Reply,
+  sampling: Partial<SamplingOptions>,
+  fields: Partial<GenerationRequest> = {},
+  kind = TRAITS.kind,
+) {
   const { url, calls } = await scriptedHttp({ '/v1/chat/completions': (response, call) => reply(call.body as Body)(response, call) });
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
-  const { complete } = upstreamRequests({ ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm' }, TRAITS);
+  const { complete } = upstreamRequests(
+    { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm' },
+    { ...TRAITS, kind },
+  );
   let text = '';
   const batcher = createTokenBatcher(realHost(), (batch) => void (text += batch.text));
   const request: GenerationRequest = {
@@ -81,7 +89,16 @@ describe('a stop string', () => {
       { stop: ['.'] },
       fields,
     );
-    expect(reply).toMatchObject({ outcome: 'stop', promptTokens: 500, completionTokens: 100 });
+    expect(reply).toMatchObject({ outcome: 'stop', promptTokens: 500, completionTokens: 200 });
+  });
+
+  it.each([
+    ['llama-server', 'timings_per_token', (n: number) => ({ timings: { cache_n: 3, prompt_n: 4, predicted_n: n } })],
+    ['vllm', 'continuous_usage_stats', (n: number) => ({ usage: { prompt_tokens: 7, completion_tokens: n } })],
+  ] as const)('is counted by %s in each event', async (kind, field, counts) => {
+    const stream = events(['a', 'b.', 'c'].map((content, at) => ({ choices: [{ delta: { content } }], ...counts(5 * (at + 1)) })));
+    const reply = await ask((body) => (JSON.stringify(body).includes(field) ? stream : failing('no')), { stop: ['.'] }, {}, kind);
+    expect(reply).toMatchObject({ outcome: 'stop', text: 'ab', promptTokens: 7, completionTokens: 10, stops: [['.']] });
   });
 
   it.each(['\n', 'name', '}'])('%j does not match the text that the agent writes around a call', async (stop) => {
