@@ -45,6 +45,9 @@ const USER_PATH = new RegExp(`^(?:${USER_FOLDERS})/`);
 
 const TIME_READER = /\b(g?make|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
 
+/** Commands that skip a last line without a line break. Adding the break would change the input of existing jobs. */
+const LINE_READER = /\bwhile\s+(IFS=\S*\s+)?read\b(?![^\n;]*\|\|)|\bwc\s+-l\b/;
+
 /** A job's command, and the local files that it is sent. */
 interface ReviewedJob {
   readonly packing: Packing;
@@ -224,8 +227,12 @@ function unsentWarnings(reviewed: ReviewedJob, words: readonly string[], program
   const names = [...new Set(words.map((word) => word.replace(/^-[\w-]+=/, '')))];
   const input = packing.options.fromFlags === true ? flagName('--input', packing.options.labels) : '`inputs`';
   const isOwn = (name: string): boolean => !SHARD_FOLDERS.test(root) && path.isAbsolute(name) && pathBelow(root, name) !== null;
+  const isInput = (name: string): boolean =>
+    path.isAbsolute(name) &&
+    !SHARD_FOLDERS.test(name) &&
+    (job.inputs ?? []).some((one) => path.isAbsolute(one) && pathBelow(one, name) !== null);
   const isElsewhere = (name: string): boolean =>
-    name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name);
+    name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name) || isInput(name);
   // An image has its own folders, and an earlier job or a bucket may supply any file.
   const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock ?? job.environment?.bring) !== undefined;
   const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realPathOf(path.resolve(root, name)) !== null);
@@ -288,6 +295,10 @@ function foreignSyntaxWarnings(job: FileWork, text: string, labels?: FlagLabels)
       `a shard has no ${variable}. For an array, set it with ${flagValues(['--env', `${variable}={index}`], labels)}`,
     other !== undefined &&
       `${other} is not a placeholder here and stays as typed. Write ${'each' in shards ? '{file}, {name} or {stem}' : 'array' in shards ? '{index}' : 'a parameter’s name in braces'}`,
+    'jsonl' in shards &&
+      LINE_READER.test(text) &&
+      !text.includes('awk 1') &&
+      'a shard’s JSONL line has no line break, so `while read` and `wc -l` skip it. If they read that line, pass it through `awk 1`',
     unused.length > 0 &&
       `the command does not use ${listed(unused.map((name) => `{${name}}`))}, so shards repeat each other unless the program reads CORPGRID_PARAM_NAME`,
     words.includes(':::') &&

@@ -90,7 +90,15 @@ describe('a job for other systems', () => {
 });
 
 describe('a command', () => {
-  const files = { '.git/': '', '.gitignore': 'data/\nbuild/\n*.log\n', 'data/a.csv': '', 'build/x': '', 'old.log': '', 'in/a': '' };
+  const files = {
+    '.git/': '',
+    '.gitignore': 'data/\nbuild/\n*.log\n',
+    'data/a.csv': '',
+    'build/x': '',
+    'old.log': '',
+    'in/a': '',
+    rows: '1',
+  };
   const each = { each: 'in/*' };
 
   it.each<[object, string]>([
@@ -101,6 +109,8 @@ describe('a command', () => {
     [{ run: 'cat ../data/a.csv', workdir: 'in', inputs: 'data', mounts: ['a'] }, 'the input arrives: data/a.csv'],
     [{ run: ['gzip', '{}'], shards: each }, '{} is not a placeholder here and stays as typed. Write {file}'],
     [{ run: 'echo $(Process)', shards: { array: '1-2' } }, 'Write {index}'],
+    [{ run: 'while IFS= read -r line; do :; done', shards: { jsonl: 'rows' } }, 'has no line break'],
+    [{ run: 'wc -l', shards: { jsonl: 'rows' } }, 'pass it through `awk 1`'],
     [{ run: ['echo', ':::', 'a'] }, '::: is passed to the program'],
     [{ run: ['make', '&&', 'true'] }, '&& is passed to the program'],
     [{ run: 'echo {a}', shards: { grid: { a: [1], b: [1, 2] } } }, 'does not use {b}'],
@@ -108,7 +118,14 @@ describe('a command', () => {
     expect(await warningsOf(job, files)).toEqual([expect.stringContaining(warning)]);
   });
 
+  it('is told where an input with an absolute path arrives', async () => {
+    const file = path.join(await folderWith({ 'o.txt': '' }), 'o.txt');
+    expect(await warningsOf({ run: ['cat', file], inputs: file })).toEqual([expect.stringContaining('the input arrives: o.txt')]);
+  });
+
   it.each<object>([
+    { run: 'awk 1 | while read -r line; do :; done', shards: { jsonl: 'rows' } },
+    { run: 'while read -r line || [ -n "$line" ]; do :; done', shards: { jsonl: 'rows' } },
     { run: 'cat data/a.csv data/', inputs: 'data/a.csv' },
     { run: 'cat ../data/a.csv', workdir: 'in', inputs: 'data' },
     { run: 'make build > old.log' },
