@@ -81,7 +81,7 @@ interface Entry {
  *
  * A name refers to one file: the one that the grid stores, or else the one that a connected device offered first. Another file offered
  * under the same name gets a hash prefix appended, and takes the name once no device has the first file. The name with
- * the hash prefix refers to its file at all times.
+ * the hash prefix never refers to another file.
  */
 export class ModelCatalog {
   readonly #context: Context<typeof ModelsProtocol>;
@@ -117,6 +117,8 @@ export class ModelCatalog {
     const found =
       this.#pools.get(name) ?? [...this.#pools.values()].find(({ model }) => this.#settings.get(model.name)?.aliases.includes(name));
     if (found !== undefined) return this.#foundOf(found);
+    // The limits that an admin has set for that name would not hold for a pool of another name.
+    if (this.#settings.has(name)) return null;
     const hashed = [...this.#pools.values()].find(({ model }) => hashedName(model.name, model.sha256) === name);
     return hashed === undefined ? null : { ...this.#foundOf(hashed), fixedName: undefined };
   }

@@ -335,6 +335,8 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
 export interface ServerVariants {
   readonly contextSizes: readonly number[];
   readonly weights: readonly string[];
+  /** A server's context is not among `contextSizes`. */
+  readonly hasUnknownContext: boolean;
   /** The number of servers that the grid has not started. */
   readonly upstreams: number;
 }

@@ -59,15 +59,15 @@ export const modelsRouterActor = defineActor({
 
     async function poolsOf(name: string, sha256: string): Promise<ModelPoolRef[]> {
       const found = await askAllCoordinators((models) => models.find(name, FORWARDED_ASK));
-      return found.flatMap((one) => (one?.model.sha256 === sha256 ? [one.pool] : []));
+      return found.flatMap((one) => (one?.model.sha256 === sha256 && one.model.name === name ? [one.pool] : []));
     }
 
     /** Merges the lookups that found the same file as the first one; other files under the same name are ignored. */
     function mergeLookups(found: readonly FoundModel[]): FoundModel | null {
       const [first] = found;
       if (first === undefined) return null;
-      const { sha256 } = first.model;
-      const same = found.filter((one) => one.model.sha256 === sha256);
+      // A name with a hash finds a model that the devices of each coordinator may know under another name.
+      const same = found.filter((one) => keyOf(one) === keyOf(first));
       const entry = routers.get(keyOf(first)) ?? open(first);
       // The best image support of any coordinator counts. It is unknown if a coordinator up to data format 2 does not report it.
       const images = same.some((one) => one.images === undefined)

@@ -62,7 +62,14 @@ export const modelsActor = defineActor({
 
     async function record(models: readonly ModelRow[]): Promise<[firstSeen: readonly number[], upstreams: ReadonlyMap<string, string>]> {
       const { store } = services;
-      await store.recordModels(models, context.clock.wall());
+      const at = context.clock.wall();
+      // Of namesakes in one offer, the first has got the name.
+      const later = models.filter((model) => models.find(({ name }) => name === model.name) !== model);
+      await store.recordModels(
+        models.filter((model) => !later.includes(model)),
+        at,
+      );
+      if (later.length > 0) await store.recordModels(later, at + 1);
       const hasUpstreams = models.some(({ size }) => size === UPSTREAM_SIZE);
       return Promise.all([store.modelsFirstSeen(models), hasUpstreams ? store.firstUpstreamModels() : new Map()]);
     }

@@ -7,6 +7,7 @@ export function variantsOf(offered: readonly OfferedModel[]): ServerVariants {
     offered.map(({ contextSize, isContextAssumed, weights, replica }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
       weights: weights === undefined ? [] : [weights],
+      hasUnknownContext: isContextAssumed === true,
       upstreams: Number(replica === undefined),
     })),
   );
@@ -16,6 +17,7 @@ export function joinVariants(all: readonly ServerVariants[]): ServerVariants {
   return {
     contextSizes: [...new Set(all.flatMap(({ contextSizes }) => contextSizes))].sort((a, b) => a - b),
     weights: [...new Set(all.flatMap(({ weights }) => weights))],
+    hasUnknownContext: all.some(({ hasUnknownContext }) => hasUnknownContext),
     upstreams: all.reduce((sum, { upstreams }) => sum + upstreams, 0),
   };
 }
@@ -27,5 +29,5 @@ export function withLargestContext(found: FoundModel): FoundModel {
 }
 
 export function contextsDiffer({ variants }: FoundModel): boolean {
-  return (variants?.contextSizes.length ?? 0) > 1;
+  return variants !== undefined && variants.contextSizes.length + Number(variants.hasUnknownContext) > 1;
 }

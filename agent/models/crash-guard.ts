@@ -35,7 +35,8 @@ interface CrashGuardArgs extends Pick<PingedServer, 'host' | 'ping'> {
  *   suspect ──it succeeds──▶ unknown
  *   suspect ──the server stops again while it runs alone──▶ fatal: it is refused
  *
- * The suspects of a hang include the requests that were cancelled since the last output. Their next try has a short deadline.
+ * The suspects of a hang include the requests that were cancelled since the last output. Their next try lets others pass once the
+ * server has answered a probe.
  */
 export class CrashGuard {
   readonly #args: CrashGuardArgs;
@@ -99,24 +100,31 @@ export class CrashGuard {
       this.#unanswered.clear();
       turn.reduceTo(1);
     };
+    let isAlone = isSuspect;
+    const onCleared = (): void => {
+      isAlone = false;
+      this.#unanswered.clear();
+      turn.reduceTo(1);
+    };
     // The request has not reached this server, so it has lost no engine.
     if (this.#hasFailed) throw new ServedError('NOT_READY', 'its server has stopped');
     const { promise, reject } = Promise.withResolvers<never>();
     this.#running.add(reject);
     try {
-      const result = await Promise.race([send(onOutput, verdict === 'hung' ? () => turn.reduceTo(1) : undefined), promise]);
+      const result = await Promise.race([send(onOutput, verdict === 'hung' ? onCleared : undefined), promise]);
       if (!signal.aborted) this.#unanswered.clear();
       if (known !== undefined && !signal.aborted) records.delete(keyOf());
       return result;
     } catch (error) {
       if (error instanceof ServedError && error.code === 'UPSTREAM' && !signal.aborted)
         await Promise.race([checkServer(), promise.catch(() => {})]);
-      if (!hasOutput && signal.aborted && this.#unanswered.size < MAX_UNANSWERED) this.#unanswered.set(keyOf(), isSuspect);
+      if (!hasOutput && signal.aborted && this.#unanswered.size < MAX_UNANSWERED) this.#unanswered.set(keyOf(), isAlone);
       if (this.#failure === undefined) throw error;
       // Of many replies that were under way, none is likely to be the cause, and their next tries should not have to take turns.
       if (hasOutput && this.#failure.requests > 1) throw new ServedError('HOST_LOST', this.#failure.reason);
-      this.#record(keyOf(), isSuspect ? 'fatal' : this.#failure.verdict);
-      throw isSuspect ? new ServedError('PROMPT', FATAL) : new ServedError('HOST_LOST', this.#failure.reason);
+      const isFatal = isAlone || (isSuspect && this.#failure.requests === 1);
+      this.#record(keyOf(), isFatal ? 'fatal' : this.#failure.verdict);
+      throw isFatal ? new ServedError('PROMPT', FATAL) : new ServedError('HOST_LOST', this.#failure.reason);
     } finally {
       this.#running.delete(reject);
     }

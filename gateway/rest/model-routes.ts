@@ -113,8 +113,13 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
       const { model, stored, settings = DEFAULT_SETTINGS } = report;
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
       const known = relayed.get(model.name);
-      const { kind, isContextAssumed, fixedName } = known ?? {};
-      const traits = known && { kind, contextSize: known.model.contextSize, isContextAssumed, fixedName };
+      const fixedName = known?.model.sha256 === model.sha256 ? known.fixedName : undefined;
+      const traits = known && {
+        kind: known.kind,
+        contextSize: known.model.contextSize,
+        isContextAssumed: known.isContextAssumed,
+        fixedName,
+      };
       const { weights = [], contextSizes = [] } = known?.variants ?? {};
       const mixed = (weights.length > 1 || contextSizes.length > 1) && { differentServers: { weights: weights.length > 1, contextSizes } };
       return { ...modelReport(report), ...traits, ...mixed, ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };

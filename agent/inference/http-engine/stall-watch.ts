@@ -6,14 +6,15 @@ import { ServedError } from './http-client.ts';
 /** After this much silence the server gets a probe. Both times add up to the five minutes that `tolerateSilence` allows. */
 const SILENCE_MS = 180_000;
 const PROBE_MS = 120_000;
-/** The same for a request that an earlier server had when it hung. Other requests wait for it. */
+/** Other requests wait behind one that an earlier server had when it hung, so the probe comes sooner. */
 const SUSPECT_SILENCE_MS = 10_000;
+/** Only for a server that answers a probe, or reports progress, while it reads a long prompt. */
 const SUSPECT_PROBE_MS = 50_000;
 
 /** Sends the smallest request of the sort that the server is working on. */
 type Probe = (signal: AbortSignal) => Promise<unknown>;
 
-/** What the watch needs of a completion or a task. */
+/** What the watch and the crash guard need of a completion or a task. */
 export interface WatchedWork {
   readonly signal: AbortSignal;
   /** A server, perhaps on another machine, has hung with this request. */
@@ -31,6 +32,7 @@ export class StallWatch {
   lastOutputAt = 0;
   readonly #host: Pick<Host, 'clock' | 'scheduler'>;
   readonly #onStall: (reason: string) => void;
+  readonly #suspectProbeMs: number;
   /** The number of requests that wait for the server. */
   #waiting = 0;
   #silentMs = 0;
@@ -38,9 +40,12 @@ export class StallWatch {
   #timer: Cancellable | undefined;
   #probe: Probe | undefined;
   #endProbe: (() => void) | undefined;
+  #hasEnded = false;
   #onCleared: WatchedWork['onCleared'];
 
-  constructor(host: Pick<Host, 'clock' | 'scheduler'>, onStall: (reason: string) => void) {
+  /** @param mayBeSerial the server may work on one request at a time, and in silence */
+  constructor(host: Pick<Host, 'clock' | 'scheduler'>, onStall: (reason: string) => void, mayBeSerial = true) {
+    this.#suspectProbeMs = mayBeSerial ? SILENCE_MS + PROBE_MS - SUSPECT_SILENCE_MS : SUSPECT_PROBE_MS;
     this.#host = host;
     this.#onStall = onStall;
   }
@@ -55,9 +60,12 @@ export class StallWatch {
     try {
       return await request();
     } finally {
-      // A cancelled request may still hold the server.
-      if (!signal.aborted && this.#onCleared === onCleared) this.#onCleared = undefined;
       this.#count(-1);
+      if (onCleared !== undefined && this.#onCleared === onCleared) {
+        // A cancelled request may still hold the server.
+        if (signal.aborted) this.#sendProbe(this.#suspectProbeMs, this.#suspectProbeMs);
+        else this.#onCleared = undefined;
+      }
       if (this.#waiting === 0) this.#stopTimer();
     }
   }
@@ -72,7 +80,7 @@ export class StallWatch {
   readonly onProgress = (): void => {
     this.lastOutputAt = this.#countedAt = this.#host.clock.now();
     this.#silentMs = 0;
-    this.cancelProbe();
+    this.#endProbe?.();
   };
 
   readonly onOutput = (): void => {
@@ -83,6 +91,7 @@ export class StallWatch {
 
   /** Call it when the engine ends, because a probe outlasts the requests. */
   cancelProbe(): void {
+    this.#hasEnded = true;
     this.#endProbe?.();
   }
 
@@ -97,7 +106,7 @@ export class StallWatch {
     this.#countedAt = now;
     this.#waiting += change;
     if (this.#waiting === 0 || this.#timer !== undefined) return;
-    const [silenceMs, probeMs] = this.#onCleared === undefined ? [SILENCE_MS, PROBE_MS] : [SUSPECT_SILENCE_MS, SUSPECT_PROBE_MS];
+    const [silenceMs, probeMs] = this.#onCleared === undefined ? [SILENCE_MS, PROBE_MS] : [SUSPECT_SILENCE_MS, this.#suspectProbeMs];
     if (this.#silentMs >= silenceMs) this.#sendProbe(probeMs, silenceMs + probeMs);
     this.#timer = this.#host.scheduler.after(silenceMs - this.#silentMs, () => {
       this.#timer = undefined;
@@ -107,10 +116,10 @@ export class StallWatch {
 
   #sendProbe(probeMs: number, totalMs: number): void {
     this.#silentMs = 0;
-    if (this.#endProbe !== undefined) return;
+    if (this.#endProbe !== undefined || this.#hasEnded) return;
     const abort = new AbortController();
     const deadline = this.#host.scheduler.after(probeMs, () => {
-      end();
+      this.cancelProbe();
       this.#onStall(`the server has had requests and produced nothing for ${totalMs / 1_000} s`);
     });
     const end = (): void => {
@@ -121,7 +130,10 @@ export class StallWatch {
     this.#endProbe = end;
     this.#probe?.(abort.signal).then(this.onOutput, (error: unknown) => {
       // A server that refuses the probe as invalid has shown nothing.
-      if (error instanceof ServedError && !isRetryable(error.code)) end();
+      if (error instanceof ServedError && !isRetryable(error.code)) {
+        this.#onCleared = undefined;
+        end();
+      }
     });
   }
 }

@@ -41,7 +41,7 @@ export function upstreamRequests(
   server: Server,
   traits: UpstreamTraits,
 ): Omit<ServedBackend, 'open' | 'close'> & Pick<StallWatch, 'cancelProbe'> {
-  const watch = new StallWatch(server.host, server.onStall);
+  const watch = new StallWatch(server.host, server.onStall, !hasTokenizer(traits.kind));
   const templateFor = templateSource(server, traits, server.onTemplate);
   return {
     pid: undefined,

@@ -162,6 +162,7 @@ export async function relayCompletion(
   const reply = new ReplyWriter(completion);
   let finish: string | undefined;
   let usage: Chunk['usage'];
+  let written: number | undefined;
   const enough = new AbortController();
   let timeout: Cancellable | undefined;
   try {
@@ -170,6 +171,7 @@ export async function relayCompletion(
       // The server writes on after the stop string.
       if (reply.isStopped && choice !== undefined && !choice.finish_reason) break;
       usage = chunk.usage ?? usageIn(chunk) ?? usage;
+      written = chunk.timings?.predicted_n ?? written;
       if (chunk.prompt_progress != null) completion.onPromptProgress?.();
       if (choice !== undefined && !reply.isStopped) {
         await reply.add(choice);
@@ -193,13 +195,14 @@ export async function relayCompletion(
   if (reply.isStopped && !usage) {
     const shortest = start({ ...request, sampling: { ...request.sampling, stop: [], maxTokens: 1 } });
     const counted = await promptTokensOf(shortest(signal, onProgress)).catch(() => estimatedPromptTokens(request));
-    usage = { prompt_tokens: counted, completion_tokens: reply.estimatedTokens };
+    usage = { prompt_tokens: counted, completion_tokens: written ?? Math.min(reply.estimatedTokens, request.sampling.maxTokens) };
   }
   return { outcome: reply.isStopped ? 'stop' : outcome, ...countsOf(usage, reply.pieces) };
 }
 
 function usageIn({ timings }: Chunk): Chunk['usage'] {
-  return timings && { prompt_tokens: timings.cache_n + timings.prompt_n, completion_tokens: timings.predicted_n };
+  if (timings?.cache_n === undefined) return undefined;
+  return { prompt_tokens: timings.cache_n + timings.prompt_n, completion_tokens: timings.predicted_n };
 }
 
 /** A server reports the length of the prompt only at the end of a reply. */

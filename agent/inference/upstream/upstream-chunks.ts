@@ -44,8 +44,8 @@ const Chunk = z.object({
       prompt_tokens_details: z.object({ cached_tokens: Count.nullish() }).nullish(),
     })
     .nullish(),
-  /** llama-server's counts so far. */
-  timings: z.object({ cache_n: Count, prompt_n: Count, predicted_n: Count }).optional().catch(undefined),
+  /** llama-server's counts so far. Older versions omit the prompt's cached tokens. */
+  timings: z.object({ cache_n: Count.optional(), prompt_n: Count, predicted_n: Count }).optional().catch(undefined),
   /** llama-server has read another batch of the prompt. */
   prompt_progress: z.unknown().optional(),
   error: z.unknown().optional(),

@@ -10,18 +10,22 @@ const MINUTE = 60_000;
 const DONE: CompletionEnd = { outcome: 'stop', promptTokens: 1, completionTokens: 1 };
 
 /** A replica whose server hangs for good at the prompt `hang`, refuses `invalid`, and never answers `slow`. */
-function replicaOf({ host }: Stage, records: CrashRecords) {
+function replicaOf({ host }: Stage, records: CrashRecords, isSerial = false) {
   const exit = new AbortController();
   const guard = new CrashGuard({ server: 's', host, ping: async () => {}, records, checkServer: async () => {} });
   const state = { isHung: false, isReplaced: false, ends: [] as string[] };
-  const watch = new StallWatch(host, (reason) => {
-    state.isReplaced = true;
-    guard.serverFailed(reason, 'hung');
-    host.scheduler.after(0, () => exit.abort());
-  });
+  const watch = new StallWatch(
+    host,
+    (reason) => {
+      state.isReplaced = true;
+      guard.serverFailed(reason, 'hung');
+      host.scheduler.after(0, () => exit.abort());
+    },
+    isSerial,
+  );
   exit.signal.addEventListener('abort', () => watch.cancelProbe());
   async function send(prompt: unknown, signal: AbortSignal): Promise<void> {
-    state.isHung ||= prompt === 'hang';
+    state.isHung ||= prompt === 'hang' || (isSerial && prompt === 'slow');
     if (state.isHung || prompt === 'slow') await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
     if (prompt === 'invalid') throw new ServedError('CONTEXT_LENGTH', 'too long');
   }
@@ -111,3 +115,27 @@ it('a request that has hung the server of another machine is refused after one m
     await ask('hello', MINUTE);
     expect(state).toMatchObject({ isReplaced: true, ends: ['hang: PROMPT', 'hello: NOT_READY'] });
   }));
+
+it('a suspect has the usual time on a server that may work on one request at a time', () =>
+  withSystem(async (stage) => {
+    const { state, ask } = replicaOf(stage, new Map(), true);
+    await ask('slow', 5 * MINUTE - 1, { followsHang: true });
+    expect(state.isReplaced).toBe(false);
+    await stage.host.advance(2);
+    expect(state.isReplaced).toBe(true);
+  }));
+
+it.each(['is cancelled', 'goes on'])('a harmless suspect that %s is not blamed for what a later request does', (end) =>
+  withSystem(async (stage) => {
+    const records: CrashRecords = new Map();
+    const { state, ask } = replicaOf(stage, records);
+    const client = await ask('slow', 1_000, { followsHang: true });
+    if (end === 'is cancelled') client.abort();
+    await stage.host.advance(20_000);
+    await ask('hang', 4 * MINUTE);
+    expect(state.isReplaced).toBe(false);
+    await stage.host.advance(2 * MINUTE);
+    expect(state.isReplaced).toBe(true);
+    expect([...records.values()].map(({ verdict }) => verdict)).not.toContain('fatal');
+  }),
+);

@@ -86,7 +86,7 @@ describe('a stop string', () => {
     const fields = { messages: [{ role: 'user' as const, content: 'word'.repeat(500) }] };
     const reply = await ask(
       (body) => (body['max_tokens'] === 1 ? failing('busy') : saying('word'.repeat(200), '.', 'x')),
-      { stop: ['.'] },
+      { stop: ['.'], maxTokens: 300 },
       fields,
     );
     expect(reply).toMatchObject({ outcome: 'stop', promptTokens: 500, completionTokens: 200 });
