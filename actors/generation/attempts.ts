@@ -76,7 +76,9 @@ export class Attempts {
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
-    if (lastFailure.code === 'UNSUPPORTED' || lastFailure.code === 'CONTEXT_LENGTH') return this.#end.refuse(lastFailure, 0);
+    if (lastFailure.code === 'CONTEXT_LENGTH') return this.#end.refuse(lastFailure, 0);
+    // It has a prompt's tokens only if a server has answered, in violation of the request.
+    if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0, lastFailure.promptTokens);
     const pause = pauseBefore(lastFailure, history.lost, context.random());
     if (pause > limits.waitMs) return this.#end.fail(lastFailure.reason);
     history.failedOn.clear();
@@ -158,6 +160,9 @@ export class Attempts {
       case 'retry':
         return this.lose(failure, 'stopped');
       case 'refuse':
+        // A server has written a reply that violates the request.
+        if ((failure.code === 'PROMPT' || failure.code === 'GRAMMAR') && failure.promptTokens > 0)
+          return this.#end.refuse(failure, generation.completionTokens, failure.promptTokens);
         return this.#end.refuse(failure, 0);
       case 'refuse and charge':
         return this.#end.refuse(failure, generation.completionTokens);

@@ -60,8 +60,8 @@ export class GenerationEnd {
     this.stop();
   }
 
-  refuse(failure: WorkFailure, chargedTokens: number): void {
-    if (!this.#settle('refused', chargedTokens)) return;
+  refuse(failure: WorkFailure, chargedTokens: number, promptTokens?: number): void {
+    if (!this.#settle('refused', chargedTokens, promptTokens)) return;
     this.#generation.args.sink.refused(failure);
     this.stop();
   }

@@ -13,9 +13,9 @@ const MAX_UNANSWERED = 16;
 const REMEMBERED_MS = 3_600_000;
 /** More requests than a replica ever has. */
 const ALL = 2 ** 20;
-const FATAL = 'it has stopped the model’s server twice, and is not sent again for an hour; change the request';
+const FATAL = 'it has stopped the model’s server more than once, and is not sent again for an hour; change the request';
 
-type Verdict = 'crashed' | 'hung' | 'fatal';
+type Verdict = 'crashed' | 'hung' | 'interrupted' | 'isolated' | 'fatal';
 
 /** What a machine remembers about requests, by a hash of each, from one replica to the next. */
 export type CrashRecords = Map<string, { readonly verdict: Verdict; readonly until: number }>;
@@ -32,6 +32,8 @@ interface CrashGuardArgs extends Pick<PingedServer, 'host' | 'ping'> {
  * Finds the request that stops a server, so that it fails alone.
  *
  *   unknown ──the server stops before its first output──▶ suspect: its next try runs alone until its first output
+ *   unknown ──the server stops during its reply, among other requests──▶ interrupted: its next try is an ordinary one
+ *   interrupted or suspect ──that happens again──▶ isolated: a suspect whose next try runs alone to its end
  *   suspect ──it succeeds──▶ unknown
  *   suspect ──the server stops again while it runs alone──▶ fatal: it is refused
  *
@@ -89,7 +91,7 @@ export class CrashGuard {
     const known = records.size === 0 ? undefined : records.get(keyOf());
     const verdict = known !== undefined && known.until > clock.now() ? known.verdict : work.followsHang && 'hung';
     if (verdict === 'fatal') throw new ServedError('PROMPT', FATAL);
-    const isSuspect = verdict !== undefined;
+    const isSuspect = verdict !== undefined && verdict !== 'interrupted';
     // The requests ahead have their own deadlines, so this wait has none.
     using turn = await tolerateSilence({ host, ping, queueMovedAt: () => clock.now() }, work, () =>
       this.#turns.take(isSuspect ? ALL : 1, signal),
@@ -98,7 +100,7 @@ export class CrashGuard {
     const onOutput = (): void => {
       hasOutput = true;
       this.#unanswered.clear();
-      turn.reduceTo(1);
+      if (verdict !== 'isolated') turn.reduceTo(1);
     };
     let isAlone = isSuspect;
     const onCleared = (): void => {
@@ -120,11 +122,13 @@ export class CrashGuard {
         await Promise.race([checkServer(), promise.catch(() => {})]);
       if (!hasOutput && signal.aborted && this.#unanswered.size < MAX_UNANSWERED) this.#unanswered.set(keyOf(), isAlone);
       if (this.#failure === undefined) throw error;
+      const { reason, requests } = this.#failure;
       // Of many replies that were under way, none is likely to be the cause, and their next tries should not have to take turns.
-      if (hasOutput && this.#failure.requests > 1) throw new ServedError('HOST_LOST', this.#failure.reason);
-      const isFatal = isAlone || (isSuspect && this.#failure.requests === 1);
-      this.#record(keyOf(), isFatal ? 'fatal' : this.#failure.verdict);
-      throw isFatal ? new ServedError('PROMPT', FATAL) : new ServedError('HOST_LOST', this.#failure.reason);
+      const isAmongOthers = hasOutput && requests > 1;
+      const isFatal = !isAmongOthers && (isAlone || (isSuspect && requests === 1));
+      const asSuspect = hasOutput && verdict !== undefined ? 'isolated' : isAmongOthers ? 'interrupted' : this.#failure.verdict;
+      this.#record(keyOf(), isFatal ? 'fatal' : asSuspect);
+      throw isFatal ? new ServedError('PROMPT', FATAL) : new ServedError('HOST_LOST', reason);
     } finally {
       this.#running.delete(reject);
     }

@@ -16,9 +16,9 @@ function writesJsonArguments(template: UpstreamTraits['template']): boolean {
 
 function abilitiesOf({ kind, template, ...traits }: UpstreamTraits): Record<ServerAbility, boolean> {
   return {
-    takesPrefill: kind === 'llama-server' ? traits.continuesMessages === true : kind !== 'other',
-    // Ollama refuses tools that its template would drop.
-    takesTools: template !== undefined || kind === 'ollama',
+    // The template of an Ollama model decides whether it continues a message.
+    takesPrefill: kind === 'llama-server' ? traits.continuesMessages === true : isLikeVllm(kind),
+    takesTools: template !== undefined || traits.listsTools === true,
     keepsArgumentWhitespace: writesJsonArguments(template),
     enforcesContext: kind !== 'other',
     takesSampling: kind !== 'other',

@@ -52,6 +52,11 @@ function hasUnusualEnd({ messages = [] }: Asked): boolean {
   return messages.at(-2)?.role === 'assistant' || last.toolCalls !== undefined || (last.content === '' && Boolean(last.thoughts));
 }
 
+/** A server removes the syntax of calls and the empty line after reasoning, in which the built-in engine finds stop strings. */
+function mayMissStop(request: Asked): boolean {
+  return request.sampling.stop.some((stop) => mayCallTools(request) || (request.thinking !== undefined && /^\s/.test(stop)));
+}
+
 /** A prompt has at most about as many tokens as bytes. */
 function mayExceedContext(request: Asked, found: FoundModel): string | false {
   if (found.enforcesContext === true) return false;
@@ -66,8 +71,11 @@ const SAMPLING: Record<keyof SamplingOptions, Row> = {
   topK: ofDraws('topK', 'top_k'),
   minP: ofDraws('minP', 'min_p'),
   seed: ofDraws('seed', 'seed'),
-  // If the agent ends a reply at a stop string, the server's final counts never arrive.
-  stop: unless('countsEachEvent', 'usage', ({ sampling }) => sampling.stop.length > 0),
+  stop: [
+    // If the agent ends a reply at a stop string, the server's final counts never arrive.
+    unless('countsEachEvent', 'usage', ({ sampling }) => sampling.stop.length > 0),
+    unless(null, 'stop', mayMissStop),
+  ],
   includeStop: 'enforced',
   frequencyPenalty: ofPenalty('frequencyPenalty', 'frequency_penalty'),
   presencePenalty: ofPenalty('presencePenalty', 'presence_penalty'),
@@ -112,7 +120,8 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
     unless('stopsReasoning', 'reasoning_effort', ({ thinking, setsReasoning }) => setsReasoning && thinking === 'none'),
     unless('takesTemplateVariables', 'reasoning_effort', ({ thinking = 'auto' }) => thinking !== 'auto' && thinking !== 'none'),
   ],
-  reasoningBudget: unless('stopsReasoning', 'reasoning_budget', ({ reasoningBudget }) => reasoningBudget !== undefined),
+  // The agent counts the events of reasoning, which a server may join, or leave in the content.
+  reasoningBudget: unless(null, 'reasoning_budget', ({ reasoningBudget }) => reasoningBudget !== undefined),
   templateArguments: unless('takesTemplateVariables', 'chat_template_kwargs', ({ templateArguments }) => templateArguments !== undefined),
   needsDocuments: 'enforced',
   plainResults: 'enforced',
@@ -125,7 +134,7 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   chatRevision: 'internal',
   replyRevision: 'internal',
   givenFields: 'internal',
-  hasServerLimit: 'internal',
+  hasServerLimit: unless(null, 'max_tokens', ({ hasServerLimit }) => hasServerLimit),
   priority: 'internal',
 };
 

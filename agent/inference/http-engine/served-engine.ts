@@ -171,7 +171,7 @@ export function serveEngine(
       batcher.flush();
     } catch (error) {
       batcher.flush();
-      end = { ...endOf(error, signal), completionTokens };
+      end = { ...endOf(error, signal), ...prompt, completionTokens };
     }
     requests.end(id, end);
   }

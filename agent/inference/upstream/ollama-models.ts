@@ -101,6 +101,7 @@ export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string
         contextSize: Math.min(configured, trained),
         takesImages: listsCapabilities ? can('vision') : undefined,
         canReason: can('thinking'),
+        ...(listsCapabilities && can('tools') && { listsTools: true }),
         modelKind: kindOf(can),
       },
     ]),

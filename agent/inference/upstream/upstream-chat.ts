@@ -165,6 +165,11 @@ export async function relayCompletion(
   let written: number | undefined;
   const enough = new AbortController();
   let timeout: Cancellable | undefined;
+  /** The server has read the prompt of a reply that fails its checks, so the prompt is charged. */
+  function rejected(error: unknown): never {
+    completion.onPrompt(usage?.prompt_tokens ?? estimatedPromptTokens(request));
+    throw error;
+  }
   try {
     for await (const chunk of start(request)(AbortSignal.any([signal, enough.signal]), onProgress)) {
       const [choice] = chunk.choices;
@@ -174,7 +179,7 @@ export async function relayCompletion(
       written = chunk.timings?.predicted_n ?? written;
       if (chunk.prompt_progress != null) completion.onPromptProgress?.();
       if (choice !== undefined && !reply.isStopped) {
-        await reply.add(choice);
+        await reply.add(choice).catch(rejected);
         // Some servers send an empty finish reason with each event.
         finish = reply.isStopped ? 'stop' : choice.finish_reason || finish;
         if (signal.aborted) return { outcome: 'cancelled', promptTokens: usage?.prompt_tokens ?? 0, completionTokens: reply.pieces };
@@ -191,7 +196,11 @@ export async function relayCompletion(
     timeout?.cancel();
   }
   const outcome = outcomeOf(finish);
-  reply.end(outcome);
+  try {
+    reply.end(outcome);
+  } catch (error) {
+    rejected(error);
+  }
   if (reply.isStopped && !usage) {
     const shortest = start({ ...request, sampling: { ...request.sampling, stop: [], maxTokens: 1 } });
     const counted = await promptTokensOf(shortest(signal, onProgress)).catch(() => estimatedPromptTokens(request));

@@ -17,6 +17,8 @@ export interface UpstreamTraits {
   readonly takesImages?: boolean | undefined;
   /** True unless the server reports otherwise. */
   readonly canReason: boolean;
+  /** Ollama says that the model's template has tools. Another template drops the calls of a history. */
+  readonly listsTools?: true;
   /** The reasoning efforts of the model's template, if the server reveals them. */
   readonly efforts?: readonly EffortLevel[] | undefined;
   readonly template?: ServerTemplate | undefined;

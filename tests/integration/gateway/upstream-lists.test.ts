@@ -19,8 +19,8 @@ function clientOf({ grid }: Scene) {
   return {
     listed: async (route = `/v1/models/${MODEL}`): Promise<unknown> =>
       (await grid.host.hurry(fetch(grid.url + route, { headers }), 60_000)).json(),
-    ask: async (content: string, model = MODEL): Promise<[status: number, ignored: string | null]> => {
-      const body = JSON.stringify({ model, messages: [{ role: 'user', content }] });
+    ask: async (content: string, model = MODEL, fields = {}): Promise<[status: number, ignored: string | null]> => {
+      const body = JSON.stringify({ model, messages: [{ role: 'user', content }], ...fields });
       const response = await grid.host.hurry(fetch(`${grid.url}/v1/chat/completions`, { method: 'POST', headers, body }), 60_000);
       await response.text();
       return [response.status, response.headers.get('x-corpgrid-ignored')];
@@ -71,4 +71,14 @@ it.each([
   const scene = await startScene([answers]);
   await scene.join('a', { contextSize, features });
   await expect.poll(() => clientOf(scene).listed(), { timeout: 20_000 }).toMatchObject({ context_length: expected });
+});
+
+it('a reply that violates the schema is charged', async () => {
+  const scene = await startScene([answers]);
+  const usage = { prompt_tokens: 215, completion_tokens: 1 };
+  await scene.joinUpstream(events([{ choices: [{ delta: { content: 'no JSON' }, finish_reason: 'stop' }], usage }, '[DONE]']));
+  expect((await clientOf(scene).ask('a', MODEL, { response_format: { type: 'json_object' } }))[0]).toBe(400);
+  await scene.usage();
+  const sums = await scene.grid.store.usageSums({ tenant: null, apiKey: null, from: 0, to: Number.MAX_SAFE_INTEGER });
+  expect(sums).toMatchObject([{ requests: 1, promptTokens: 215 }]);
 });

@@ -254,11 +254,7 @@ class Workflow:
             file.seek(start)
             with tarfile.open(fileobj=file, mode="r:") as archive:
                 for member in archive:
-                    if not member.isfile() and not member.isdir():
-                        raise ValueError(f"{member.name!r} is no file or folder")
-                    # The workflow compares the times of files, so the device's clock must not set them.
-                    member.mtime = time.time()
-                    archive.extract(member, folder, filter="data")
+                    _extract(archive, member, Path(folder).resolve())
             for name in sorted(set(products)):
                 if (made := Path(folder, name)).exists():
                     (target := self.root / name).parent.mkdir(parents=True, exist_ok=True)
@@ -269,6 +265,22 @@ class Workflow:
     def cancel(self) -> None:
         for running in list(self._running.values()):
             running.job.cancel()
+
+
+def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, folder: Path) -> None:
+    """Creates a file or folder below `folder`. Python before 3.10.12 and 3.11.4, as in Debian 12, has no filters for `TarFile.extract`.
+
+    It gets the present time, because the workflow compares the times of files, and the device's clock may differ.
+    """
+    target = (folder / member.name).resolve()
+    if not target.is_relative_to(folder) or not (member.isfile() or member.isdir()):
+        raise ValueError(f"{member.name!r} is no file or folder of the working directory")
+    content = archive.extractfile(member)
+    (target if content is None else target.parent).mkdir(parents=True, exist_ok=True)
+    if content is not None:
+        with content, target.open("wb") as file:
+            shutil.copyfileobj(content, file)
+        target.chmod(member.mode & 0o755 | 0o600)
 
 
 def _absolute(file: str | Path) -> Path:

@@ -74,7 +74,7 @@ it('shortens a chat of Ollama for a server that cannot count tokens', async () =
 
 it('refuses a request that crashes the server, and answers the colleagues', async () => {
   const job = await model.job();
-  const fatal = expect(model.ask('fatal')).rejects.toThrow(/^400 .*stopped the model’s server twice/);
+  const fatal = expect(model.ask('fatal')).rejects.toThrow(/^400 .*stopped the model’s server more than once/);
   await expect.poll(model.job, POLL).not.toBe(job);
   expect(await Promise.all(['a', 'b'].map((prompt) => model.ask(prompt)))).toEqual(['adapter 1', 'adapter 1']);
   await fatal;

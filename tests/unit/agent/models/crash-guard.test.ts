@@ -59,3 +59,23 @@ it('a request that waits behind a suspect keeps the watchdog from ending a healt
     guard.serverFailed('it has crashed');
     expect(await Promise.all(ends)).toEqual(['PROMPT', 'NOT_READY']);
   }));
+
+it('a request that stops the server in the middle of its reply runs alone at its third try, and is then refused', () =>
+  withSystem(async (stage) => {
+    const records: CrashRecords = new Map();
+    const ends: unknown[] = [];
+    for (const other of ['a', 'b', 'c']) {
+      const { guard, received, ask } = replicaOf(stage, records);
+      const asked = [ask('late'), ask(other)];
+      await stage.host.advance(1);
+      await received.get('late')?.take();
+      await stage.host.advance(1);
+      guard.serverFailed('it has crashed');
+      ends.push(await Promise.all(asked));
+    }
+    expect(ends).toEqual([
+      ['HOST_LOST', 'HOST_LOST'],
+      ['HOST_LOST', 'HOST_LOST'],
+      ['PROMPT', 'NOT_READY'],
+    ]);
+  }));

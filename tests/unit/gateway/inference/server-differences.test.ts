@@ -48,7 +48,7 @@ describe.each(['llama-server', 'vllm', 'sglang', 'ollama', 'other'] as const)('a
     const requests = [offering('auto'), { messages: [{ role: 'tool', content: '' }] }, offering('none')];
     const entriesOf = (found: FoundModel): string[][] =>
       requests.map((request) => ignoredOf({ ...found, keepsArgumentWhitespace: true }, request));
-    const expected = kind === 'ollama' ? [] : ['unverified=tools'];
+    const expected = ['unverified=tools'];
     expect(entriesOf(servedBy(kind))).toEqual([expected, expected, []]);
     expect(entriesOf({ ...servedBy(kind), takesTools: true }).flat()).toEqual([]);
   });
@@ -73,15 +73,26 @@ it.each([
   ['repetition_penalty', { sampling: { repetition: WINDOW } }, ['vllm', 'sglang', 'other']],
   ['logit_bias', { sampling: { logitBias: [] } }, ['llama-server', 'ollama', 'other']],
   ['images', { messages: [{ ...USER, images: [{ at: 0 }] }] }, ALL],
-  ['prefill', { messages: [USER, REPLY] }, ['llama-server', 'other']],
+  ['prefill', { messages: [USER, REPLY] }, ['llama-server', 'ollama', 'other']],
   ['prefill', { messages: [USER, REPLY, REPLY] }, ALL],
   ['earlier_reasoning', { messages: [USER, { ...REPLY, thoughts: 'Hm.' }, USER] }, ['other']],
   ['usage', { sampling: { stop: ['.'] } }, ['sglang', 'ollama', 'other']],
+  ['reasoning_budget', { reasoningBudget: 2 }, ALL],
+  ['max_tokens', { prompt: 'a', hasServerLimit: true }, ALL],
   ['empty_prompt', { prompt: '' }, ['ollama', 'other']],
   ['reasoning_effort', { thinking: 'low' }, ['other']],
   ['chat_template_kwargs', { templateArguments: '{"a":1}' }, ['other']],
 ])('%s is unverified on a server of which only the kind is known (%#)', (name, request, kinds) => {
   for (const kind of ALL) expect(ignoredOf(servedBy(kind), request), kind).toEqual(kinds.includes(kind) ? [`unverified=${name}`] : []);
+});
+
+it.each([
+  [{ toolUse: { tools: [], choice: 'auto' } }, '}', true],
+  [{ thinking: 'auto' }, '\n', true],
+  [{ thinking: 'auto' }, 'END', false],
+  [{ prompt: 'a' }, '\n', false],
+])('with %j, the stop string %j is unverified: %s', (request, stop, isUnverified) => {
+  expect(ignoredOf(servedBy('vllm'), { ...request, sampling: { stop: [stop] } }).includes('unverified=stop')).toBe(isUnverified);
 });
 
 it('tools beside a schema are unverified, unless a call is forced', () => {
