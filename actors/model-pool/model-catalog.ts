@@ -117,10 +117,10 @@ export class ModelCatalog {
     const found =
       this.#pools.get(name) ?? [...this.#pools.values()].find(({ model }) => this.#settings.get(model.name)?.aliases.includes(name));
     if (found !== undefined) return this.#foundOf(found);
-    // The limits that an admin has set for that name would not hold for a pool of another name.
-    if (this.#settings.has(name)) return null;
     const hashed = [...this.#pools.values()].find(({ model }) => hashedName(model.name, model.sha256) === name);
-    return hashed === undefined ? null : { ...this.#foundOf(hashed), fixedName: undefined };
+    // A request must get the settings and limits of the name that it has asked for.
+    if (hashed === undefined || this.#settings.has(name) || this.#settings.has(hashed.model.name)) return null;
+    return { ...this.#foundOf(hashed), fixedName: undefined };
   }
 
   all(): FoundModel[] {

@@ -132,6 +132,8 @@ export function printServer({ name, server, differentServers, fixedName }: Model
     print(`warning: the servers of ${name} have ${what}, and any may answer. Give different models their own names, as with --alias`);
   }
   if (fixedName !== undefined)
-    print(`note: ${name} first meant a model with another id, and may do so again. To be sure of this one, ask for ${fixedName}`);
+    print(
+      `note: ${name} first meant a model with another id, and may do so again with the same settings.\n  fix: give the models different names on their servers. A model without settings also answers to ${fixedName}`,
+    );
   if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
 }

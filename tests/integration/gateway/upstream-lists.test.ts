@@ -19,6 +19,10 @@ function clientOf({ grid }: Scene) {
   return {
     listed: async (route = `/v1/models/${MODEL}`): Promise<unknown> =>
       (await grid.host.hurry(fetch(grid.url + route, { headers }), 60_000)).json(),
+    configure: async (change: object): Promise<void> => {
+      const sent = fetch(`${grid.url}/api/models/${MODEL}/settings`, { method: 'PUT', headers, body: JSON.stringify(change) });
+      expect((await grid.host.hurry(sent, 60_000)).status).toBe(200);
+    },
     ask: async (content: string, model = MODEL, fields = {}): Promise<[status: number, ignored: string | null]> => {
       const body = JSON.stringify({ model, messages: [{ role: 'user', content }], ...fields });
       const response = await grid.host.hurry(fetch(`${grid.url}/v1/chat/completions`, { method: 'POST', headers, body }), 60_000);
@@ -50,7 +54,7 @@ it('an unknown server is not listed with images', async () => {
 
 it('a reply says so if its name first meant a model with another id, and the name with a hash always means one model', async () => {
   const scene = await startScene([answers]);
-  const { listed, ask } = clientOf(scene);
+  const { listed, ask, configure } = clientOf(scene);
   const hashOf = (id: string): string => sha256Hex(Buffer.from(`upstream:${id}`));
   await scene.grid.store.recordModels([{ name: MODEL, sha256: hashOf(`acme/${MODEL}`), size: UPSTREAM_SIZE, contextSize: 4_096 }], 1);
   const other = await scene.joinUpstream(OK, { id: `other/${MODEL}` });
@@ -61,6 +65,9 @@ it('a reply says so if its name first meant a model with another id, and the nam
   expect(await ask('a', fixedName)).toEqual([200, null]);
   expect(await ask('a', `${MODEL}@${hashOf(`acme/${MODEL}`).slice(0, 8)}`)).toEqual([200, null]);
   expect([other.calls(), acme.calls()]).toEqual([2, 1]);
+  await configure({ trustedOnly: true });
+  await scene.grid.host.pass(1_000);
+  expect((await ask('a', fixedName))[0]).toBe(404);
 });
 
 it.each([
