@@ -36,6 +36,7 @@ export interface GridInTime {
   readonly url: string;
   /** An API key with the submitter role. */
   readonly key: string;
+  readonly newAdminKey: () => Promise<string>;
   readonly store: Store;
   readonly log: readonly string[];
   /** The log for agents in the same process. */
@@ -101,6 +102,7 @@ export async function startGridInTime(): Promise<GridInTime> {
     host,
     url,
     key,
+    newAdminKey: async () => (await tenants.createKey({ tenant: 't', name: 'an admin', role: 'admin' }, ASK)).key,
     store,
     log: record.lines,
     agentLog: log,

@@ -20,7 +20,8 @@ function clientOf({ grid }: Scene) {
     listed: async (route = `/v1/models/${MODEL}`): Promise<unknown> =>
       (await grid.host.hurry(fetch(grid.url + route, { headers }), 60_000)).json(),
     configure: async (change: object): Promise<void> => {
-      const sent = fetch(`${grid.url}/api/models/${MODEL}/settings`, { method: 'PUT', headers, body: JSON.stringify(change) });
+      const admin = { ...headers, authorization: `Bearer ${await grid.newAdminKey()}` };
+      const sent = fetch(`${grid.url}/api/models/${MODEL}/settings`, { method: 'PUT', headers: admin, body: JSON.stringify(change) });
       expect((await grid.host.hurry(sent, 60_000)).status).toBe(200);
     },
     ask: async (content: string, model = MODEL, fields = {}): Promise<[status: number, ignored: string | null]> => {
