@@ -88,10 +88,13 @@ def test_a_workflow_gives_the_files_of_a_local_run(tmp_path: Path) -> None:
     result = run(tmp_path / "grid", *flags, "--executor", "corpgrid", "--jobs", "4")
     assert (result.returncode, result.stdout) == (0, "the report is written\n"), result.stderr
     assert files_of(tmp_path / "grid") == files_of(tmp_path / "local")
+    # Snakemake's solver is a program in a pure package, which makes it unreadable if it arrives without its permission.
+    assert "could not be watched" not in result.stderr
     assert "Nothing to be done" in run(tmp_path / "grid", *flags).stderr
     with Connection() as connection:
         job = next(each for each in connection.request("GET", "/api/jobs") if each["name"] == "snakemake size")
         spec = connection.request("GET", f"/api/jobs/{job['id']}/spec")
+        assert "not collected" not in str(connection.request("GET", f"/api/jobs/{job['id']}"))
     assert (spec["resources"]["cores"], spec["limits"]["memoryMiB"]) == (2, 573 + 512)
 
 

@@ -84,6 +84,7 @@ def describe(
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
     loaded = loaded_sources()
     stubs = {f"{module}/__init__.py": STUB for module in plan.stubs}
+    # A pure package may have programs, as PuLP has its solver, so the files keep their permission to be executed.
     # Separate sets, so that the machines download the large one once.
     parts: list[Mapping[str, Path | bytes]] = [plan.package_files, plan.added_files, bytecode_of(plan.added_files) | stubs]
     sets: list[Mapping[str, Path | bytes]] = [
@@ -92,7 +93,7 @@ def describe(
     ]
     spec = {
         "environment": {**plan.request, **({"cuda": "12"} if gpu else {})},
-        "bundles": [{"object": upload_file_set(connection, files)} for files in sets if files],
+        "bundles": [{"object": upload_file_set(connection, files, links={})} for files in sets if files],
         "env": {"PYTHONPATH": f"/work:/work/{_PACKAGES}"},
         "run": ["python", "-m", "corpgrid._worker"],
     }
