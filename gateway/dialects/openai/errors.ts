@@ -64,5 +64,5 @@ function refusalOf({ failure: { code, reason, promptTokens }, contextSize, isLis
   if (code === 'UNSUPPORTED')
     // Some engines already use this prefix.
     return reply(400, 'unsupported_parameter', `The model cannot do this: ${reason.replace(/^The model cannot do this: /, '')}`);
-  return reply(400, 'invalid_prompt', `The model cannot take this request: ${reason}.`, param);
+  return reply(400, 'invalid_prompt', `The model cannot take this request: ${reason.replace(/\.$/, '')}.`, param);
 }

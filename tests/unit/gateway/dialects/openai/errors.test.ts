@@ -128,6 +128,11 @@ describe('a failed generation', () => {
     }); // prettier-ignore
   });
 
+  it('ends a reason that is a sentence with one full stop', () => {
+    const { body } = generationRefused({ code: 'PROMPT', promptTokens: 0, reason: 'The prompt is empty.' }, 512);
+    expect(body.error.message).toBe('The model cannot take this request: The prompt is empty.');
+  });
+
   it('names what cannot be enforced, and passes a filter’s reason on', () => {
     const failure = { promptTokens: 0, reason: 'because' };
     const shown = (code: GenerationFailure) => generationRefused({ ...failure, code }, 512);
