@@ -21,8 +21,8 @@ export interface EnvironmentMethods {
   listEnvironments(tenant: string | null): Promise<readonly EnvironmentRow[]>;
   /** Deletes the row if it belongs to this build. */
   deleteEnvironment(id: string, build: string): Promise<void>;
-  /** Deletes the environments that no job has asked for since `before`, and returns their number. A dry run only counts them. */
-  pruneEnvironments(before: number, dryRun: boolean, scope?: TenantScope): Promise<number>;
+  /** Deletes the environments that no job has asked for since `before`, except `kept`, and returns their number. A dry run only counts. */
+  pruneEnvironments(before: number, dryRun: boolean, scope?: TenantScope, kept?: readonly string[]): Promise<number>;
   /** Allows or forbids a device to build environments. */
   setBuilder(device: string, isBuilder: boolean): Promise<void>;
 }

@@ -1,3 +1,4 @@
+import { environmentsInUse } from '#actors/services/environments/environment-users.ts';
 import { type InferenceRecords, JOBS_PER_TRANSACTION, type TenantScope } from '#store/retention.ts';
 import type { Store } from '#store/store.ts';
 
@@ -7,7 +8,14 @@ const SHARDS_PER_TRANSACTION = 1_000;
 export interface DeletionOptions {
   readonly store: Pick<
     Store,
-    'deleteJobs' | 'previewDeletion' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments' | 'tenantPolicies'
+    | 'deleteJobs'
+    | 'previewDeletion'
+    | 'clearDeleted'
+    | 'pruneInferenceRecords'
+    | 'pruneEnvironments'
+    | 'tenantPolicies'
+    | 'listDeployments'
+    | 'listModelServers'
   >;
   /** Wall clock, ms. */
   readonly at: number;
@@ -64,7 +72,7 @@ async function pruneRecords(
   scope: TenantScope,
   dryRun: boolean,
 ): Promise<Omit<DeletedCounts, 'jobs'>> {
-  const environments = await store.pruneEnvironments(at - keepMs, dryRun, scope);
+  const environments = await store.pruneEnvironments(at - keepMs, dryRun, scope, await environmentsInUse(store));
   return { environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), dryRun, scope)) };
 }
 

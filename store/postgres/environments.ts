@@ -35,8 +35,9 @@ export function environmentMethods(db: Database): EnvironmentMethods {
     async deleteEnvironment(id, build) {
       await sql`delete from environments where id = ${id} and build = ${build}`.execute(db);
     },
-    async pruneEnvironments(before, dryRun, { tenant = null, except = [] } = {}) {
-      const unused = sql`from environments where used_at < ${before} and tenant = coalesce(${tenant}::text, tenant) and tenant <> all(${[...except]}::text[])`;
+    async pruneEnvironments(before, dryRun, { tenant = null, except = [] } = {}, kept = []) {
+      const unused = sql`from environments where used_at < ${before} and id <> all(${[...kept]}::text[])
+        and tenant = coalesce(${tenant}::text, tenant) and tenant <> all(${[...except]}::text[])`;
       const { rows } = await (dryRun ? sql`select id ${unused}` : sql`delete ${unused} returning id`).execute(db);
       return rows.length;
     },

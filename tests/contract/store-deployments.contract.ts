@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
+import { deleteOldJobs } from '#actors/retention/delete-old-jobs.ts';
+import { environmentId } from '#actors/services/environments/build-job.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { DEFAULT_LIMITS } from '#contract/deployments/limits.ts';
 import {
   type DeploymentCommit,
@@ -179,6 +182,31 @@ export function storeDeploymentsContract(open: OpenStore): void {
       expect(await timersOf(0)).toEqual([['a', 't', 'u']]);
       await commit({ deleted: [named('a')] });
       expect([await read('queued'), await read('timers'), await read('set-aside')]).toEqual([[6], [], []]);
+    });
+
+    it('keeps the environments of its versions beyond the retention period, as a model server does', async () => {
+      const { store, commit } = await sceneOf(open);
+      const needing = (name: string) =>
+        JobSpec.parse({ version: 1, name, run: ['true'], shards: { count: 1 }, environment: { pip: [name] } });
+      const states = { current: 'loaded', earlier: 'loaded', broken: 'failed' } as const;
+      const made = { id: JOB, kinds: [], createdAt: 1, createdBy: 'ann' };
+      await commit({
+        versions: Object.entries(states).map(([name, state], n) => ({ ...made, version: 3 - n, state, spec: needing(name) })),
+      });
+      const order = { model: 'm', sha256: 'b'.repeat(64), port: 1, startSeconds: 1 };
+      await store.saveModelServer({ order, spec: needing('served'), tenant: 'acme', keyId: 'k', createdAt: 1 });
+      for (const name of [...Object.keys(states), 'served', 'unused']) {
+        const id = environmentId({ tenant: 'acme' }, { request: { pip: [name] }, platform: 'linux-arm64' });
+        await store.claimEnvironment({ id, tenant: 'acme', name, platform: 'linux-arm64', build: JOB }, 1);
+      }
+      async function sweep(): Promise<string[]> {
+        await deleteOldJobs({ store, at: 100, keepMs: 1, shouldContinue: async () => true });
+        return (await store.listEnvironments(null)).map(({ name }) => name).sort();
+      }
+      expect(await sweep()).toEqual(['current', 'earlier', 'served']);
+      await commit({ versions: null });
+      await store.removeModelServer('m');
+      expect(await sweep()).toEqual([]);
     });
 
     it('forgets old calls, hides its jobs, keeps the objects of its versions, and leaves nothing when it is purged', async () => {

@@ -31,6 +31,7 @@ export function storeEnvironmentsContract(open: OpenStore): void {
       await store.claimEnvironment({ ...WANTED, id: 'f', tenant: 'other' }, 5);
       await store.claimEnvironment({ ...WANTED, id: 'f', tenant: 'other' }, 20);
       const listed = async (tenant: string | null): Promise<string[]> => (await store.listEnvironments(tenant)).map(({ id }) => id);
+      expect(await store.pruneEnvironments(20, false, {}, ['e'])).toBe(0);
       expect(await store.pruneEnvironments(20, true)).toBe(1);
       expect([await listed(null), await listed('acme'), await store.findUnwanted(100, 10)]).toEqual([['f', 'e'], ['e'], []]);
       expect(await store.pruneEnvironments(20, false)).toBe(1);

@@ -1,4 +1,3 @@
-import { storedLock } from './check-environment.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
@@ -6,14 +5,13 @@ import type { BuiltEnvironment } from '#contract/environments/built-environment.
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
-import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
-import type { ModelServerRow } from '#store/stored-models.ts';
 
-import { environmentId } from './build-job.ts';
 import { settleBuild } from './build-result.ts';
+import { storedLock } from './check-environment.ts';
+import { environmentIdsOf } from './environment-users.ts';
 
 const MAX_PARALLEL_LOOKUPS = 8;
 
@@ -94,10 +92,8 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
       throw new GridError('CONFLICT', `job ${id} ${problem}`, { fix: 'name another job, or one of `corpgrid environments`' });
     },
     async remove(id, tenant) {
-      const { state, build, platform } = await find(id, tenant);
-      const usesIt = (server: ModelServerRow): boolean =>
-        server.spec.environment !== undefined && environmentId(scopeOfJob(server), { request: server.spec.environment, platform }) === id;
-      if (tenant !== null && (await store.listModelServers()).some(usesIt))
+      const { state, build } = await find(id, tenant);
+      if (tenant !== null && (await store.listModelServers()).flatMap(environmentIdsOf).includes(id))
         throw new GridError('FORBIDDEN', `a model server uses the environment ${id}`, { fix: 'ask an admin to delete it' });
       if (state === 'building') {
         await jobs.control(build, 'cancel', tenant).catch((error: unknown) => {

@@ -40,10 +40,12 @@ export function environmentMethods(connection: Connection, tables: Tables): Envi
       change('deleteEnvironment', id, (tx, row) => {
         if (row?.build === build) tx.remove(environments, id);
       }),
-    pruneEnvironments: (before, dryRun, scope) =>
+    pruneEnvironments: (before, dryRun, scope, kept = []) =>
       connection.transaction('pruneEnvironments', async (tx) => {
         await tx.statement();
-        const unused = [...environments.values()].filter(({ usedAt, tenant }) => usedAt < before && isIn(scope, tenant));
+        const unused = [...environments.values()].filter(
+          ({ id, usedAt, tenant }) => usedAt < before && !kept.includes(id) && isIn(scope, tenant),
+        );
         if (!dryRun) for (const { id } of unused) tx.remove(environments, id);
         return unused.length;
       }),
