@@ -21,7 +21,7 @@ const ENTRY = 'bin/machine.ts';
 const ENGINE_PACKAGES = new Set(['node-llama-cpp']);
 
 /** The commands that need the coordinator's code or a complete installation. Each of these modules is imported on demand. */
-const LEFT_OUT = /^bin\/commands\/(?:coordinator\/)?run-(?:up|doctor|export|import|recover|release)\.[jt]s$/;
+const LEFT_OUT = /^bin\/commands\/(?:coordinator\/run-[\w-]+|run-doctor)\.[jt]s$/;
 const LEFT_OUT_STUB = `import { leftOut } from '#runtime/release/left-out.ts';
 throw leftOut();
 `;

@@ -97,7 +97,7 @@ describe('the login line', () => {
     await expect.poll(() => proxy.output(), { timeout: 30_000 }).toContain('}');
     expect(await (await fetch(`${JSON.parse(proxy.output()).url}/api/tags`)).json()).toEqual({ models: [] });
     expect(await proxy.stop()).toBe(0);
-    for (const command of ['up --port 1', 'db export file', 'release key --key-dir keys', 'keys recover']) {
+    for (const command of ['up --port 1', 'db export file', 'db compact', 'release key --key-dir keys', 'keys recover']) {
       const output = expect.stringMatching(/does not include this command\n  fix: .*a clone .* the npm package/) as unknown;
       expect(await machine.run(`${CORPGRID} ${command}`), command).toMatchObject({ code: 2, output });
     }
