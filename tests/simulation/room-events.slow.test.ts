@@ -2,10 +2,18 @@ import { expect, it } from 'vitest';
 
 import { runSeeds } from './run-seeds.ts';
 
+const BATCH = 50;
+const MAX_SEEDS = 300;
+
+// With partitions, about one seed in twenty has a release, and a change of the source changes which ones do.
 it.each(['grid', 'open', 'bank', 'broken', 'partitions'])('work makes room in the scenario %s', { timeout: 300_000 }, async (world) => {
-  const { told, events } = await runSeeds({ worlds: [world], from: 1, to: 50, threads: 1 });
-  expect(told).toEqual([]);
-  for (const event of ['displacements', 'releases', 'resumptions']) expect(events[event], event).toBeGreaterThan(0);
+  let missing = ['displacements', 'releases', 'resumptions'];
+  for (let from = 1; missing.length > 0 && from <= MAX_SEEDS; from += BATCH) {
+    const { told, events } = await runSeeds({ worlds: [world], from, to: from + BATCH - 1, threads: 1 });
+    expect(told).toEqual([]);
+    missing = missing.filter((event) => (events[event] ?? 0) === 0);
+  }
+  expect(missing).toEqual([]);
 });
 
 it.each([
