@@ -70,6 +70,8 @@ it('prefers a server, outlasts a silence and a restart of the coordinator, and m
   const server = await grid.startAgent('server');
   const session = await run(WAITS);
   await session.says(/on server is at/);
+  // A killed coordinator loses the part of a log that it has not stored yet.
+  await session.says(/^started/m);
   server.freeze();
   await session.says(/waiting to connect/);
   server.thaw();
