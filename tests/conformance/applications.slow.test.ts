@@ -136,7 +136,9 @@ describe('Codex CLI', () => {
     const result = { type: 'custom_tool_call_output', call_id: call.call_id, output: 'Done' } as const;
     const { data, response } = await openai.responses.create({ ...common, input: [...input, call, result] }).withResponse();
     expect(data.output_text).toBe('Got Done');
-    expect(response.headers.get(IGNORED)).toBe('prompt_cache_key, tools[].type=web_search');
+    // The scripted model is an upstream of which the grid has observed nothing.
+    const unverified = 'unverified=tools, unverified=argument_whitespace';
+    expect(response.headers.get(IGNORED)).toBe(`${unverified}, prompt_cache_key, tools[].type=web_search`);
     expect(lastAsked()).toMatchObject({ messages: [{}, {}, { toolCalls: [{ arguments: JSON.stringify({ input: PATCH }) }] }, {}] });
   });
 
