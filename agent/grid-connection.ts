@@ -1,7 +1,7 @@
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { Membership } from '#agent/session/enrol.ts';
-import { localNetworkHint } from '#agent/session/local-network.ts';
-import type { SessionArgs } from '#agent/session/session-args.ts';
+import type { Membership } from '#agent/link/enrol.ts';
+import { localNetworkHint } from '#agent/link/local-network.ts';
+import type { SessionArgs } from '#agent/link/link-args.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';

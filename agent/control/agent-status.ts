@@ -1,6 +1,6 @@
 import type { CacheName } from '#agent/bundle/caches.ts';
 import type { LoadedModel } from '#agent/models/model-usage.ts';
-import type { RunningShard, SessionActivity } from '#agent/session/session.protocol.ts';
+import type { RunningShard, SessionActivity } from '#agent/link/link.protocol.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { cannotWriteText } from '#contract/api/device-status.ts';

@@ -6,7 +6,7 @@ import { CACHE_FOLDERS, Caches } from '#agent/bundle/caches.ts';
 import { reserveOf } from '#agent/bundle/disk-room.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import { ModelUsage } from '#agent/models/model-usage.ts';
-import type { SessionActivity, SessionRef } from '#agent/session/session.protocol.ts';
+import type { SessionActivity, SessionRef } from '#agent/link/link.protocol.ts';
 import { poll } from '#agent/telemetry/watch-vitals.ts';
 import { ceilingsOf, type MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';

@@ -1,6 +1,6 @@
 import type { CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { removeLeftSandboxFolders } from '#agent/sandbox/sandbox-folders.ts';
-import type { Journal } from '#agent/session/journal.ts';
+import type { Journal } from '#agent/link/journal.ts';
 import { type DataScope, distinctScopes, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';

@@ -10,7 +10,7 @@ import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-header.ts';
 import { type CheckedFile, inspectFile, inspectModelFile, isUnchanged, type ModelFile } from '#agent/inference/model-file.ts';
-import { writeDurably } from '#agent/session/durable-file.ts';
+import { writeDurably } from '#agent/link/durable-file.ts';
 import type { AdapterDelivery, FileDelivery, ModelDelivery, ProjectorDelivery } from '#contract/agent/agent-link.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';

@@ -3,7 +3,7 @@ import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
-import { OVER_LIMITS_REASON } from '#agent/session/within-limits.ts';
+import { OVER_LIMITS_REASON } from '#agent/link/within-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { MIB } from '#contract/primitives.ts';

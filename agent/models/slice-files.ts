@@ -8,7 +8,7 @@ import { z } from 'zod';
 import { objectBytes } from '#agent/bundle/fetch-object.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { fileIdentity } from '#agent/inference/model-file.ts';
-import { writeDurably } from '#agent/session/durable-file.ts';
+import { writeDurably } from '#agent/link/durable-file.ts';
 import { CachedSlice } from '#contract/agent/stage-link.ts';
 import { BadGguf } from '#contract/gguf/gguf-bytes.ts';
 import { RangeTable, type SliceDelivery } from '#contract/gguf/range-table.ts';

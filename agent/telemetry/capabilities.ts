@@ -36,7 +36,7 @@ import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { WORKERS } from '#contract/jobs/worker.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
-import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
+import { LEVEL } from '#contract/level.ts';
 
 import { readCpuFamily } from './cpu-family.ts';
 import { usableMemoryBytes } from './group-kill.ts';
@@ -153,7 +153,7 @@ export function readCapabilities(options: Options): Capabilities {
       keepsSpaces: model.file.header.keepsSpaces,
     })),
     sequences: options.sequences,
-    level: PROTOCOL_LEVEL,
+    level: LEVEL,
     features: [
       ...FROZEN_FEATURES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),

@@ -1,7 +1,7 @@
 import { WebSocket } from 'ws';
 
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
-import { inBatches } from '#agent/session/vote-batches.ts';
+import { inBatches } from '#agent/link/vote-batches.ts';
 import {
   ToAgent,
   commandsOf,

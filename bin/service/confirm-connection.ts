@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { AgentStatus } from '#agent/control/agent-status.ts';
 import { askAgent } from '#agent/control/requests.ts';
-import { ALLOW_LOCAL_NETWORK } from '#agent/session/local-network.ts';
+import { ALLOW_LOCAL_NETWORK } from '#agent/link/local-network.ts';
 
 const WAIT_MS = 20_000;
 const POLL_MS = 500;

@@ -138,8 +138,6 @@ const LEVELS: readonly (readonly string[])[] = [
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */
 export const FILE_CHECKS_LEVEL = 2;
 
-export const PROTOCOL_LEVEL = LEVELS.length;
-
 /** The features that an agent of this level has besides those that it lists. An agent that states no level has level 0. */
 export function featuresOfLevel(level = 0): string[] {
   return LEVELS.slice(0, level).flat();

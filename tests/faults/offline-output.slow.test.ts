@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
-import { VoteLog } from '#agent/session/vote-log.ts';
+import { VoteLog } from '#agent/link/vote-log.ts';
 import { INLINE_LIMIT } from '#contract/primitives.ts';
 import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { VoteLog } from '#agent/session/vote-log.ts';
+import { VoteLog } from '#agent/link/vote-log.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { createCodec } from '#runtime/link/codec.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -78,7 +78,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
   /** The fences of the votes that the released agent keeps: in files, and from format 3 in a journal, which the release's own code reads. */
   async function keptFences(): Promise<string[]> {
     if (format < 3) return (await readdir(file('old/acknowledged'))).map((name) => name.replace(/^\d+-/, ''));
-    const release = (await import(path.resolve(released, '../../agent/session/vote-log.ts'))) as { VoteLog: typeof VoteLog };
+    const release = (await import(path.resolve(released, '../../agent/link/vote-log.ts'))) as { VoteLog: typeof VoteLog };
     await copyFile(file('old/votes.journal'), file('released.journal'));
     return (await release.VoteLog.open(file('released.journal'), logRecord())).found.map(({ vote }) => fenceText(vote.fence));
   }

@@ -4,11 +4,11 @@ import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
-import type { Epochs } from '#agent/session/epochs.ts';
-import type { Journal } from '#agent/session/journal.ts';
-import type { SessionArgs } from '#agent/session/session-args.ts';
-import { sessionActor } from '#agent/session/session.actor.ts';
-import type { SessionRef } from '#agent/session/session.protocol.ts';
+import type { Epochs } from '#agent/link/epochs.ts';
+import type { Journal } from '#agent/link/journal.ts';
+import type { SessionArgs } from '#agent/link/link-args.ts';
+import { sessionActor } from '#agent/link/link.actor.ts';
+import type { SessionRef } from '#agent/link/link.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
@@ -23,7 +23,7 @@ import { createLinkClient, type LinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import type { LinkLimits } from '#runtime/link/limits.ts';
-import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
+import { LEVEL } from '#contract/level.ts';
 
 import { type SimulatedProgram, simulatedAttempt, type AttemptWorld } from './simulated-attempt.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -45,7 +45,7 @@ const CAPABILITIES: Capabilities = {
   gpus: [],
   models: [],
   features: ['checkpoints', 'stop-epochs', 'recall', 'batches', 'queues', 'gives-way'],
-  level: PROTOCOL_LEVEL,
+  level: LEVEL,
 };
 
 function noFiles(): never {

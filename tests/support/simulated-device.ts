@@ -1,6 +1,6 @@
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import { bufferSession } from '#actors/device/buffered-session.ts';
-import { inBatches } from '#agent/session/vote-batches.ts';
+import { inBatches } from '#agent/link/vote-batches.ts';
 import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import type { PeerCommand } from '#contract/agent/peer-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';

@@ -16,15 +16,15 @@ import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import { StageStore } from '#agent/models/stage-store.ts';
-import type { SessionArgs } from '#agent/session/session-args.ts';
-import { sessionActor } from '#agent/session/session.actor.ts';
-import type { SessionRef } from '#agent/session/session.protocol.ts';
+import type { SessionArgs } from '#agent/link/link-args.ts';
+import { sessionActor } from '#agent/link/link.actor.ts';
+import type { SessionRef } from '#agent/link/link.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { RESOURCE_SAMPLES } from '#contract/agent/attempt-report.ts';
-import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
+import { LEVEL } from '#contract/level.ts';
 import { type CachedSlice, STAGES } from '#contract/agent/stage-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -150,7 +150,7 @@ export class Machine {
     }; // prettier-ignore
     if (slots > 0) {
       const features = [...(capabilities.features ?? []), PROCESS_TREE, RESOURCE_SAMPLES, 'gives-way'];
-      Object.assign(capabilities, { slots, features, kinds: ['inference', 'process'], sandbox: 'strong', level: PROTOCOL_LEVEL });
+      Object.assign(capabilities, { slots, features, kinds: ['inference', 'process'], sandbox: 'strong', level: LEVEL });
     }
     const slices = (): CachedSlice[] => this.downloads.filter((one) => one !== 'whole');
     const files: Partial<ModelFiles> = {

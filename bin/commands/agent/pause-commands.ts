@@ -1,4 +1,4 @@
-import { endPause, writePause } from '#agent/session/pause.ts';
+import { endPause, writePause } from '#agent/link/pause.ts';
 import { pauseWords } from '#bin/terminal/pause-words.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import type { Pause } from '#contract/agent/vitals.ts';

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 
 import { reserveOf } from '#agent/bundle/disk-room.ts';
 import { runInJob } from '#agent/sandbox/appcontainer/job-process.ts';
-import { Preemption } from '#agent/session/preemption.ts';
+import { Preemption } from '#agent/link/preemption.ts';
 import { heatJudge } from '#agent/telemetry/heat.ts';
 import { readVitals } from '#agent/telemetry/vitals.ts';
 import { AgentHello, Capabilities, FromAgent } from '#contract/agent/agent-link.ts';

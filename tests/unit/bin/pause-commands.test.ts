@@ -4,9 +4,9 @@ import path from 'node:path';
 import { Command } from 'commander';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { readPause, writePause } from '#agent/session/pause.ts';
-import { openStateFolder } from '#agent/session/state-folder.ts';
-import { writeMembership } from '#agent/session/enrol.ts';
+import { readPause, writePause } from '#agent/link/pause.ts';
+import { openStateFolder } from '#agent/link/state-folder.ts';
+import { writeMembership } from '#agent/link/enrol.ts';
 import { agentCommand } from '#bin/commands/agent/agent-command.ts';
 import { pauseAgent, parseDuration, resumeAgent } from '#bin/commands/agent/pause-commands.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

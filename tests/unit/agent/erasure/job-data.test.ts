@@ -5,7 +5,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { JobData } from '#agent/erasure/job-data.ts';
-import { openJournal } from '#agent/session/journal.ts';
+import { openJournal } from '#agent/link/journal.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import { reasonWords } from '#contract/api/erasures.ts';
@@ -13,7 +13,7 @@ import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-import { fence, run, vote } from '../session/scene.ts';
+import { fence, run, vote } from '../link/scene.ts';
 
 const [A, B] = ['6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90', '7b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90'];
 const C = '8b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90';

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 
 import { takeRequests } from '#agent/control/requests.ts';
-import { localNetworkHint } from '#agent/session/local-network.ts';
+import { localNetworkHint } from '#agent/link/local-network.ts';
 import { confirmConnection } from '#bin/service/confirm-connection.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

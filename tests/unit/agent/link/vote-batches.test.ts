@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { inBatches } from '#agent/session/vote-batches.ts';
+import { inBatches } from '#agent/link/vote-batches.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 
 const JOB = '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createDrain } from '#agent/session/drain.ts';
+import { createDrain } from '#agent/link/drain.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 it.each([

@@ -14,10 +14,10 @@ import {
 import type { PromptScope } from '#contract/inference/generation.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 
-import type { SessionArgs } from './session-args.ts';
-import type { SessionAttempts } from './session-attempts.ts';
-import type { SessionResults } from './session-results.ts';
-import type { SessionContext } from './session.protocol.ts';
+import type { SessionArgs } from './link-args.ts';
+import type { SessionAttempts } from './link-attempts.ts';
+import type { SessionResults } from './link-results.ts';
+import type { SessionContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
 import { workerOwnerOf } from './worker-seats.ts';
 

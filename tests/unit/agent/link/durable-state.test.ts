@@ -7,11 +7,11 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { MIN_PART_BYTES, openOutput, partPath } from '#agent/bundle/output-parts.ts';
 import { AddressError } from '#agent/bundle/transfer.ts';
-import { openEpochs } from '#agent/session/epochs.ts';
-import { KEEP_MS, openJournal } from '#agent/session/journal.ts';
-import { createOutbox } from '#agent/session/outbox.ts';
-import { openStateFolder } from '#agent/session/state-folder.ts';
-import { VoteLog } from '#agent/session/vote-log.ts';
+import { openEpochs } from '#agent/link/epochs.ts';
+import { KEEP_MS, openJournal } from '#agent/link/journal.ts';
+import { createOutbox } from '#agent/link/outbox.ts';
+import { openStateFolder } from '#agent/link/state-folder.ts';
+import { VoteLog } from '#agent/link/vote-log.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -9,11 +9,11 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
 import { tellModels } from './model-commands.ts';
-import type { SessionArgs } from './session-args.ts';
-import { pauseReason, type SessionAttempts } from './session-attempts.ts';
-import type { SessionErasures } from './session-erasures.ts';
-import type { Execs } from './session-execs.ts';
-import { CANNOT_WRITE, type SessionResults } from './session-results.ts';
+import type { SessionArgs } from './link-args.ts';
+import { pauseReason, type SessionAttempts } from './link-attempts.ts';
+import type { SessionErasures } from './link-erasures.ts';
+import type { Execs } from './link-execs.ts';
+import { CANNOT_WRITE, type SessionResults } from './link-results.ts';
 import type { Uplink } from './uplink.ts';
 import { workerOwnerOf } from './worker-seats.ts';
 

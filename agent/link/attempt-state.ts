@@ -6,7 +6,7 @@ import type { SandboxServer } from '#agent/models/sandbox-server.ts';
 import type { DisplaceOrder } from '#contract/agent/agent-link.ts';
 
 import type { MeasuredAttempt } from './memory-review.ts';
-import type { RunningShard } from './session.protocol.ts';
+import type { RunningShard } from './link.protocol.ts';
 import { reservedBy } from './within-limits.ts';
 
 /** What the agent's session knows about one of its attempts. */

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 
-import { toRelease } from '#agent/session/kept-memory.ts';
-import { mayPageOut, Paging } from '#agent/session/paging.ts';
+import { toRelease } from '#agent/link/kept-memory.ts';
+import { mayPageOut, Paging } from '#agent/link/paging.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 
 it('pages out no work with secrets, and none where a pool forbids it', () => {

@@ -2,8 +2,8 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { KEEP_MS, openJournal, type Journal } from '#agent/session/journal.ts';
-import { VoteLog } from '#agent/session/vote-log.ts';
+import { KEEP_MS, openJournal, type Journal } from '#agent/link/journal.ts';
+import { VoteLog } from '#agent/link/vote-log.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

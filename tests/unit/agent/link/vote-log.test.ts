@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { VoteLog } from '#agent/session/vote-log.ts';
+import { VoteLog } from '#agent/link/vote-log.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

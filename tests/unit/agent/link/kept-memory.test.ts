@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { type SuspendedAttempt, toRelease } from '#agent/session/kept-memory.ts';
+import { type SuspendedAttempt, toRelease } from '#agent/link/kept-memory.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';

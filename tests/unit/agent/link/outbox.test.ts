@@ -4,8 +4,8 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { AddressError, ExpiredCredentialsError, TransferError } from '#agent/bundle/transfer.ts';
-import { openJournal } from '#agent/session/journal.ts';
-import { createOutbox } from '#agent/session/outbox.ts';
+import { openJournal } from '#agent/link/journal.ts';
+import { createOutbox } from '#agent/link/outbox.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -9,7 +9,7 @@ import type { Heartbeat } from './heartbeat.ts';
 import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
 import { mayPageOut, type Paging } from './paging.ts';
 import type { Preemption } from './preemption.ts';
-import type { SessionArgs } from './session-args.ts';
+import type { SessionArgs } from './link-args.ts';
 import { crowdedOut, isOverReservation, MIN_FREE_BYTES, reservedBy } from './within-limits.ts';
 
 export interface MeasuredAttempt {

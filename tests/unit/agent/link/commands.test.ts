@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { LAST_CHECKPOINT_MS, SHORT_SUSPENSION_MS } from '#agent/session/preemption.ts';
-import type { SessionRef } from '#agent/session/session.protocol.ts';
+import { LAST_CHECKPOINT_MS, SHORT_SUSPENSION_MS } from '#agent/link/preemption.ts';
+import type { SessionRef } from '#agent/link/link.protocol.ts';
 import { type FromAgent, resultTimeoutMs, type ToAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 

@@ -6,7 +6,7 @@ import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
 
 import type { Heartbeat } from './heartbeat.ts';
 import { type PublishedPorts, publishPorts } from './published-ports.ts';
-import type { SessionAttempts } from './session-attempts.ts';
+import type { SessionAttempts } from './link-attempts.ts';
 import type { Uplink } from './uplink.ts';
 
 const MAX_SESSIONS = 64;

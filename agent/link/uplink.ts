@@ -7,8 +7,8 @@ import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient } from '#runtime/link/client.ts';
 
 import { withBasicUsage } from './legacy/basic-usage.ts';
-import type { SessionArgs } from './session-args.ts';
-import type { SessionContext } from './session.protocol.ts';
+import type { SessionArgs } from './link-args.ts';
+import type { SessionContext } from './link.protocol.ts';
 
 /** Messages that may wait for room in the link's window. Reports are exempt. */
 const MAX_WAITING = 65_536;

@@ -3,9 +3,9 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 
-import type { SessionParts } from './session-commands.ts';
-import type { HandBackStep, SessionRef } from './session.protocol.ts';
-import type { SessionArgs } from './session-args.ts';
+import type { SessionParts } from './link-commands.ts';
+import type { HandBackStep, SessionRef } from './link.protocol.ts';
+import type { SessionArgs } from './link-args.ts';
 
 const POLL_MS = 25;
 /** The wait for the grid's acknowledgement. The time for saving is bounded by each attempt. */

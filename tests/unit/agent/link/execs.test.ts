@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createExecs } from '#agent/session/session-execs.ts';
+import { createExecs } from '#agent/link/link-execs.ts';
 import { EXEC_IDLE_MS, EXEC_WAIT_MS, type ExecStep } from '#contract/exec/exec.ts';
 
 const fence = { epoch: 1, seq: 1 };

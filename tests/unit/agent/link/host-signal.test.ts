@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
-import { hostSignalWait } from '#agent/session/host-signal.ts';
+import { hostSignalWait } from '#agent/link/host-signal.ts';
 import { realHost } from '#runtime/host.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -5,8 +5,8 @@ import type { Timer } from '#runtime/actor/actor.ts';
 import { UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { validBytes, validVitals } from '#agent/telemetry/valid-readings.ts';
 
-import type { SessionArgs } from './session-args.ts';
-import type { SessionContext } from './session.protocol.ts';
+import type { SessionArgs } from './link-args.ts';
+import type { SessionContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
 import type { Readings } from './worker-seats.ts';
 

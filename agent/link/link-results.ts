@@ -9,8 +9,8 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { withBasicUsage } from './legacy/basic-usage.ts';
 import { createOutbox, type ResultOutbox } from './outbox.ts';
-import type { SessionArgs, UploadTerms } from './session-args.ts';
-import type { SessionContext } from './session.protocol.ts';
+import type { SessionArgs, UploadTerms } from './link-args.ts';
+import type { SessionContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
 
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { rotateKey } from '#agent/session/rotate-key.ts';
+import { rotateKey } from '#agent/link/rotate-key.ts';
 import { RotateRequest, rotateBytes } from '#contract/receipts/former-keys.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { handBack } from '#agent/session/hand-back.ts';
+import { handBack } from '#agent/link/hand-back.ts';
 import { realHost } from '#runtime/host.ts';
 
 it.each([
