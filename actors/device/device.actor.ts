@@ -7,7 +7,7 @@ import { LONG_SUSPENSIONS, SESSION_POLICY } from '#contract/agent/protocol-level
 import { CLOSED_BY_PEER } from '#runtime/link/session.ts';
 import { isTemporary } from '#store/principal.ts';
 
-import { endForTenant } from './agent-features.ts';
+import { endForTenant } from './models/inference-features.ts';
 import { takeBack } from './attempts/stray-leases.ts';
 import { Availability } from './availability.ts';
 import type { DeviceArgs } from './device-args.ts';

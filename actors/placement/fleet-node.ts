@@ -42,8 +42,8 @@ import {
   SHARED_MEMORY_LIMIT,
   WORKSPACES,
   MODEL_SERVERS,
-  SERVER_MODELS,
 } from '#contract/agent/protocol-level.ts';
+import { SERVER_MODELS } from '#contract/inference/inference-features.ts';
 
 import { rankOf, type Demand, claimantOf } from './demand.ts';
 

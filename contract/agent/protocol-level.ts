@@ -1,3 +1,18 @@
+import {
+  CHAT_REVISION_2,
+  CONVERTED_IMAGES,
+  GIVEN_FIELDS,
+  HANG_SUSPECTS,
+  LARGE_BATCHES,
+  MODEL_TRIALS,
+  ONNX_MODELS,
+  PLACEMENT_REPORTS,
+  PLAIN_RESULTS,
+  PROMPT_POOLS,
+  REPLY_REVISION_2,
+  SERVER_MODELS,
+} from '../inference/inference-features.ts';
+
 /**
  * An agent states what its version supports as one number, the protocol level. Coordinators of version 0.1.0 refuse a hello with more than
  * 64 features, so that list must not grow. What every agent of a version supports goes into a level. What depends on the machine gets a
@@ -13,12 +28,6 @@ export const LONG_SUSPENSIONS = 'long-suspensions';
 /** The agent takes a reservation below an attempt's memory limit, and releases attempts that together use too much. */
 export const SHARED_MEMORY_LIMIT = 'shared-memory-limit';
 
-/** The agent understands `ChatImage.original`. */
-export const CONVERTED_IMAGES = 'converted-images';
-
-/** The agent understands `GenerationRequest.plainResults`. */
-export const PLAIN_RESULTS = 'plain-results';
-
 /** The agent knows the limit `stayAwake`. */
 export const STAY_AWAKE = 'stay-awake';
 
@@ -28,29 +37,17 @@ export const WAKE = 'wake';
 /** The agent knows the limits `bandwidthMbit`, `metered` and `modelsInUse`. */
 export const BULK_LIMITS = 'bulk-limits';
 
-/** The agent reports where a model's layers are, if the plan asks for that. */
-export const PLACEMENT_REPORTS = 'placement-reports';
-
 /** The agent understands `watch` and `exactCores` in a command. */
 export const WATCH_RECORDS = 'watch-records';
 
 /** The agent suspends and releases attempts to make room for other work, on the order `displace`. */
 export const DISPLACEMENTS = 'displacements';
 
-/** The agent understands `GenerationRequest.chatRevision`, and the `instruction` of a rerank task. */
-export const CHAT_REVISION_2 = 'chat-revision-2';
-
 /** The agent understands `ports` in an order of exec, and the message `tunnel`. */
 export const TUNNELS = 'tunnels';
 
 /** The agent understands `session` in a command, and the message `endSession`. */
 export const SESSIONS = 'sessions';
-
-/** The agent checks a loaded model on the order `tryModel`. */
-export const MODEL_TRIALS = 'model-trials';
-
-/** The agent runs models of the architecture `onnx`, if ONNX Runtime exists for its platform. */
-export const ONNX_MODELS = 'onnx-models';
 
 /** The agent understands `anyUsage` in a command. */
 export const ANY_USAGE = 'any-usage';
@@ -67,12 +64,6 @@ export const REUSED_PACKS = 'reused-packs';
 /** The agent understands `randomIds` in a command. */
 export const RANDOM_IDS = 'random-ids';
 
-/** The agent understands `LoadPlan.batchSize`. */
-export const LARGE_BATCHES = 'large-batches';
-
-/** The agent understands `GenerationRequest.replyRevision` and `GenerateMessage.mayLoseSpaces`, and detokenizes exactly. */
-export const REPLY_REVISION_2 = 'reply-revision-2';
-
 /** The agent runs captured jobs, if it can mount the layout `root`. */
 export const CAPTURES = 'captures';
 
@@ -85,23 +76,11 @@ export const CONFIRMED_STOPS = 'confirmed-stops';
 /** The agent understands `session.workspace` in a command, `missing` in `uploadCheckpoint`, and `restarts` in `endSession`. */
 export const WORKSPACES = 'workspaces';
 
-/** The agent understands `GenerationRequest.givenFields`. */
-export const GIVEN_FIELDS = 'given-fields';
-
 /** The agent understands `server` in a command. */
 export const MODEL_SERVERS = 'model-servers';
 
-/** The agent understands `pools` in `generate` and `compute`, and has them in the scopes of its hello. */
-export const PROMPT_POOLS = 'prompt-pools';
-
 /** The agent understands a `CaptureIndex`, and `hasOuterOutputs` and `variables` of a `Capture`. */
 export const CHECKED_CAPTURES = 'checked-captures';
-
-/** The agent understands `serverModel` of a model server, and reports `isContextAssumed`. */
-export const SERVER_MODELS = 'server-models';
-
-/** The agent understands `followsHang` in `generate` and `compute`. */
-export const HANG_SUSPECTS = 'hang-suspects';
 
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and each later one the next. */
 const LEVELS: readonly (readonly string[])[] = [

@@ -4,7 +4,7 @@ import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { ToAgent, AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
 import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
-import { CHAT_REVISION_2, GIVEN_FIELDS, REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
+import { CHAT_REVISION_2, GIVEN_FIELDS, REPLY_REVISION_2 } from '#contract/inference/inference-features.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

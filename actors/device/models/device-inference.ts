@@ -4,7 +4,7 @@ import type { OfferedModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { engineSupportOf } from '#actors/services/models/engine-support.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { CHAT_REVISION_2, MODEL_TRIALS, REPLY_REVISION_2, SERVER_MODELS } from '#contract/agent/protocol-level.ts';
+import { CHAT_REVISION_2, MODEL_TRIALS, REPLY_REVISION_2, SERVER_MODELS } from '#contract/inference/inference-features.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import { UPSTREAM_CONTEXT, UPSTREAM_SIZE } from '#contract/inference/models.ts';

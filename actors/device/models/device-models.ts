@@ -14,7 +14,7 @@ import { type MemoryGrant, MIN_GPU_SHARE } from './load-choices.ts';
 import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
-import { ADAPTERS } from '../agent-features.ts';
+import { ADAPTERS } from './inference-features.ts';
 import { modelOfStageKey, stageKeyOf } from './stage-claim.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;

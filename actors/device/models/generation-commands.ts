@@ -1,4 +1,4 @@
-import { HANG_SUSPECTS, REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
+import { HANG_SUSPECTS, REPLY_REVISION_2 } from '#contract/inference/inference-features.ts';
 import { DRAFTS } from '#contract/inference/drafts.ts';
 import { EARLY_ENDS, PROMPT_REPORTS } from '#contract/inference/generation.ts';
 import type { StateHandlers } from '#runtime/actor/shared-handlers.ts';
@@ -12,7 +12,7 @@ import {
   receiptOrderFor,
   requestFor,
   taskFor,
-} from '../agent-features.ts';
+} from './inference-features.ts';
 import type { DeviceProtocol } from '../device.protocol.ts';
 import type { DeviceParts } from '../device-parts.ts';
 import { refuse, refuseAsTooOld } from './open-generations.ts';

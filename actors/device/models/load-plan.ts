@@ -1,5 +1,6 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
-import { featuresOfLevel, LARGE_BATCHES, PLACEMENT_REPORTS } from '#contract/agent/protocol-level.ts';
+import { featuresOfLevel } from '#contract/agent/protocol-level.ts';
+import { LARGE_BATCHES, PLACEMENT_REPORTS } from '#contract/inference/inference-features.ts';
 import { DEFAULT_SEQUENCES, sequenceCounts } from '#contract/gguf/default-context.ts';
 import { LOAD_PLANS, type LoadPlan } from '#contract/inference/model-settings.ts';
 

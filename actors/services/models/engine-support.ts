@@ -1,5 +1,6 @@
 import type { Capabilities } from '#contract/agent/link/hello.ts';
-import { featuresOfLevel, ONNX_MODELS } from '#contract/agent/protocol-level.ts';
+import { featuresOfLevel } from '#contract/agent/protocol-level.ts';
+import { ONNX_MODELS } from '#contract/inference/inference-features.ts';
 import { ONNX_PLATFORMS } from '#contract/gguf/gguf-onnx.ts';
 import type { DeviceRow } from '#store/rows.ts';
 

@@ -1,7 +1,7 @@
 import { BadRequestError, InternalServerError, RateLimitError } from 'openai';
 import { describe, expect, it } from 'vitest';
 
-import { HANG_SUSPECTS } from '#contract/agent/protocol-level.ts';
+import { HANG_SUSPECTS } from '#contract/inference/inference-features.ts';
 import { asEvents, events, json, type Reply } from '#tests/support/scripted-http.ts';
 
 import { ANSWER, answers, fails, type Scene, startScene, WHOLE } from './failover-scene.ts';

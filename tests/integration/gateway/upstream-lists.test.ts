@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { SERVER_MODELS } from '#contract/agent/protocol-level.ts';
+import { SERVER_MODELS } from '#contract/inference/inference-features.ts';
 import { UPSTREAM_CONTEXT, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { events, json, type Reply } from '#tests/support/scripted-http.ts';

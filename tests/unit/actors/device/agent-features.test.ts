@@ -1,7 +1,14 @@
 import { describe, expect, it } from 'vitest';
 
 import { asOlderAgentsDo } from '#actors/generation/legacy/older-work.ts';
-import { canAudit, requestFor, lacksSearchTasks, lacksTokenizer, receiptOrderFor, taskFor } from '#actors/device/agent-features.ts';
+import {
+  canAudit,
+  requestFor,
+  lacksSearchTasks,
+  lacksTokenizer,
+  receiptOrderFor,
+  taskFor,
+} from '#actors/device/models/inference-features.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { canAudit } from '#actors/device/agent-features.ts';
+import { canAudit } from '#actors/device/models/inference-features.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { session } from '../device/scene.ts';

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import sharp, { type Sharp } from 'sharp';
 import { describe, expect, it } from 'vitest';
 
-import { requestFor } from '#actors/device/agent-features.ts';
+import { requestFor } from '#actors/device/models/inference-features.ts';
 import { asOlderAgentsDo } from '#actors/generation/legacy/older-work.ts';
 import { imagesOf, MAX_IMAGE_BYTES } from '#contract/inference/chat-image.ts';
 import { imageDigestsOf } from '#contract/receipts/request-digest.ts';

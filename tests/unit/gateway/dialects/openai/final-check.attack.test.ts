@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { requestFor } from '#actors/device/agent-features.ts';
+import { requestFor } from '#actors/device/models/inference-features.ts';
 import { GenerationRequest } from '#contract/inference/generation.ts';
 import { ModelTask } from '#contract/inference/model-task.ts';
 import { requestDigestOf } from '#contract/receipts/request-digest.ts';
