@@ -15,10 +15,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from corpgrid import BusyError, GridError, UnreachableError, _connection, _failover
+from corpgrid import BusyError, ConfigurationError, GridError, UnreachableError, _connection, _failover
 from corpgrid._connection import Connection
 from corpgrid._errors import grid_error
 from corpgrid._sockets import open_channel
+from corpgrid._version import LEVEL, VERSION
 
 OBJECT = random.Random(0).randbytes(250_000)
 
@@ -29,6 +30,7 @@ class Server(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.fault: str | None = None
         self.requests: list[tuple[str, int]] = []
+        self.clients: list[tuple[str | None, str | None]] = []
         self.ranges: list[str | None] = []
         self.waiting, self.hung_up = threading.Event(), threading.Event()
 
@@ -45,6 +47,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
         self.server.requests.append((self.path, self.client_address[1]))
+        self.server.clients.append((self.headers["x-corpgrid-level"], self.headers["user-agent"]))
         is_first = [path for path, _ in self.server.requests].count(self.path) == 1
         self.close_connection = self.path in ("/last", "/broken", "/silent")
         if self.server.fault in ("standby", "database"):
@@ -56,6 +59,8 @@ class Handler(BaseHTTPRequestHandler):
             self.rfile.read(1)
         elif self.path == "/busy":
             self.answer(429, json.dumps({"code": "BUSY", "message": "too many", "path": "shards", "fix": "wait"}).encode())
+        elif self.path == "/outdated":
+            self.answer(400, json.dumps({"code": "CLIENT_OUTDATED", "message": "another version", "fix": "update"}).encode())
         elif self.path == "/page" or (self.path == "/restarting" and is_first):
             self.answer(502, b"<html>")
         elif self.path == "/limited":
@@ -144,6 +149,21 @@ def test_a_problem_is_a_typed_error_that_survives_pickling(grid: Connection) -> 
         grid.request("POST", "/busy")
     copy = pickle.loads(pickle.dumps(raised.value))
     assert (type(copy), copy.code, copy.path, str(copy)) == (BusyError, "BUSY", "shards", "too many\nFix: wait")
+
+
+def test_only_the_coordinator_is_told_the_level(server: Server, grid: Connection) -> None:
+    sha256 = hashlib.sha256(b"{}").hexdigest()
+    grid.request("POST", "/echo")
+    grid.download(sha256, {"url": f"{server.url}/echo?token=t", "headers": {}})
+    grid.download(sha256, {"url": f"http://localhost:{server.server_port}/echo?signature=s", "headers": {}})
+    assert server.clients == [(str(LEVEL), f"corpgrid-python/{VERSION}")] * 2 + [(None, None)]
+
+
+def test_an_outdated_client_does_not_retry(server: Server, grid: Connection) -> None:
+    grid.request("GET", "/echo")
+    with pytest.raises(ConfigurationError, match="another version\nFix: update"):
+        grid.retrying(lambda: grid.request("GET", "/outdated"))
+    assert len(server.requests) == 2
 
 
 def test_another_server_is_not_a_grid(grid: Connection) -> None:

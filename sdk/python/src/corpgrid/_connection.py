@@ -25,6 +25,7 @@ from ._errors import BusyError, ForbiddenError, GridError, NotFoundError, TooLar
 from ._failover import STANDBY_HEADER, Coordinators, interrupt
 from ._object_batch import MAX_BATCH_BYTES, cut_into_batches, join_batch
 from ._sockets import Channel, expect_acknowledgement, open_channel, proxy_for
+from ._version import CLIENT_HEADERS
 
 T = TypeVar("T")
 
@@ -316,6 +317,8 @@ class Connection:
         timeout: float,
         received: _Download | None,
     ) -> bytes:
+        if origin in self._credentials.urls:
+            headers = {**headers, **CLIENT_HEADERS}
         if received is not None and received.file.tell():
             headers = {**headers, "range": f"bytes={received.file.tell()}-"}
         is_reusable = False

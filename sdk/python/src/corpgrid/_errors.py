@@ -27,7 +27,7 @@ class GridError(Exception):
 
 
 class ConfigurationError(GridError):
-    """The URL, the pin, the proxy or the stored login is invalid."""
+    """The URL, the pin, the proxy or the stored login is invalid, or this client does not match the grid's version."""
 
 
 class AuthenticationError(GridError):
@@ -121,6 +121,7 @@ def not_data(what: str) -> ResultError:
 _CLASSES: dict[str, type[GridError]] = {
     "BAD_CONFIGURATION": ConfigurationError,
     "BAD_URL": ConfigurationError,
+    "CLIENT_OUTDATED": ConfigurationError,
     "INSECURE_KEY": ConfigurationError,
     "UNAUTHENTICATED": AuthenticationError,
     "FORBIDDEN": ForbiddenError,

@@ -11,6 +11,7 @@ from http.client import HTTPException
 
 from ._errors import GridError
 from ._sockets import Channel, open_channel
+from ._version import CLIENT_HEADERS
 
 STANDBY_HEADER = "x-corpgrid-standby"
 """Marks the refusal of a coordinator that has not acted on the request."""
@@ -78,7 +79,8 @@ class Coordinators:
         try:
             channel = open_channel(url, self._pins, _PROBE_SECONDS)
             with contextlib.closing(channel.http) as http:
-                http.request("GET", "/readyz" if channel.proxy_headers is None else f"{url}/readyz", headers=channel.proxy_headers or {})
+                target = "/readyz" if channel.proxy_headers is None else f"{url}/readyz"
+                http.request("GET", target, headers={**CLIENT_HEADERS, **(channel.proxy_headers or {})})
                 return "not ready" if http.getresponse().status >= 500 else "ready"
         except (OSError, HTTPException, GridError):
             return "silent"
