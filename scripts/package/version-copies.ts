@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { LEVEL } from '#contract/level.js';
+import { LEVEL } from '#contract/level.ts';
 import { ROOT, version } from '#runtime/programs/locations.js';
 
 /** package.json has the version, and contract/level.ts the level. These files repeat them, because their readers cannot import them. */
