@@ -133,7 +133,7 @@ const rules = [
         ...BROWSER_PACKING,
         '^runtime/errors\\.ts$',
         '^sdk/client/installed/installed-programs\\.ts$',
-        '^sdk/client/(api/|(exec-session|grid-api|transcription-stream)\\.ts$)',
+        '^sdk/client/(api/|(open-exec|grid-api|transcription-stream)\\.ts$)',
         '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$',
       ],
     },

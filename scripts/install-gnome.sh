@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Unpacks Debian's GNOME session, polkit and NetworkManager into a folder, with the libraries that this machine lacks. Installing them would
-# start services. tests/support/platforms/gnome-session.sh mounts the folder over /usr in its own namespaces.
+# start services. tests/support/platforms/gnome-desktop.sh mounts the folder over /usr in its own namespaces.
 set -euo pipefail
 [ ! -e "$1/complete" ] || exit 0
 mkdir -p "$1" && cd "$1"

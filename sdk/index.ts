@@ -35,7 +35,7 @@ export {
 } from '#contract/speech/transcript.ts';
 export { type ErrorCode, GridError } from '#runtime/errors.ts';
 
-export type { ExecSession } from './client/exec-session.ts';
+export type { ExecSession } from './client/open-exec.ts';
 export type { PortMapping } from './client/publish/port-mapping.ts';
 export type { PublishedPorts, PublishOptions } from './client/publish/publish-ports.ts';
 export type { TranscribeOptions } from './client/transcription-stream.ts';

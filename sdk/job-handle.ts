@@ -11,7 +11,7 @@ import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
 
-import { openExec } from './client/exec-session.ts';
+import { openExec } from './client/open-exec.ts';
 import { publishPorts } from './client/publish/publish-ports.ts';
 import { followJob } from './client/follow-job.ts';
 import { bytesOf, type GridClient } from './client/grid-client.ts';

@@ -9,7 +9,7 @@ import type { ExecRequest, ExecStarted } from '#contract/exec/exec.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 
-import type { ExecSession } from './client/exec-session.ts';
+import type { ExecSession } from './client/open-exec.ts';
 import type { PortMapping } from './client/publish/port-mapping.ts';
 import type { PublishedPorts, PublishOptions } from './client/publish/publish-ports.ts';
 import type { AppliedChanges, ApplyOptions } from './client/sessions/apply-changes.ts';

@@ -5,7 +5,7 @@ import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import type { Session } from '#store/rows.ts';
 
 import type { DevicesRef } from './devices.protocol.ts';

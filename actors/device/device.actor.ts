@@ -4,7 +4,7 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { sharedHandlers } from '#runtime/actor/shared-handlers.ts';
 import { LONG_SUSPENSIONS, SESSION_POLICY } from '#contract/agent/protocol-level.ts';
-import { CLOSED_BY_PEER } from '#runtime/link/session.ts';
+import { CLOSED_BY_PEER } from '#runtime/link/server-link.ts';
 import { isTemporary } from '#store/principal.ts';
 
 import { endForTenant } from './models/inference-features.ts';

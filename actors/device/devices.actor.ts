@@ -9,11 +9,11 @@ import { scopeErasureId } from './device-erasures.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
-import type { SessionListener } from './buffered-session.ts';
+import type { SessionListener } from './buffered-link.ts';
 import { type AccessServices, objectAccess } from './peers/object-access.ts';
 import { PeerTracker } from './peers/peer-tracker.ts';
 import { PoolWatch } from './pool-watch.ts';
-import { type RecordMethods, sessionRecords } from './session-records.ts';
+import { type RecordMethods, sessionRecords } from './link-records.ts';
 import { strayLeaseScan } from './attempts/stray-leases.ts';
 
 /** The heartbeats of all sessions are written in one statement at this interval. */

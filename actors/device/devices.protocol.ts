@@ -1,6 +1,6 @@
 import type { UpdateOrder } from '#actors/device/device-update.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { BufferedSession } from '#actors/device/buffered-session.ts';
+import type { BufferedSession } from '#actors/device/buffered-link.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { ClusterReport } from '#contract/api/cluster-report.ts';

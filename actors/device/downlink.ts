@@ -1,7 +1,7 @@
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 
 /** How many commands may wait for space in the link's flow-control window, and how long one may wait. */
 const MAX_WAITING = 16_384;

@@ -6,7 +6,7 @@ import type { JobSummary, SuspendedJob } from '#contract/api/live.ts';
 import { isSession } from '#contract/exec/session.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { endSession } from './attempts/end-session.ts';
+import { endSession } from './sessions/end-session.ts';
 import { pauseText } from './explain/pause-text.ts';
 import { shardFailure } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';

@@ -47,8 +47,8 @@ import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
 import { reportUpload } from './upload/report-upload.ts';
 import { retryError, uploadAtSubmission } from './upload/upload-rules.ts';
-import { WITHOUT_WORKSPACE, withWorkspace } from './workspace/continue-session.ts';
-import { requireSessionOwner } from './workspace/private-session.ts';
+import { WITHOUT_WORKSPACE, withWorkspace } from './sessions/continue-session.ts';
+import { requireSessionOwner } from './sessions/private-session.ts';
 
 const digestsOf = (targets: JobRow['notify'] = []): string => targets.map(({ on, digest }) => on + digest).join();
 

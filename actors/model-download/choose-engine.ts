@@ -9,7 +9,7 @@ import { weightFilesOf } from '#contract/inference/safetensors-folder.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 
 import { hasWeightsOf } from './graph-weights.ts';
-import type { HttpSession } from './http-session.ts';
+import type { HttpSession } from './http-requests.ts';
 import { remoteFile } from './remote-file.ts';
 import { type ConversionWorkspace, type InspectedModel, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
 import { noModel } from './quantizations.ts';

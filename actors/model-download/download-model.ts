@@ -7,7 +7,7 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 
 import { checkFileStart, checkModel, joinFiles, type NamedFile } from './check-model.ts';
 import { download, deletePartialFile, hashOf, probe, type Remote } from './download.ts';
-import type { HttpSession } from './http-session.ts';
+import type { HttpSession } from './http-requests.ts';
 
 export interface ModelDownload {
   /** The URL of the file, or of any part of a multi-part model. */

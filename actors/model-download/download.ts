@@ -9,7 +9,7 @@ import { hashStream } from '#runtime/objects/stream-hash.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { download as downloadSpan, type RangeRequest, withRetries } from '#runtime/net/resumable.ts';
 
-import { get, type HttpSession, retryPolicy } from './http-session.ts';
+import { get, type HttpSession, retryPolicy } from './http-requests.ts';
 
 export interface Download extends HttpSession {
   readonly url: string;

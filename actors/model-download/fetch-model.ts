@@ -8,7 +8,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 import { badModelOf } from './check-model.ts';
 import { withEngine } from './choose-engine.ts';
 import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
-import type { HttpSession } from './http-session.ts';
+import type { HttpSession } from './http-requests.ts';
 import { type RemoteFile, resolveSource } from './hub-repository.ts';
 import { checkContext, type ModelRegistry, type Recommended } from './model-registry.ts';
 import type { ModelSource } from './model-source.ts';

@@ -10,7 +10,7 @@ import { GridError } from '#runtime/errors.ts';
 import { type Try, withRetries } from '#runtime/net/resumable.ts';
 
 import type { Remote } from './download.ts';
-import { get, type HttpSession, retryPolicy } from './http-session.ts';
+import { get, type HttpSession, retryPolicy } from './http-requests.ts';
 import { type ModelSource, type RepositorySource, resolveUrl } from './model-source.ts';
 import { chooseModelFile, chooseProjector, hasModelFile } from './quantizations.ts';
 import type { SafetensorsRepository } from './safetensors-pull.ts';

@@ -5,7 +5,7 @@ import { checkModel, joinFiles } from './check-model.ts';
 import { type ChoiceInputs, withEngine } from './choose-engine.ts';
 import { fileNameOf, probeParts } from './download-model.ts';
 import { probe } from './download.ts';
-import type { HttpSession } from './http-session.ts';
+import type { HttpSession } from './http-requests.ts';
 import { resolveSource } from './hub-repository.ts';
 import type { RemoteModel } from './model-download.protocol.ts';
 import type { ModelSource } from './model-source.ts';

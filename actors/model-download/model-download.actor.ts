@@ -10,7 +10,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { missingSpace } from './disk-space.ts';
 import { fetchModel, type RunningPull } from './fetch-model.ts';
-import type { HttpSession } from './http-session.ts';
+import type { HttpSession } from './http-requests.ts';
 import { inspectRemoteModel } from './inspect-remote.ts';
 import type { ModelConverter } from './model-converter.ts';
 import { ModelDownloadProtocol, type RemoteModel } from './model-download.protocol.ts';

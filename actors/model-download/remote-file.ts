@@ -4,7 +4,7 @@ import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { download, type RangeRequest } from '#runtime/net/resumable.ts';
 
 import { truncatedDownloadError, type Remote } from './download.ts';
-import { get, type HttpSession, retryPolicy } from './http-session.ts';
+import { get, type HttpSession, retryPolicy } from './http-requests.ts';
 
 /** A file that is read with range requests. Parsers of headers read ever longer prefixes, so the longest one is cached. */
 export function remoteFile(session: HttpSession, { url, size }: Remote): ByteFile {

@@ -13,7 +13,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { totalSize } from './download-model.ts';
 import { download, type Remote } from './download.ts';
-import type { HttpSession } from './http-session.ts';
+import type { HttpSession } from './http-requests.ts';
 import type { Conversion, ConversionPlan, ModelConverter } from './model-converter.ts';
 import { remoteFile } from './remote-file.ts';
 

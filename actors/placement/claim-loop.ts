@@ -10,7 +10,7 @@ import { partitionOf } from '#store/rules/partition.ts';
 import { hasUser } from '#actors/services/scheduling/estimates.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 
-import type { DeviceSessions } from './device-sessions.ts';
+import type { DeviceSessions } from './device-links.ts';
 import { assignModelHosts } from './model-room.ts';
 import type { PlacementContext, PlacementRef } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';

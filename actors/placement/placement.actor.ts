@@ -2,7 +2,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
-import { DeviceSessions } from './device-sessions.ts';
+import { DeviceSessions } from './device-links.ts';
 import { type FleetNode, fleetNode, readVitals } from './fleet-node.ts';
 import { openJobOf } from './job-order.ts';
 import { PlacementProtocol } from './placement.protocol.ts';

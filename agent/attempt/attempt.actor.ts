@@ -4,7 +4,7 @@ import { type BulkWork, describeShard } from '#agent/bulk/bulk-work.ts';
 import { inputRule, outputRule } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import { WorkspaceUpload } from '#agent/interactive/workspace/workspace-upload.ts';
+import { WorkspaceUpload } from '#agent/sessions/workspace/workspace-upload.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { type ResourceSample, RESULT_LOG_BYTES, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';

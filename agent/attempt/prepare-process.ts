@@ -11,7 +11,7 @@ import type { Environment, Layer, PreparedProcess, PreparedSession } from '#agen
 import { stampOf } from '#agent/drivers/process/overlay-layers.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
-import type { RestoredSession } from '#agent/interactive/restore-session.ts';
+import type { RestoredSession } from '#agent/sessions/restore-session.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
 import { captureIn } from '#contract/environments/capture.ts';

@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from './compute-device.ts';
 import type { StartEngine } from './engine.ts';
-import { EngineSession, type GenerationHandle } from './engine-session.ts';
+import { EngineSession, type GenerationHandle } from './engine-client.ts';
 import { guardFiles } from './file-guard.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';

@@ -5,7 +5,7 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { ComputeDevice } from './compute-device.ts';
-import type { GenerationHandle } from './engine-session.ts';
+import type { GenerationHandle } from './engine-client.ts';
 import { Heartbeats } from './heartbeats.ts';
 import type { InferenceHostOptions, ModelState } from './host-options.ts';
 import { shortReason } from './host-protocol.ts';

@@ -1,7 +1,7 @@
 import type { AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import type { WorkerLease } from '#agent/attempt/worker-lease.ts';
-import type { SessionPolicy } from '#agent/interactive/policy/session-policy.ts';
-import type { UserInput } from '#agent/interactive/user-input.ts';
+import type { SessionPolicy } from '#agent/sessions/policy/session-policy.ts';
+import type { UserInput } from '#agent/sessions/user-input.ts';
 import type { SandboxServer } from '#agent/models/sandbox-server.ts';
 import type { DisplaceOrder } from '#contract/agent/agent-link.ts';
 

@@ -3,8 +3,8 @@ import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import { SessionPolicy } from '#agent/interactive/policy/session-policy.ts';
-import { UserInput } from '#agent/interactive/user-input.ts';
+import { SessionPolicy } from '#agent/sessions/policy/session-policy.ts';
+import { UserInput } from '#agent/sessions/user-input.ts';
 import { SandboxServer } from '#agent/models/sandbox-server.ts';
 import {
   type AgentHello,

@@ -1,5 +1,5 @@
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import type { UserInput } from '#agent/interactive/user-input.ts';
+import type { UserInput } from '#agent/sessions/user-input.ts';
 import { forbidsExec } from '#contract/agent/machine-limits.ts';
 import { EXEC_IDLE_MS, EXEC_WAIT_MS, type ExecAnswer, type ExecOrder } from '#contract/exec/exec.ts';
 import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';

@@ -1,5 +1,5 @@
 import type { Contribute } from '#agent/control/contribution.ts';
-import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { GenerationHandle } from '#agent/inference/engine-client.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';

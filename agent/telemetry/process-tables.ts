@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { readKernelFile, statFields } from '#runtime/os/processes.ts';
 import { WIN } from '#runtime/os/windows/declarations.ts';
-import { listProcesses } from '#runtime/os/windows/user-sessions.ts';
+import { listProcesses } from '#runtime/os/windows/logons.ts';
 import { loadWin32 } from '#runtime/os/windows/win32.ts';
 
 import type { Ask } from './run.ts';

@@ -13,7 +13,7 @@ import { logFullDisk } from './log-full-disk.ts';
 import { freeBytes, readFreeMemory } from './memory.ts';
 import { isMetered } from './metered.ts';
 import { watchOwner } from './owner.ts';
-import { watchSessions } from './sessions.ts';
+import { watchSessions } from './desktop-input.ts';
 import { readVitals } from './vitals.ts';
 import { openWindowsSensors } from './windows.ts';
 import { writeProbe } from './write-probe.ts';

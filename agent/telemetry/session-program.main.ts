@@ -4,7 +4,7 @@ import { WIN } from '#runtime/os/windows/declarations.ts';
 import { connectPipe } from '#runtime/os/windows/pipes.ts';
 import { loadWin32 } from '#runtime/os/windows/win32.ts';
 
-import { SESSIONS_PIPE } from './sessions.ts';
+import { SESSIONS_PIPE } from './desktop-input.ts';
 import { sessionIdleMs } from './windows.ts';
 
 /**

@@ -6,7 +6,7 @@ import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 
 import { type BareEnd, createBareEnd } from './bare-bodies.ts';

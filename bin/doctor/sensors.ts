@@ -8,7 +8,7 @@ import { readSessions } from '#agent/telemetry/logind.ts';
 import { readFreeMemory } from '#agent/telemetry/memory.ts';
 import { isMetered } from '#agent/telemetry/metered.ts';
 import { type OwnerOptions, watchOwner } from '#agent/telemetry/owner.ts';
-import { askSessions } from '#agent/telemetry/sessions.ts';
+import { askSessions } from '#agent/telemetry/desktop-input.ts';
 import { readPower } from '#agent/telemetry/vitals.ts';
 import { openWindowsSensors } from '#agent/telemetry/windows.ts';
 import { isWsl, watchWindowsHost } from '#agent/telemetry/wsl.ts';

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 
 import type { TerminalSize } from '#contract/exec/exec.ts';
-import type { ExecSession } from '#sdk/client/exec-session.ts';
+import type { ExecSession } from '#sdk/client/open-exec.ts';
 
 type Receive = Parameters<ExecSession['read']>[0];
 

@@ -1,5 +1,5 @@
 import { requireJob } from '#actors/job/require-job.ts';
-import { isOwnerOrAdmin, requireSessionOwner } from '#actors/job/workspace/private-session.ts';
+import { isOwnerOrAdmin, requireSessionOwner } from '#actors/job/sessions/private-session.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isVerified } from '#contract/jobs/spec/trust.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';

@@ -3,7 +3,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { requireJob } from '#actors/job/require-job.ts';
-import { sessionChangesOf } from '#actors/job/workspace/saved-workspace.ts';
+import { sessionChangesOf } from '#actors/job/sessions/saved-workspace.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
 import { deleteDamaged } from '#actors/job/damaged-object.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';

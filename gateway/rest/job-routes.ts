@@ -1,8 +1,8 @@
 import { checkPriority } from '#actors/job/check-limits.ts';
 import { whyNotReused } from '#actors/job/explain/explain-reuse.ts';
 import { pipelineOf } from '#actors/job/sources/pipeline-of.ts';
-import { lastSessionOf } from '#actors/job/workspace/continue-session.ts';
-import { requireSessionOwner } from '#actors/job/workspace/private-session.ts';
+import { lastSessionOf } from '#actors/job/sessions/continue-session.ts';
+import { requireSessionOwner } from '#actors/job/sessions/private-session.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
 import type { OldJobsOrder } from '#contract/api/upkeep/old-jobs.ts';

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 
 import { type WebSocket, WebSocketServer } from 'ws';
 
-import { bufferSession } from '#actors/device/buffered-session.ts';
+import { bufferSession } from '#actors/device/buffered-link.ts';
 import { withSharedFeatures } from '#actors/device/shared-features.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';

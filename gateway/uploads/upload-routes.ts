@@ -14,7 +14,7 @@ import { framingHeaders, relayRequest } from '#runtime/net/relay-request.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { Checked, Serve } from '../http/router.ts';
 import { checkLength, DRAINS_REFUSED_BODY, readBody } from './read-body.ts';
-import { UploadSessions } from './upload-sessions.ts';
+import { UploadSessions } from './chunked-uploads.ts';
 
 /** Marks a request that a coordinator has relayed, so that none relays it again. */
 const RELAYED = 'x-corpgrid-relayed';

@@ -5,7 +5,7 @@ import { Backlog } from '#runtime/link/backlog.ts';
 import { createLinkClient, type LinkClient } from '#runtime/link/client.ts';
 import type { LinkLimits } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 import type { LinkFailure, NodeRow } from './cluster-store.ts';

@@ -16,7 +16,7 @@ import { freshId, type Entropy } from './handshake.ts';
 import { encodeWelcome, type HelloFields } from './hello.ts';
 import { BEGINNING, type Lane } from './lane.ts';
 import { linkLimits, type LinkLimits } from './limits.ts';
-import { createSession, type LinkSession, type ServerSession } from './session.ts';
+import { createSession, type LinkSession, type ServerSession } from './server-link.ts';
 import { CLOSE, type SocketLike } from './socket.ts';
 import { VERSIONS, type VersionRange } from './version.ts';
 

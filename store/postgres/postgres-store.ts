@@ -35,7 +35,7 @@ import { noticeMethods } from './notices.ts';
 import { objectMethods } from './objects.ts';
 import { noteDecided } from './shards/note-decided.ts';
 import { leasedAttempts } from './shards/leased-attempts.ts';
-import { sessionOpener } from './devices/open-session.ts';
+import { sessionOpener } from './devices/connect-device.ts';
 import { listJobs } from './jobs/list-jobs.ts';
 import { attemptsOf, shardsOf, shardStates } from './shards/read-shards.ts';
 import { votesOf } from './shards/read-votes.ts';

@@ -56,7 +56,7 @@ import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } fr
 import { MAX_BYTES } from '#gateway/inference/request/final-check.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
 import { MAX_TABLES_PER_TENANT } from '#gateway/tables/table-route.ts';
-import { MAX_UPLOADS, MAX_UPLOADS_PER_OWNER } from '#gateway/uploads/upload-sessions.ts';
+import { MAX_UPLOADS, MAX_UPLOADS_PER_OWNER } from '#gateway/uploads/chunked-uploads.ts';
 import { MAX_ENTRIES, MAX_TREE_BYTES } from '#runtime/environments/manifest.ts';
 import { MAX_ARCHIVE_BYTES } from '#runtime/environments/write-archive.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';

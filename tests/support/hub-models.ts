@@ -4,7 +4,7 @@ import { chmod, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { download, deletePartialFile } from '#actors/model-download/download.ts';
-import type { HttpSession } from '#actors/model-download/http-session.ts';
+import type { HttpSession } from '#actors/model-download/http-requests.ts';
 import { resolveSource } from '#actors/model-download/hub-repository.ts';
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
 import { modelConverter } from '#bin/conversion/converter.ts';

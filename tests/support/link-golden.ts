@@ -1,6 +1,6 @@
 import type { LinkClient } from '#runtime/link/client.ts';
 import type { LinkLimits } from '#runtime/link/limits.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import type { Note } from '#tests/support/link-pair.ts';

@@ -2,7 +2,7 @@ import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient, type LinkClient, type LinkClientOptions } from '#runtime/link/client.ts';
 import type { LinkLimits } from '#runtime/link/limits.ts';
 import { createLinkServer, type LinkServer, type LinkServerOptions } from '#runtime/link/server.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';

@@ -1,4 +1,4 @@
-import { bufferSession } from '#actors/device/buffered-session.ts';
+import { bufferSession } from '#actors/device/buffered-link.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';

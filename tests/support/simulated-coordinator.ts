@@ -1,7 +1,7 @@
 import { DeploymentService } from '#actors/deployment/deployment-service.ts';
 import type { DeploymentsRef } from '#actors/deployment/deployment.protocol.ts';
 import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
-import { bufferSession } from '#actors/device/buffered-session.ts';
+import { bufferSession } from '#actors/device/buffered-link.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';

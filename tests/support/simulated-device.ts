@@ -1,5 +1,5 @@
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
-import { bufferSession } from '#actors/device/buffered-session.ts';
+import { bufferSession } from '#actors/device/buffered-link.ts';
 import { inBatches } from '#agent/link/vote-batches.ts';
 import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import type { PeerCommand } from '#contract/agent/peer-link.ts';
@@ -13,7 +13,7 @@ import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 
 /** A simulated device's result for a command. Null: it never responds. */
 export type Answer = (

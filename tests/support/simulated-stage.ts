@@ -1,4 +1,4 @@
-import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { GenerationHandle } from '#agent/inference/engine-client.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationSink } from '#agent/inference/running-generations.ts';
 import type { StartStage } from '#agent/models/model-stages.ts';

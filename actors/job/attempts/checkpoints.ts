@@ -9,7 +9,7 @@ import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
 import type { Store } from '#store/store.ts';
 
-import { lastSaveOf, workspaceOf, type WorkspaceStores } from '../workspace/saved-workspace.ts';
+import { lastSaveOf, workspaceOf, type WorkspaceStores } from '../sessions/saved-workspace.ts';
 import { addressedBody } from './attempt-spec.ts';
 
 export interface CheckpointSource {

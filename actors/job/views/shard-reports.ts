@@ -16,7 +16,7 @@ import { marksOf } from '#store/rules/attempt-rules.ts';
 import { earlierRunOf } from '../earlier-runs.ts';
 import { originOf, provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
 import { TableRows } from '../attempts/table-rows.ts';
-import { JoinedOutputs } from '../workspace/joined-outputs.ts';
+import { JoinedOutputs } from '../sessions/joined-outputs.ts';
 
 /** A client pages through the shards of a job, and each page needs the index of the same table. */
 const MAX_CACHED_TABLES = 8;

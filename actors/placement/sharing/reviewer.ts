@@ -3,7 +3,7 @@ import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 
 import { claimantOf } from '../demand.ts';
-import type { DeviceSessions } from '../device-sessions.ts';
+import type { DeviceSessions } from '../device-links.ts';
 import { charge, type FleetNode, withoutModels, without } from '../fleet-node.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';

@@ -1,11 +1,11 @@
 import { unlinkSync } from 'node:fs';
 import { devNull } from 'node:os';
 
-import { savedOutputs } from '#agent/interactive/legacy/saved-outputs.ts';
-import { writesFingerprint } from '#agent/interactive/policy/file-writes.ts';
-import { watchInstalls } from '#agent/interactive/policy/install-hints.ts';
-import { MemoryGuard } from '#agent/interactive/policy/memory-guard.ts';
-import { watchIdle } from '#agent/interactive/policy/watch-idle.ts';
+import { savedOutputs } from '#agent/sessions/legacy/saved-outputs.ts';
+import { writesFingerprint } from '#agent/sessions/policy/file-writes.ts';
+import { watchInstalls } from '#agent/sessions/policy/install-hints.ts';
+import { MemoryGuard } from '#agent/sessions/policy/memory-guard.ts';
+import { watchIdle } from '#agent/sessions/policy/watch-idle.ts';
 import { createProxy } from '#agent/network/proxy.ts';
 import { type CommandEnd, HOME_PATH, type Observed } from '#agent/sandbox/process-tree.ts';
 import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-report.ts';

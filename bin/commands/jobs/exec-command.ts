@@ -4,7 +4,7 @@ import { attachProcess, terminalSize } from '#bin/terminal/attach-process.ts';
 import { note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
 import { withFetch } from '#sdk/client/grid-client.ts';
-import { openExec } from '#sdk/client/exec-session.ts';
+import { openExec } from '#sdk/client/open-exec.ts';
 import { CHOOSER_BY_ACTION, findJob, newest } from '#sdk/client/find-one.ts';
 
 import { repeated, withGrid } from './job-commands.ts';

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import corpgrid._executor
-import corpgrid._session
+import corpgrid._preparation
 from corpgrid._environment import Environment
 
 INLINE_BYTES = 256 * 2**10
@@ -47,7 +47,7 @@ class LocalGrid:
         spec: dict[str, Any] = {"run": [], "bundles": []}
         return [
             (corpgrid._executor, "Connection", lambda *_: self),
-            (corpgrid._session, "describe", lambda *_, **__: Environment(spec, {}, self.own_files)),
+            (corpgrid._preparation, "describe", lambda *_, **__: Environment(spec, {}, self.own_files)),
         ]
 
     def _start(self, spec: Any) -> subprocess.Popen[bytes]:

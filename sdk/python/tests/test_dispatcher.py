@@ -96,7 +96,7 @@ def grid(monkeypatch: pytest.MonkeyPatch) -> Grid:
     grid = Grid()
     monkeypatch.setattr("corpgrid._executor.Connection", lambda *_: grid)
     spec: dict[str, Any] = {"run": [], "bundles": []}
-    monkeypatch.setattr("corpgrid._session.describe", lambda *_, **__: Environment(spec, {"pip": "A note."}, grid.own_files))
+    monkeypatch.setattr("corpgrid._preparation.describe", lambda *_, **__: Environment(spec, {"pip": "A note."}, grid.own_files))
     monkeypatch.setattr(_dispatcher, "_POLL_SECONDS", 0.01)
     monkeypatch.setattr(_dispatcher, "_HEARTBEAT_SECONDS", 0.01)
     monkeypatch.setattr(_open_job, "_START_PAUSES", (0, 0))

@@ -15,8 +15,8 @@ import pytest
 from local_grid import LocalGrid
 
 import corpgrid
+from corpgrid._preparation import Session
 from corpgrid._program.fingerprint import Fingerprint
-from corpgrid._session import Session
 from corpgrid._worker.portable_digest import PortableDigests
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::corpgrid.NotReproducibleWarning")]

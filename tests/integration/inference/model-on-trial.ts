@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 
 import type { InferenceHostOptions, ModelState } from '#agent/inference/host-options.ts';
-import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { GenerationHandle } from '#agent/inference/engine-client.ts';
 import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';

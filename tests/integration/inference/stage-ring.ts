@@ -4,7 +4,7 @@ import { expect, onTestFinished } from 'vitest';
 
 import type { ModelState } from '#agent/inference/host-options.ts';
 import type { TaskValues } from '#agent/inference/host-protocol.ts';
-import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { GenerationHandle } from '#agent/inference/engine-client.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { RouteFailure } from '#agent/inference/stages/stage-protocol.ts';

@@ -60,7 +60,7 @@ async function userReturns(): Promise<void> {
 }
 
 beforeAll(async () => {
-  const script = [path.join(ROOT, 'tests/support/platforms/gnome-session.sh'), process.env['CORPGRID_GNOME'] ?? '', process.execPath];
+  const script = [path.join(ROOT, 'tests/support/platforms/gnome-desktop.sh'), process.env['CORPGRID_GNOME'] ?? '', process.execPath];
   const namespaces = ['--mount', '--net', '--ipc', '--pid'];
   machine = spawn('unshare', [...namespaces, '--uts', '--fork', '--kill-child', '--mount-proc', ...script], {
     env: { PATH: '/usr/bin:/bin' },

@@ -83,7 +83,7 @@ const BATCHES = 'sdk/python/tests/slow/test_executor.py › test_values_on_both_
 /** Those that a test of their own crosses. */
 // prettier-ignore
 export const TESTED: readonly Tested[] = [
-  ['agent/interactive/workspace/change-scanner.ts', 'MIN_RESULT_BYTES', 'only the result has a session’s new file', 'tests/faults/workspaces.slow.test.ts › continues with a large file that only the result has, and after the scratch limit'],
+  ['agent/sessions/workspace/change-scanner.ts', 'MIN_RESULT_BYTES', 'only the result has a session’s new file', 'tests/faults/workspaces.slow.test.ts › continues with a large file that only the result has, and after the scratch limit'],
   ['gateway/tables/read-result.ts', 'MAX_RESULT_BYTES', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/read-result.ts', 'MAX_DATA_FILES', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_VALUE_LENGTH', 'a table says that it lacks the result', TABLES],

@@ -10,7 +10,7 @@
   import { createAuth } from './auth.ts';
   import { createKeyStore, keyFromFragment } from './key-store.ts';
   import { createRouter } from './router.ts';
-  import { openSession } from './session.ts';
+  import { openSession } from './grid-connection.ts';
   import Shell from './Shell.svelte';
   import { createSignIn } from './sign-in.ts';
   import { tolerantStorage } from './storage.ts';

@@ -16,7 +16,7 @@
   import { permissionsOf } from './permissions.ts';
   import { matchPage, movedAddress } from './routes.ts';
   import { focusRow } from './row-focus.ts';
-  import type { Session } from './session.ts';
+  import type { Session } from './grid-connection.ts';
   import { createShortcutMatcher, type Shortcut } from './shortcuts.ts';
   import TopBar from './TopBar.svelte';
 

@@ -2,7 +2,7 @@ import { createContext } from 'svelte';
 
 import type { May } from './permissions.ts';
 import type { Router } from './router.ts';
-import type { Session } from './session.ts';
+import type { Session } from './grid-connection.ts';
 import type { Themes } from './theme.ts';
 
 /** The contexts that App.svelte and Shell.svelte provide to every page. */

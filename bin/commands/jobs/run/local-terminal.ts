@@ -1,7 +1,7 @@
 import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import { attachProcess, terminalSize } from '#bin/terminal/attach-process.ts';
 import { EXIT, note, printError } from '#bin/terminal/print.ts';
-import { execSession } from '#sdk/client/exec-session.ts';
+import { execSession } from '#sdk/client/open-exec.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 import type { RunOptions } from './run-options.ts';

@@ -43,7 +43,7 @@ from ._open_job import JobState, OpenJob
 from ._options import Options
 from ._outcomes import Record, ending_of, read_records
 from ._pickling import Packed
-from ._session import Session
+from ._preparation import Session
 from ._worker.kept import read_result
 from ._worker.messages import Outcome
 

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
-import { bufferSession } from '#actors/device/buffered-session.ts';
+import { bufferSession } from '#actors/device/buffered-link.ts';
 import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 

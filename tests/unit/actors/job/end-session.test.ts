@@ -2,7 +2,7 @@ import { setImmediate as settled } from 'node:timers/promises';
 
 import { expect, it } from 'vitest';
 
-import { endSession } from '#actors/job/attempts/end-session.ts';
+import { endSession } from '#actors/job/sessions/end-session.ts';
 import type { JobParts } from '#actors/job/job-parts.ts';
 import { manualTiming } from '#tests/support/manual-timing.ts';
 

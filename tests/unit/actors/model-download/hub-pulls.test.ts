@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vit
 
 import { downloadModel } from '#actors/model-download/download-model.ts';
 import { download } from '#actors/model-download/download.ts';
-import type { HttpSession } from '#actors/model-download/http-session.ts';
+import type { HttpSession } from '#actors/model-download/http-requests.ts';
 import { resolveSource } from '#actors/model-download/hub-repository.ts';
 import { inspectRemoteModel } from '#actors/model-download/inspect-remote.ts';
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';

@@ -7,7 +7,7 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import { HANDSHAKE, readChallenge, writeChallenge } from '#runtime/link/handshake.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import { commonVersion, markNonce, noCommonVersion, rangeOf, type VersionRange } from '#runtime/link/version.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { GOLDEN_LIMITS, playGolden, type Recorded, replay } from '#tests/support/link-golden.ts';

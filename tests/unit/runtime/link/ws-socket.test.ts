@@ -9,7 +9,7 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient, type LinkClient } from '#runtime/link/client.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer, type LinkServer } from '#runtime/link/server.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { decodeNote, type Note, notes, numbers } from '#tests/support/link-pair.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import type { RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
-import { type ExecSession, execSession } from '#sdk/client/exec-session.ts';
+import { type ExecSession, execSession } from '#sdk/client/open-exec.ts';
 import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import type { Command } from '#tests/support/run-command.ts';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { serveEngine } from '#agent/inference/http-engine/served-engine.ts';
-import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { GenerationHandle } from '#agent/inference/engine-client.ts';
 import { createInferenceHost } from '#agent/inference/inference-host.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { logRecord } from '#tests/support/log-record.ts';

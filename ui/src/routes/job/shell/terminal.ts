@@ -2,7 +2,7 @@ import { FitAddon } from '@xterm/addon-fit';
 import { Terminal } from '@xterm/xterm';
 import '@xterm/xterm/css/xterm.css';
 
-import { openExec } from '#sdk/client/exec-session.ts';
+import { openExec } from '#sdk/client/open-exec.ts';
 import type { GridApi } from '#sdk/client/grid-api.ts';
 
 const FONT = { fontFamily: "'IBM Plex Mono', monospace", fontSize: 13 };

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs logind, polkit, NetworkManager and a GNOME session of the user `ann` on private buses, until its input ends.
-# usage: unshare --mount --net --ipc --uts --pid --fork --kill-child --mount-proc gnome-session.sh FOLDER NODE, with the FOLDER of scripts/install-gnome.sh
+# usage: unshare --mount --net --ipc --uts --pid --fork --kill-child --mount-proc gnome-desktop.sh FOLDER NODE, with the FOLDER of scripts/install-gnome.sh
 # Nothing here can suspend the machine: /sys is replaced, and the service manager is a double.
 set -eu
 [ $$ = 1 ]

@@ -1,5 +1,5 @@
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
-import type { LinkSession } from '#runtime/link/session.ts';
+import type { LinkSession } from '#runtime/link/server-link.ts';
 
 /** The link events that a session's actor receives. */
 export interface SessionListener {

@@ -8,8 +8,8 @@ import { expect, it } from 'vitest';
 
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { planLayers } from '#agent/drivers/process/working-directory.ts';
-import { restoreWorkspace } from '#agent/interactive/workspace/restore-workspace.ts';
-import { createWorkspace, type WorkspaceParts } from '#agent/interactive/workspace/workspace.ts';
+import { restoreWorkspace } from '#agent/sessions/workspace/restore-workspace.ts';
+import { createWorkspace, type WorkspaceParts } from '#agent/sessions/workspace/workspace.ts';
 import { ChangeList } from '#contract/exec/workspace.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, it, vi } from 'vitest';
 
 import { collectPartialOutputs } from '#agent/attempt/collect-outputs.ts';
-import { savedOutputs } from '#agent/interactive/legacy/saved-outputs.ts';
+import { savedOutputs } from '#agent/sessions/legacy/saved-outputs.ts';
 import { fileSetOf, writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

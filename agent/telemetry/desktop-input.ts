@@ -1,6 +1,6 @@
 import type { Clock } from '#runtime/actor/host.ts';
 import { askPipe, PipeServer } from '#runtime/os/windows/pipes.ts';
-import { userSessions } from '#runtime/os/windows/user-sessions.ts';
+import { userSessions } from '#runtime/os/windows/logons.ts';
 
 import type { WindowsSensors } from './windows.ts';
 

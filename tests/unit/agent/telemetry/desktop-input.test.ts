@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { watchOwner } from '#agent/telemetry/owner.ts';
-import { watchSessions } from '#agent/telemetry/sessions.ts';
+import { watchSessions } from '#agent/telemetry/desktop-input.ts';
 import type { Caller } from '#runtime/os/windows/pipes.ts';
 
 /** The rules for several sessions, which Wine lacks. tests/integration/platforms/msi.slow.test.ts runs the real pipe. */

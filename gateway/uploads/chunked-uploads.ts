@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { ownersOf, receiveObject, type Uploader } from './receive-object.ts';
-import { type SentPart, UploadSession } from './upload-session.ts';
+import { type SentPart, UploadSession } from './chunked-upload.ts';
 
 /** The chunked uploads in progress on this coordinator. They are in memory: after a restart, a new session continues each. */
 

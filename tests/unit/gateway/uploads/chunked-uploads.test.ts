@@ -9,7 +9,7 @@ import { keepListed, listsOf } from '#actors/services/chunks/chunk-lists.ts';
 import { chunkedUploadUrl, readUploadToken, type UploadGrant } from '#actors/services/chunks/upload-token.ts';
 import { claimUploads } from '#actors/services/ownership/device-uploads.ts';
 import { MIB } from '#contract/primitives.ts';
-import { MAX_UPLOADS_PER_OWNER, UploadSessions } from '#gateway/uploads/upload-sessions.ts';
+import { MAX_UPLOADS_PER_OWNER, UploadSessions } from '#gateway/uploads/chunked-uploads.ts';
 import { type ChunkList, ChunkListWriter } from '#runtime/chunks/chunk-list.ts';
 import { describeChunks } from '#runtime/chunks/cut-chunks.ts';
 import { uploadChunks, type UploadState } from '#runtime/chunks/upload-chunks.ts';
