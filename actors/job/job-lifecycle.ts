@@ -3,7 +3,7 @@ import { isReplacedBuild } from '#actors/services/environments/resolve-environme
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
 import { REPLACED_BUILD } from '#contract/api/environments.ts';
 import type { JobSummary, SuspendedJob } from '#contract/api/live.ts';
-import { isSession } from '#contract/exec/session.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { endSession } from './sessions/end-session.ts';
@@ -178,7 +178,7 @@ export class JobLifecycle {
 
   #isStartedSession(): boolean {
     const { job } = this.#parts;
-    return isSession(job.row.spec) && ['running', 'paused'].includes(job.state) && job.shards.get(0) !== 'pending';
+    return policyOf(job.row.spec).savesWork && ['running', 'paused'].includes(job.state) && job.shards.get(0) !== 'pending';
   }
 
   /** The job is done when its agent has delivered the files, and otherwise ends in this state. */

@@ -7,7 +7,7 @@ import type { TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol, ShardRef } from '#actors/shard/shard.protocol.ts';
 import { isReplaced } from '#contract/exec/entered.ts';
-import { isSession } from '#contract/exec/session.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { AppendedShard } from '#store/appended-shards.ts';
@@ -99,7 +99,7 @@ export async function openJob(context: JobContext, args: JobArgs, active: Active
   const commandsOf: ShardArgs['commandsOf'] = (leases) =>
     services.retrying(async () => {
       // The last report of a failed attempt names the files with which a session starts again.
-      if (isSession(job.row.spec)) await args.reports.flush();
+      if (policyOf(job.row.spec).savesWork) await args.reports.flush();
       const appended = job.row.spec.open && (await inputs.take(leases.map(({ index }) => index)));
       return Promise.all(leases.map((lease) => commandOf(lease, appended?.get(lease.index))));
     });

@@ -26,6 +26,7 @@ import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { NOTE } from '#contract/jobs/job-notes.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { checkUses, loweredPriorityText } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
@@ -139,7 +140,7 @@ export async function admitSpec(
   needed = objectsOfSpec(spec),
 ): Promise<JobSpec> {
   await checkAccess(services, claiming.tenant, spec);
-  if (isSession(spec) && (await services.store.tenantPolicies()).get(claiming.tenant)?.forbidExec === true)
+  if (policyOf(spec).needsExec && (await services.store.tenantPolicies()).get(claiming.tenant)?.forbidExec === true)
     throw new GridError('FORBIDDEN', `a session needs exec, which an admin has forbidden for the tenant ${claiming.tenant}`, {
       path: 'publish',
       fix: `ask an admin to run \`corpgrid tenants set ${claiming.tenant} --exec allow\``,
@@ -240,7 +241,7 @@ export function createSubmissionService(
     const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
     const mayHaveWrongResults = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
     const { spec, inherited } =
-      failedOnly && !mayHaveWrongResults && !isSession(changed)
+      failedOnly && !mayHaveWrongResults && policyOf(changed).retry !== 'continue'
         ? await withInheritance(services, row, changed, clock.wall(), repaired)
         : { spec: changed };
     return submit({ id, spec, targets: row.notify }, by, {
@@ -269,7 +270,10 @@ export function createSubmissionService(
       const { state } = row;
       checkRepeatable(row);
       if (row.spec.continue === true) requireSessionOwner(row, by, 'retry it');
-      if (!isFinal(state) || (state === 'done' && !isSession(row.spec) && !(await hasLostOutputs(services, row, clock.wall())))) {
+      if (
+        !isFinal(state) ||
+        (state === 'done' && policyOf(row.spec).retry === 'repeat' && !(await hasLostOutputs(services, row, clock.wall())))
+      ) {
         throw new GridError(
           'CONFLICT',
           `job ${job} is ${state}: only failed or cancelled jobs can be retried, and those with a lost output`,

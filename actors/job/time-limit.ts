@@ -1,7 +1,7 @@
 import { featuresOfLevel, SESSION_POLICY } from '#contract/agent/protocol-level.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
-import { isSession } from '#contract/exec/session.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
 import { suspendedUntil } from '#store/rules/attempt-rules.ts';
@@ -19,7 +19,7 @@ export async function checkTimeLimit(
   seconds: number,
   at: number,
 ): Promise<void> {
-  if (!isSession(job.spec)) {
+  if (!policyOf(job.spec).mayChangeTimeLimit) {
     const fix = `when the job has ended, \`corpgrid retry ${job.id} --failed --time DURATION\` repeats the shards that needed longer`;
     throw new GridError('CONFLICT', 'only the time limit of a session can be changed', { fix });
   }

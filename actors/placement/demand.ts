@@ -4,11 +4,11 @@ import { type GpuChoice, gpuChoiceOf } from '#contract/agent/gpu-choice.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { firstDriverOf } from '#contract/environments/cuda-version.ts';
 import { imageOf } from '#contract/environments/environment-request.ts';
-import { isSession } from '#contract/exec/session.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { hasCmdQuotes } from '#contract/jobs/cmd-line.ts';
 import { inputSizesOf, needsChunks } from '#contract/data/job-sizes.ts';
-import { continuesOnFailure, type JobSpec, servesModel } from '#contract/jobs/job-spec.ts';
+import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { type JobPolicy, policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
 import { isVerified, classByOf, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { captureIn } from '#contract/environments/capture.ts';
@@ -37,6 +37,7 @@ import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 export interface Demand {
   readonly scope: JobScope;
   readonly kind: JobKind;
+  readonly policy: JobPolicy;
   /** The hash of the module, by which reputation and backoff are tracked. */
   readonly app: string;
   /** A hash of the arguments and inputs. Jobs with the same hash are expected to fail alike. */
@@ -81,7 +82,6 @@ export interface Demand {
   readonly hasCmdQuotes?: boolean;
   readonly hasFileTimes?: boolean;
   readonly hasWorker?: boolean;
-  readonly isSession?: boolean;
   readonly server?: JobSpec['server'];
   readonly hasWorkspace?: boolean;
   readonly isCaptured?: boolean;
@@ -101,8 +101,6 @@ export interface Demand {
   readonly hasPipOverrides: boolean;
   readonly access?: AccessNeeds | undefined;
   readonly callsModels?: boolean;
-  /** The job is a model server, or its build. */
-  readonly servesModel?: boolean;
   /** Null unless the job is a kernel. */
   readonly kernel: KernelNeeds | null;
   readonly continuesOnFailure: boolean;
@@ -134,6 +132,7 @@ function constraintsOf(spec: JobSpec): Constraints {
 
 export function demandOf(spec: JobSpec, tenant = ''): Demand {
   const { resources = {} } = spec;
+  const policy = policyOf(spec);
   const { shared, own } = inputSizesOf(spec);
   const capture = captureIn(spec.env);
   const cuda = spec.environmentBuild?.cuda ?? capture?.cuda;
@@ -141,6 +140,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
   return {
     scope: jobScopeOf({ tenant, spec }),
     kind: spec.kind,
+    policy,
     app: programOf(spec).sha256,
     work: workOf(spec),
     ...reservationOf(spec),
@@ -166,7 +166,6 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     hasCmdQuotes: hasCmdQuotes(spec.run),
     hasFileTimes: (spec.fileTimes ?? spec.received?.times) !== undefined,
     hasWorker: spec.worker !== undefined,
-    ...(isSession(spec) && { isSession: true }),
     ...(spec.server && { server: spec.server }),
     ...(spec.workspace && { hasWorkspace: true }),
     ...(capture && { isCaptured: true }),
@@ -175,13 +174,12 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     ...(spec.open?.calls !== undefined && { takesCalls: true }),
     environments: environmentsOf(spec),
     systemsIfAny:
-      isLinuxByDefault && !isSession(spec) ? (systemsOf({ ...spec, builtEnvironment: undefined, constraints: OTHER_SYSTEMS }) ?? []) : [],
+      isLinuxByDefault && !policy.needsExec ? (systemsOf({ ...spec, builtEnvironment: undefined, constraints: OTHER_SYSTEMS }) ?? []) : [],
     hasPipOverrides: spec.build?.request.pipOverrides !== undefined,
     isBuild: spec.build !== undefined,
     isCrossBuild: spec.build !== undefined && imageOf(spec.build.request) === undefined && spec.constraints?.arch === undefined,
     access: accessNeedsOf(spec, tenant),
     callsModels: spec.network?.grid === true,
-    servesModel: servesModel(spec),
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
@@ -190,9 +188,9 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
       resources.gpu === undefined &&
       !usesCountedResources(spec) &&
       spec.open?.calls === undefined &&
-      !servesModel(spec),
+      !policy.servesModel,
     isAwaited: spec.open !== undefined || spec.build !== undefined || spec.server?.purpose.claimant === 'request',
-    mayInterrupt: allowsRepetition(spec) && spec.build === undefined && !isSession(spec),
+    mayInterrupt: allowsRepetition(spec) && spec.build === undefined && policy.interruptionBar === null,
     yieldsToModels: yieldsToModels(spec),
     checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),
   };
@@ -206,7 +204,7 @@ function workOf({ args, shards }: Pick<JobSpec, 'args' | 'shards'>): string {
 
 /** A model takes no slot, so neither does its server. The attempt of a job that is not known yet takes one. */
 export function slotsOf(demand: Demand | undefined): number {
-  return demand?.servesModel === true ? 0 : 1;
+  return demand?.policy.servesModel === true ? 0 : 1;
 }
 
 /** A model server takes room as a model does. */

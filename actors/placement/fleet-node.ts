@@ -250,8 +250,8 @@ export function freeCores(node: FleetNode, demand?: Demand): number {
 }
 
 /** Agents up to version 0.3.0 count shared cores twice against their user's limit, so they have no callers. */
-function sideOn(node: FleetNode, { servesModel, callsModels }: Demand): CallSide | undefined {
-  if (servesModel === true) return 'server';
+function sideOn(node: FleetNode, { policy, callsModels }: Demand): CallSide | undefined {
+  if (policy.servesModel) return 'server';
   return callsModels === true && node.runsServers === true ? 'caller' : undefined;
 }
 

@@ -54,7 +54,7 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
   if (demand.isLongCommand && !node.takesLongCommands) return 'agentVersion';
   if (demand.hasFileTimes === true && !node.setsFileTimes) return 'agentVersion';
   if (demand.hasWorker === true && !node.runsWorkers) return 'agentVersion';
-  if (demand.isSession === true && node.runsSessions !== true) return 'agentVersion';
+  if (demand.policy.needsExec && node.runsSessions !== true) return 'agentVersion';
   if (demand.hasWorkspace === true && node.savesWorkspaces !== true) return 'agentVersion';
   if (demand.isCaptured === true && node.runsCaptures !== true) return 'agentVersion';
   if (demand.hasOuterOutputs === true && node.collectsOuterOutputs !== true) return 'agentVersion';
@@ -77,7 +77,7 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
   if (c.sites !== undefined && (node.site === null || !c.sites.includes(node.site))) return 'site';
   if (c.excludeDevices?.includes(node.device) === true) return 'excluded';
   if (node.sandboxRank < demand.sandboxRank) return 'sandbox';
-  if (demand.isSession === true && (node.os !== 'linux' || node.ownSandbox !== undefined || forbidsExec(vitals.limits))) return 'exec';
+  if (demand.policy.needsExec && (node.os !== 'linux' || node.ownSandbox !== undefined || forbidsExec(vitals.limits))) return 'exec';
   if (node.cores < demand.cores) return 'coresTotal';
   if (node.memoryMiB < demand.memoryMiB) return 'memoryTotal';
   if (demand.gpus > 0) {

@@ -127,8 +127,12 @@ export class KnownQuotas {
   }
 
   #needsOf(job: PlaceableJob): readonly QuotaNeed[] {
+    const { demand, tenant, person } = job;
     if (!this.#needs.has(job))
-      this.#needs.set(job, quotaNeeds({ ...job.demand, ...(job.demand.isBuild && { cores: 0 }), tenant: job.tenant, person: job.person }));
+      this.#needs.set(
+        job,
+        quotaNeeds({ ...demand, ...(demand.isBuild && { cores: 0 }), tenant, person, servesModel: demand.policy.servesModel }),
+      );
     return this.#needs.get(job) ?? [];
   }
 }

@@ -210,7 +210,7 @@ export class LeaseTable {
     if (lease === undefined) return;
     if (hasSaved) lease.savedAt = this.#now();
     lease.usedMiB = usedMiB ?? lease.usedMiB;
-    if (lease.jobInfo !== null && followsUse(lease.jobInfo.demand)) this.#recount(lease);
+    if (lease.jobInfo?.demand.policy.growsMemory === true) this.#recount(lease);
     this.#shrinkIfDisplaced(lease);
   }
 
@@ -276,7 +276,7 @@ export class LeaseTable {
     this.#shares.remove(lease.shareEntry);
     lease.shareEntry = undefined;
     if (!isCharged(lease) || lease.isLeaving === true) return;
-    if (followsUse(lease.jobInfo.demand) && lease.displaced === undefined) this.#resizeSession(lease);
+    if (lease.jobInfo.demand.policy.growsMemory && lease.displaced === undefined) this.#resizeSession(lease);
     const { node, jobInfo, claim, fence } = lease;
     const { suspended, displaced } = node.vitals;
     if (suspended?.includes(fence.seq) === true && displaced?.includes(fence.seq) !== true) return;
@@ -367,11 +367,6 @@ export class LeaseTable {
       if (displaced?.roomKeptFor === lease.jobInfo && !this.#shares.isRunning(lease.job))
         displaced.until = this.#now() + this.#times.linger;
   }
-}
-
-/** Whether an attempt's claim grows with the memory that it uses. */
-function followsUse({ isSession, server }: Demand): boolean {
-  return isSession === true || server !== undefined;
 }
 
 function setLending(lease: LeaseEntry, lends: boolean): void {

@@ -72,7 +72,7 @@ export class PlacementState extends Fleet {
     // Leases and queues refer to the known object, and must see a new priority.
     const job = Object.assign(this.jobs.get(opened.job) ?? this.held.ofJob(opened.job)[0]?.jobInfo ?? opened, opened);
     this.jobs.set(job.job, job);
-    if (job.demand.servesModel === true) this.#slotless.add(job.job);
+    if (job.demand.policy.servesModel) this.#slotless.add(job.job);
     this.waits.open(job);
     this.mayNeedAttempt(job.job);
     return this.held.opened(job);

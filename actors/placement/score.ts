@@ -45,7 +45,7 @@ export function score(node: FleetNode, demand: Demand, preferences: Preferences)
   const cool = vitals.celsius === null ? 0.5 : Math.min(1, Math.max(0, (constraints.maxCelsius - vitals.celsius) / 50));
   let value = 6 * (preferences.speed ?? 0) + 4 * preferences.credibility + 2 * near + idle + 0.5 * cool;
   if (preferences.environment !== undefined && vitals.environments?.includes(preferences.environment) === true) value += 2;
-  if (demand.isSession === true && vitals.owner === 'unwatched') value += 1_000;
+  if (demand.policy.isAttended && vitals.owner === 'unwatched') value += 1_000;
   if (node.lent.slots > 0 && (node.freeSlots <= node.lent.slots || freeCores(node) - node.lent.cores < demand.cores)) value -= 8;
   if (preferences.hasWorker === true) value += 3;
   if (vitals.power === 'mains') value += 0.5;

@@ -7,7 +7,7 @@ import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
 import { transferAllowanceMs } from '#contract/data/job-sizes.ts';
 import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
 import { REPLACED } from '#contract/exec/entered.ts';
-import { isSession } from '#contract/exec/session.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { OVERTAKEN } from '#store/history.ts';
 import { isVerified, quorumOf } from '#contract/jobs/spec/trust.ts';
@@ -184,7 +184,7 @@ export class JobPacer {
       REVIEW.minMs,
       Math.min(oldestMs / AGE_TO_INTERVAL_RATIO, this.#wasPaused ? Infinity : waitedMs / 2, REVIEW.maxMs),
     );
-    if (isSession(spec)) this.#keepOneSessionAttempt();
+    if (policyOf(spec).isAttended) this.#keepOneSessionAttempt();
     else if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : OUTLOOK_VALID_INTERVALS * intervalMs);
     this.#next?.timer.cancel();
     this.#next = undefined;

@@ -1,9 +1,9 @@
 import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/job-events.ts';
 import { allowsRepetition, followsSuspension, yieldsToModels } from '#actors/services/scheduling/job-rules.ts';
-import { isSession, RETURN_MS } from '#contract/exec/session.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import { MAX_FAILURE_TEXT } from '#contract/jobs/failure.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import type { Fence } from '#contract/primitives.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import type { Outcome } from '#store/changes.ts';
@@ -96,7 +96,7 @@ export class ShardAttempts {
     if (sessionEpoch < (attempt?.sessionEpoch ?? 0)) return;
     // The attempt is probably still running, so no second one starts before its session has ended. Callers wait for a
     // deployment, though, and only one of its attempts can commit.
-    if (event === 'suspect' && (hasEffects(spec) || isSession(spec) || spec.server) && spec.deployment === undefined) return;
+    if (event === 'suspect' && (hasEffects(spec) || policyOf(spec).returnMs !== null) && spec.deployment === undefined) return;
     if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
     // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
     const checkpointsStored = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;
@@ -118,8 +118,9 @@ export class ShardAttempts {
     else if (attempt !== undefined) Object.assign(attempt, { state, clock: clockAfter(attempt.clock, {}, this.#context.clock.now()) });
     this.pacer.changed();
     const end = { ...reported, index, fence, state, reason, checkpointMs: attempt?.checkpointMs };
-    if (state !== 'expired' || !isSession(this.#args.job.spec)) return this.#commitEnd(end);
-    const expiry = this.#expiries.get(fence.seq) ?? this.#context.after(RETURN_MS, () => this.#commitEnd(end));
+    const returnMs = policyOf(this.#args.job.spec).returnMs ?? 0;
+    if (state !== 'expired' || returnMs === 0) return this.#commitEnd(end);
+    const expiry = this.#expiries.get(fence.seq) ?? this.#context.after(returnMs, () => this.#commitEnd(end));
     this.#expiries.set(fence.seq, expiry);
   }
 

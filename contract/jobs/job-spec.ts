@@ -253,11 +253,6 @@ export function hasRandomIds(spec: JobSpec): boolean {
   return spec.kind === 'process' && !isVerified(spec) && spec.build === undefined;
 }
 
-/** Whether the job is a model server, or its build. The jobs that call the model wait for it, so it must not wait for their slots. */
-export function servesModel({ server, forServer }: Pick<JobSpec, 'server' | 'forServer'>): boolean {
-  return server !== undefined || forServer === true;
-}
-
 /** Whether agents are asked to record which files the job's command did not find. Nobody would read the records of the grid's own jobs. */
 export function isWatched({ id, spec }: { readonly id: string; readonly spec: JobSpec }): boolean {
   const isInternal = (spec.build ?? spec.deployment ?? spec.server) !== undefined || isPrivateJob(id);

@@ -35,7 +35,7 @@ interface QuotaUser extends Pick<Resources, 'uses'> {
   readonly cores: number;
   readonly gpus: number;
   /** A model server and its build do not count as running attempts of their tenant, whose shards may wait for them. */
-  readonly servesModel?: boolean;
+  readonly servesModel: boolean;
 }
 
 /** An attempt that ends without a result keeps its counted resources until its agent confirms the end, but at most this long. */
@@ -72,7 +72,7 @@ export function quotaNeeds({ tenant, person, cores, gpus, uses = {}, servesModel
     ...Object.entries(uses).map(([name, amount]) => need('resource', name, amount)),
     ...(cores > 0 ? [need('cores', person, cores, keyOf('cores', tenant, personName(person)))] : []),
     ...(gpus > 0 ? [need('gpus', tenant, gpus)] : []),
-    ...(servesModel === true ? [] : [need('running', tenant, 1)]),
+    ...(servesModel ? [] : [need('running', tenant, 1)]),
   ];
 }
 

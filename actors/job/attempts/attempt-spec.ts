@@ -3,7 +3,6 @@ import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
 import { hasAutoMemory } from '#contract/agent/auto-memory.ts';
 import type { ListedObject } from '#contract/agent/peer-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
-import { isSession } from '#contract/exec/session.ts';
 import type { KernelLaunch, KernelSettings } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
 import { argumentsOf, hasRandomIds, inputOf, isWatched, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
@@ -11,6 +10,7 @@ import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { reservationOf, usesCountedResources } from '#contract/jobs/requirements.ts';
 import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -226,7 +226,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(isWatched(job) && { watch: true }),
     ...(spec.exactCores && { exactCores: true }),
     ...(hasRandomIds(spec) && { randomIds: true }),
-    ...((isSession(spec) || spec.server !== undefined) && hasAutoMemory(spec) && { growsMemory: true }),
+    ...(policyOf(spec).growsMemory && hasAutoMemory(spec) && { growsMemory: true }),
     ...(usesCountedResources(spec) && { confirmsStop: true }),
     through: toleratedDisturbances(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },

@@ -1,9 +1,9 @@
 import { NO_MATCH } from '#contract/api/job-status.ts';
 import { shardLabel } from '#contract/api/shard-reports.ts';
-import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardInputOf } from '#contract/jobs/shard-command.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { isEmptyFileSet } from '#runtime/files/file-set.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -37,7 +37,7 @@ interface Stores {
 /** The coordinator checks this, so that it also covers reused results, the steps of a pipeline and agents of any version. */
 export async function emptyOutputWarning({ store, objects }: Stores, { id, spec }: JobRow): Promise<string | null> {
   if (spec.outputs === undefined || spec.open !== undefined) return null;
-  if (isSession(spec) && (spec.outputs.includes('.') || spec.continue === true)) return null;
+  if (policyOf(spec).savesWork && (spec.outputs.includes('.') || spec.continue === true)) return null;
   const count = mapShardCount(spec);
   const empty: number[] = [];
   for (let from = 0; from < count; from += PAGE_SHARDS) {

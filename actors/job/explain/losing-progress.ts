@@ -1,5 +1,6 @@
 import { roughDuration } from '#contract/api/interruptions.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 import type { JobPace } from '../job.protocol.ts';
 
@@ -11,8 +12,9 @@ export function losingWarning(spec: JobSpec, { index, times, lostMs, madeRoom }:
   return `shard ${index} ${LOSING} (${roughDuration(lostMs / 1_000)} in its first ${times} interruptions): ${remedy}`;
 }
 
-function remedyOf({ build, worker, run, checkpoint, publish }: JobSpec): string {
-  if (publish !== undefined) return 'choose a pool of servers with `--pool`';
+function remedyOf(spec: JobSpec): string {
+  const { build, worker, run, checkpoint } = spec;
+  if (policyOf(spec).isAttended) return 'choose a pool of servers with `--pool`';
   if (build !== undefined) return 'ask an admin to make a server a builder';
   if (worker !== undefined || run === undefined) return `make the ${worker ? 'calls' : 'shards'} shorter, or use a pool of servers`;
   const save = checkpoint === undefined ? 'save it with `--checkpoint`' : 'write to $CORPGRID_CHECKPOINT_DIR and save it more often';

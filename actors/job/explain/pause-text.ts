@@ -1,6 +1,6 @@
 import { allowsRepetition, isInteractive } from '#actors/services/scheduling/job-rules.ts';
-import { isSession } from '#contract/exec/session.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 /** What `pause --now` has done to a job's running shards. */
 export function pauseText(spec: JobSpec, { suspended, continuing }: { suspended: number; continuing: number }): string {
@@ -10,7 +10,7 @@ export function pauseText(spec: JobSpec, { suspended, continuing }: { suspended:
 
 function obstacleOf(spec: JobSpec): string {
   if (isInteractive(spec) || spec.build !== undefined) return 'callers or other jobs wait for this job';
-  if (isSession(spec)) return 'a session is never interrupted; `corpgrid cancel` saves its files and ends it';
+  if (policyOf(spec).interruptionBar === 'session') return 'a session is never interrupted; `corpgrid cancel` saves its files and ends it';
   if (!allowsRepetition(spec)) return 'a job with a network or secrets is interrupted only if it has --retries';
   return 'agents of version 0.2.0 or older cannot suspend a shard on request';
 }

@@ -1,6 +1,6 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { captureIn } from '#contract/environments/capture.ts';
-import { isSession } from '#contract/exec/session.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -19,7 +19,7 @@ export function repairIdOf(job: string): string {
 export function checkRepairable({ id, spec, state, submittedBy }: JobRow, by: Submitter): void {
   if (by.role !== 'admin' && by.name !== submittedBy)
     throw new GridError('FORBIDDEN', `only the submitter of job ${id} can repair it`, { fix: 'submit a job of your own' });
-  if (captureIn(spec.env) === undefined || isSession(spec))
+  if (captureIn(spec.env) === undefined || policyOf(spec).retry === 'continue')
     throw new GridError('CONFLICT', `job ${id} is not a captured batch job, so it cannot be repaired`, {
       fix: 'retry it, or submit it again',
     });

@@ -9,6 +9,7 @@ import type { EarlierRun, JobSpec } from '#contract/jobs/job-spec.ts';
 import { fitsKind } from '#contract/jobs/spec/kind-rules.ts';
 import { environmentsOf } from '#contract/jobs/job-systems.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
@@ -26,7 +27,7 @@ export function checkRepeatable({ id, spec }: JobRow): void {
   if (spec.build !== undefined) {
     throw new GridError('CONFLICT', `job ${id} is a build and cannot be retried`, { fix: 'retry the job that asked for the environment' });
   }
-  if (spec.server !== undefined)
+  if (policyOf(spec).retry === 'refuse')
     throw new GridError('CONFLICT', `job ${id} is a replica of a model`, { fix: `start one with \`corpgrid models load ${spec.name}\`` });
   if (spec.open !== undefined) {
     throw new GridError('CONFLICT', `job ${id} is an open job, so it cannot be retried`, { fix: 'run that client again' });

@@ -7,6 +7,7 @@ import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
@@ -57,7 +58,7 @@ export class ShardReports {
       attempts: Map.groupBy(attempts, ({ index }) => index),
       usage: new Map(usage.map((row) => [row.attempt, row])),
       names: new Map(devices.map(({ id, name }) => [id, name])),
-      saved: withSaved && isSession(job.spec) && shards[0]?.output === null ? await this.#saved.of(job) : undefined,
+      saved: withSaved && policyOf(job.spec).savesWork && shards[0]?.output === null ? await this.#saved.of(job) : undefined,
     };
     const rows = this.#rowsOf(job);
     const reports: ShardReport[] = [];

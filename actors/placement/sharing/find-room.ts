@@ -164,7 +164,7 @@ export class RoomFinder {
     const base = waiter.lease === undefined ? withoutModels(node) : node;
     function isEnough(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): boolean {
       const { slots } = freed([...suspended, ...released]);
-      if (job.demand.isSession === true && !hasCoresWithout([...suspended, ...released])) return false;
+      if (job.demand.policy.isAttended && !hasCoresWithout([...suspended, ...released])) return false;
       const hasQuota = !needsQuota || shares.allows(job, 1 - slots, waiter.demand.gpus - freed(released).gpus);
       return hasQuota && fits(viewWithout(base, suspended, released), waiter);
     }
@@ -174,7 +174,7 @@ export class RoomFinder {
   #mayInterrupt(waiter: Lender, by: Means, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
     const { shares, reservations } = this.#fleet;
     const { job } = waiter;
-    if (job.demand.server !== undefined && isProtectedCaller(this.#fleet, lease, chosen)) return false;
+    if (job.demand.policy.preemptsCallers && isProtectedCaller(this.#fleet, lease, chosen)) return false;
     const lost = sumOf([lease, ...chosen.filter(({ jobInfo }) => partyOf(jobInfo, job) === partyOf(lease.jobInfo, job))]);
     const lender = waiter.lease === undefined ? reservations.collecting.get(lease.node) : waiter;
     if (lender?.job === job && mustGiveBack(shares, lender, lease, lost)) return true;

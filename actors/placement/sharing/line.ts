@@ -1,3 +1,4 @@
+import { claimantOf } from '../demand.ts';
 import { byUrgency, type PlaceableJob } from '../job-order.ts';
 import type { KnownQuotas } from '../known-quotas.ts';
 import { precedesOwnWork } from './sessions.ts';
@@ -17,7 +18,7 @@ export function isOwedOne(job: PlaceableJob, rival: PlaceableJob): boolean {
 }
 
 export function isRequested({ demand }: PlaceableJob): boolean {
-  return demand.server?.purpose.claimant === 'request';
+  return claimantOf(demand) === 'request';
 }
 
 /** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
@@ -44,7 +45,7 @@ export function comesFirst(shares: Shares, job: PlaceableJob, rival: PlaceableJo
 export function lanesOf<T>(shares: Shares, items: Iterable<T>, jobOf: (item: T) => PlaceableJob): T[][] {
   const lanes = Map.groupBy(
     items,
-    (item) => `${jobOf(item).demand.isSession === true ? 'session' : jobOf(item).demand.isAwaited} ${personOf(jobOf(item))}`,
+    (item) => `${jobOf(item).demand.policy.isAttended ? 'session' : jobOf(item).demand.isAwaited} ${personOf(jobOf(item))}`,
   );
   const isServed = ({ job, demand }: PlaceableJob): number => Number(demand.isAwaited && shares.isRunning(job));
   const inOrder = (a: PlaceableJob, b: PlaceableJob): number =>

@@ -20,7 +20,7 @@ export function isProtectedCaller({ jobs, shares, yieldedToServer }: Fleet, leas
   const leaving = [lease, ...chosen].filter(({ shareEntry }) => shareEntry?.usage.slots === 1);
   const isAsLarge = ({ demand }: PlaceableJob): boolean =>
     demand.callsModels === true &&
-    demand.isSession !== true &&
+    !demand.policy.isAttended &&
     demand.hasWorker !== true &&
     demand.gpus >= gpus &&
     demand.memoryMiB >= memoryMiB;
@@ -32,7 +32,7 @@ export function isProtectedCaller({ jobs, shares, yieldedToServer }: Fleet, leas
 
 /** The jobs that call models and hold what a server or its build would lack on the machine even without all other work. */
 export function callersInTheWay({ held }: Fleet, demand: Demand, node: FleetNode): string[] {
-  if (demand.servesModel !== true) return [];
+  if (!demand.policy.servesModel) return [];
   const { callers = [], others = [] } = Object.groupBy(held.on(node), ({ claim }) => (claim.side === 'caller' ? 'callers' : 'others'));
   const withCallers = viewWithout(without(node, node.ledger.models), [], others);
   const lack = roomBlock(withCallers, demand);

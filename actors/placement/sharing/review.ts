@@ -222,7 +222,7 @@ export class SharingReview {
     if (by === 'loan') cause = 'loan';
     for (const lease of suspended) held.displace(lease, { cause, roomKeptFor: job?.demand.isAwaited === true ? job : undefined });
     for (const lease of released) held.release(lease);
-    for (const { jobInfo, index } of job?.demand.server === undefined ? [] : [...suspended, ...released])
+    for (const { jobInfo, index } of job?.demand.policy.preemptsCallers === true ? [...suspended, ...released] : [])
       yieldedToServer.set(jobInfo, (yieldedToServer.get(jobInfo) ?? new Set<number>()).add(index));
     this.#markChanged(node);
   }

@@ -13,9 +13,8 @@ import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
 export function interruptionBar(node: FleetNode, demand: Demand, use: RoomUse = 'job'): Obstacle | null {
-  const { mayInterrupt, yieldsToModels, isSession, server } = demand;
-  if (server !== undefined) return 'server';
-  if (isSession === true) return 'session';
+  const { mayInterrupt, yieldsToModels, policy } = demand;
+  if (policy.interruptionBar !== null) return policy.interruptionBar;
   if (!makesRoom(node.membership)) return 'pool';
   if (!node.displaces) return 'agentVersion';
   return mayInterrupt || (use !== 'job' && yieldsToModels === true) ? null : 'effects';
@@ -25,8 +24,8 @@ export function interruptionBar(node: FleetNode, demand: Demand, use: RoomUse = 
 export type RoomUse = 'job' | 'model' | 'server';
 
 export function roomUseOf(waiter: Lender | undefined): RoomUse {
-  if (waiter?.job.demand.server !== undefined) return 'server';
-  return waiter === undefined || waiter.job.demand.servesModel === true ? 'model' : 'job';
+  if (waiter?.job.demand.policy.preemptsCallers === true) return 'server';
+  return waiter === undefined || waiter.job.demand.policy.servesModel ? 'model' : 'job';
 }
 
 /** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */

@@ -9,12 +9,12 @@ import { personOf, type Shares } from './shares.ts';
 
 /** Whether the job is a session whose owner has none running. */
 export function isFirstSession(shares: Shares, job: PlaceableJob): boolean {
-  return job.demand.isSession === true && job.priority >= 0 && !shares.runsSession(job);
+  return job.demand.policy.isAttended && job.priority >= 0 && !shares.runsSession(job);
 }
 
 /** A person's first session comes before that person's other work, and may take its room. */
 export function precedesOwnWork(shares: Shares, job: PlaceableJob, other: PlaceableJob): boolean {
-  return isFirstSession(shares, job) && other.demand.isSession !== true && personOf(job) === personOf(other);
+  return isFirstSession(shares, job) && !other.demand.policy.isAttended && personOf(job) === personOf(other);
 }
 
 /**

@@ -192,7 +192,7 @@ export class Shares {
     const { maxRunning = null, maxGpus = null } = this.#policies.get(tenant) ?? {};
     if (maxRunning === null && maxGpus === null) return true;
     const used = this.usedBy(tenant);
-    const hasSlots = demand.servesModel === true || used.slots + slots <= (maxRunning ?? Infinity);
+    const hasSlots = demand.policy.servesModel || used.slots + slots <= (maxRunning ?? Infinity);
     return hasSlots && (gpus <= 0 || used.gpus + gpus <= (maxGpus ?? Infinity));
   }
 
@@ -250,10 +250,10 @@ function suits({ os, arch, site, trusted, backends, largest }: MachineGroup, dem
 
 function applyEntry({ job, group: { used }, usage }: ShareEntry, sign: 1 | -1): void {
   const parties = [job.tenant, personOf(job), jobParty(job.job)];
-  if (job.demand.isSession === true) parties.push(sessionsParty(job));
+  if (job.demand.policy.isAttended) parties.push(sessionsParty(job));
   for (const party of parties) {
     // A model serves all tenants, so its own tenant accounts only for its GPUs.
-    const part = party === job.tenant && job.demand.servesModel === true ? { ...NO_USAGE, gpus: usage.gpus } : usage;
+    const part = party === job.tenant && job.demand.policy.servesModel ? { ...NO_USAGE, gpus: usage.gpus } : usage;
     const sum = addUsage(used.get(party) ?? { ...NO_USAGE }, part, sign);
     if (sum.slots === 0 && sum.gpus === 0) used.delete(party);
     else used.set(party, sum);

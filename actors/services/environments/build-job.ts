@@ -8,9 +8,10 @@ import {
   type EnvironmentRequest,
   imageOf,
 } from '#contract/environments/environment-request.ts';
-import { JobSpec, servesModel } from '#contract/jobs/job-spec.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { needsLinux, systemsOf } from '#contract/jobs/job-systems.ts';
 import { SYSTEMS } from '#contract/jobs/requirements.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { sortedNames, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
@@ -41,7 +42,12 @@ export function delays(build: JobSpec, job: JobSpec, devices: readonly DeviceRow
   const isStricter = (name: 'power' | 'owner'): boolean => job.constraints?.[name] === 'any' && build.constraints?.[name] !== 'any';
   const isLessRestricted = !demandsSandbox(job) && (job.byAdmin === build.byAdmin ? demandsSandbox(build) : job.byAdmin === true);
   if (isLessRestricted && buildersOf(devices).some(({ capabilities }) => capabilities?.ownSandbox !== undefined)) return true;
-  return build.priority < job.priority || isStricter('power') || isStricter('owner') || (servesModel(job) && !servesModel(build));
+  return (
+    build.priority < job.priority ||
+    isStricter('power') ||
+    isStricter('owner') ||
+    (policyOf(job).servesModel && !policyOf(build).servesModel)
+  );
 }
 
 /** Whether the build was planned for other builders: none of the current ones suits it, but one would suit a new build. */
@@ -109,7 +115,12 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
       ...(isNative && systemOf(build.platform) === 'darwin' && { os: 'darwin' }),
     },
   });
-  return { ...spec, build, ...(jobs[0]?.byAdmin && { byAdmin: true }), ...(jobs.some(servesModel) && { forServer: true }) };
+  return {
+    ...spec,
+    build,
+    ...(jobs[0]?.byAdmin && { byAdmin: true }),
+    ...(jobs.some((job) => policyOf(job).servesModel) && { forServer: true }),
+  };
 }
 
 /** Whether the job's demands, other than its environment, allow the device. */

@@ -4,6 +4,7 @@ import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { shardFailureOf, startErrorOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { usesCountedResources } from '#contract/jobs/requirements.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 import { MINUTE_MS } from './estimates.ts';
 
@@ -21,8 +22,8 @@ interface ReportedFailure {
 }
 
 /** Whether callers wait for the job's attempts, which therefore move at once instead of being suspended. */
-export function isInteractive({ deployment, open, server }: JobSpec): boolean {
-  return (deployment ?? open?.calls ?? server) !== undefined;
+export function isInteractive(spec: JobSpec): boolean {
+  return (spec.deployment ?? spec.open?.calls) !== undefined || policyOf(spec).hasCallers;
 }
 
 /** Whether two attempts of a shard may run at once on purpose. */

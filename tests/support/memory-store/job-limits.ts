@@ -1,6 +1,6 @@
 import { personName } from '#contract/api/person.ts';
 import { usesCountedResources } from '#contract/jobs/requirements.ts';
-import { servesModel } from '#contract/jobs/job-spec.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { settingsAfter } from '#contract/setting.ts';
 import type { JobLimitMethods } from '#store/rules/job-limits.ts';
@@ -51,7 +51,7 @@ function limitedJobs(tables: Tables, tenants: readonly string[], at = Infinity):
       person,
       cores: spec.build === undefined ? cores : 0,
       gpus: gpu?.count ?? 0,
-      servesModel: servesModel(spec),
+      servesModel: policyOf(spec).servesModel,
       uses,
       running: leased.length - suspended,
       suspended,

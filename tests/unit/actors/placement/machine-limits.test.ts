@@ -6,6 +6,7 @@ import { interruptionBar } from '#actors/placement/sharing/rights.ts';
 import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 import { FINE, job, loadModel, node } from './scene.ts';
 
@@ -26,7 +27,7 @@ it('names the limit that keeps a job from a machine, and applies the stricter of
 });
 
 it('places a session only where it can be entered, and never interrupts it', () => {
-  const demand = { ...job('j', {}).demand, isSession: true };
+  const demand = { ...job('j', {}).demand, policy: policyOf({ publish: [8888] }) };
   const current = { ...node('a'), os: 'linux', runsSessions: true };
   const forbidding = { ...current, vitals: limitedBy(FINE, [{ pool: 'office', exec: 'forbid' }], MONDAY_NOON) };
   const nodes = [current, { ...current, runsSessions: false }, { ...current, os: 'darwin' }, forbidding];
