@@ -75,20 +75,20 @@ const rules = [
   {
     name: 'actors-use-protocols',
     comment: 'An actor imports only the protocol and the types of another actor. The coordinator injects the definitions.',
-    from: { path: '^actors/([^/]+)/' },
+    from: { path: '^actors/([^/]+)/', pathNot: '^actors/waits/' },
     to: {
       path: '^actors/[^/]+/',
       pathNot: [
         '^actors/$1/',
         PROTOCOL,
+        '^actors/(services|waits)/',
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
-        '^actors/services/',
         '^actors/job/(grant-access|job-pools)\\.ts$',
         '^actors/model-download/range-hashes\\.ts$',
-        '^actors/model-pool/(choose-context|model-need)\\.ts$',
+        '^actors/model-pool/choose-context\\.ts$',
         '^actors/tenant/attempt-key\\.ts$',
-        '^actors/retention/(sweep|want-object)\\.ts$',
+        '^actors/retention/sweep\\.ts$',
       ],
       dependencyTypesNot: ['type-only'],
     },

@@ -1,5 +1,5 @@
 import type { JobService } from '#actors/job/jobs.protocol.ts';
-import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import { withDiskHold } from '#actors/waits/explain-job.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -18,11 +18,6 @@ export interface JobGuards {
   readonly diskFull: () => Promise<GridError | null>;
   /** The error to report while an output of the job does not fit a disk that is not full. */
   readonly lacksRoom?: (job: string) => Promise<GridError | null>;
-}
-
-/** Names a full data disk as the reason why a job waits, unless something else holds the job back. `full` is null if the disk has room. */
-export function withDiskHold(why: WhyPending, full: GridError | null): WhyPending {
-  return full === null || why.hold !== 'none' ? why : { ...why, hold: 'disk', text: `${full.message}, the coordinator’s data folder` };
 }
 
 /** Adds the coordinator's own condition to the job service: a new job waits for its partition's owner, and a full data disk is reported. */

@@ -9,6 +9,7 @@ import { withEnvironmentNotes } from '#actors/job/evidence/environment-notes.ts'
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
 import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
+import { waitingShards } from '#coordinator/demand/waiting-work.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
 import { certificateActor } from './certificate.actor.ts';
@@ -17,8 +18,8 @@ import { wakerActor } from './demand/waker.actor.ts';
 import { deploymentRoutes } from './deployment-host.ts';
 import { guardJobService } from './guard-job-service.ts';
 import { guardStorage } from './guard-storage.ts';
-import { currentUsage } from './job-waits/current-usage.ts';
-import { WaitMonitor, withWaits } from './job-waits/wait-monitor.ts';
+import { currentUsage } from './current-usage.ts';
+import { WaitMonitor, withWaits } from '../actors/waits/wait-monitor.ts';
 import type { Storage } from './open-storage.ts';
 import type { Actors } from './start-actors.ts';
 import type { Startup } from './startup.ts';
@@ -39,7 +40,7 @@ export async function openGateway(
   const deviceService = createDeviceService({ store, devices: grid.allDevices, placement: allPlacement, clock: host.clock });
   const demand = new PoolDemand({ store, placement: allPlacement, models: grid.allModels, clock: host.clock }, deviceService);
   const waits = new WaitMonitor({
-    explain: demand.explain,
+    withComingMachines: (wait, job, facts) => demand.explain(wait, waitingShards(job, facts.demand, 1), facts.rules, facts.devices),
     store,
     log,
     host,

@@ -1,4 +1,4 @@
-import type { RouteStage } from '#actors/device/models/stage-claim.ts';
+import type { RouteStage } from '#actors/device/models/stage.protocol.ts';
 import { type StagePart, stagesOf } from '#contract/inference/split-plan.ts';
 import type { ReputationUpdate } from '#store/changes.ts';
 

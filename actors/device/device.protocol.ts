@@ -20,11 +20,11 @@ import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import type { EvictionTerms, Urgency, MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts';
 
-import type { ModelNeed } from '../model-pool/model-need.ts';
+import type { ModelNeed } from '../services/models/model-need.ts';
 import type { GrantedLease } from './attempts/awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
 import type { PoolAssignment } from './pool-watch.ts';
-import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './models/stage-claim.ts';
+import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './models/stage.protocol.ts';
 import type { TunnelRef } from './tunnel.protocol.ts';
 
 export interface LoadOrder extends ModelNeed {

@@ -1,6 +1,6 @@
 import type { z } from 'zod';
 
-import type { RouteStage } from '#actors/device/models/stage-claim.ts';
+import type { RouteStage } from '#actors/device/models/stage.protocol.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { ValuesMessage } from '#contract/inference/model-task.ts';
 import type { GridError } from '#runtime/errors.ts';

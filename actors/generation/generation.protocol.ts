@@ -1,5 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { RouteStage } from '#actors/device/models/stage-claim.ts';
+import type { RouteStage } from '#actors/device/models/stage.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';

@@ -4,7 +4,7 @@ import type { AttemptRow } from '#store/rows.ts';
 
 import type { JobParts } from './job-parts.ts';
 import { isClosed } from './job.state.ts';
-import type { AttemptReport, PlacedLease } from './job-events.ts';
+import type { AttemptReport, PlacedLease } from './job-events.protocol.ts';
 
 /** After a coordinator was lost, devices get this long to reconnect with the attempts that they hold. */
 const GRACE_MS = 10_000;

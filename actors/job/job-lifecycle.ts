@@ -7,7 +7,7 @@ import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { endSession } from './sessions/end-session.ts';
-import { pauseText } from './explain/pause-text.ts';
+import { pauseText } from './advice/pause-text.ts';
 import { shardFailure } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';
 import { createJobSealing } from './job-sealing.ts';

@@ -13,7 +13,7 @@ import { interruptionsField } from '#store/job-tally.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { LOSING, losingWarning } from './explain/losing-progress.ts';
+import { LOSING, losingWarning } from './advice/losing-progress.ts';
 import { isFaultWarning } from './faults/fault-warnings.ts';
 import { InterruptionCounter } from './interruption-counter.ts';
 import { JobProgress } from './views/job-progress.ts';

@@ -13,9 +13,9 @@ import { isFinal, nextStep } from './job.state.ts';
 import { exportResults } from './evidence/export-results.ts';
 import { makeManifest, type Sealed } from './evidence/manifest.ts';
 import { reviewPass } from './review-pass.ts';
-import { emptyOutputWarning } from './explain/empty-outputs.ts';
-import { measureTiming } from './explain/measure-timing.ts';
-import { unchangedOutputWarning } from './explain/unchanged-outputs.ts';
+import { emptyOutputWarning } from './advice/empty-outputs.ts';
+import { measureTiming } from './advice/measure-timing.ts';
+import { unchangedOutputWarning } from './advice/unchanged-outputs.ts';
 
 /** After this many reviews of a job, a result that is still in doubt goes to a trusted device at once. */
 const MAX_REVIEWS = 8;

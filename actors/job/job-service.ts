@@ -1,17 +1,15 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { suspensionText } from '#contract/api/interruptions.ts';
+import { explainJob } from '#actors/waits/explain-job.ts';
 import type { JobSnapshot } from '#contract/api/live.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import { isWatched } from '#contract/jobs/job-spec.ts';
 import { NO_RECORD, RECORD_PAGE_SHARDS } from '#contract/agent/watch-record.ts';
-import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { ActorClosed } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { RECORD_BOUNDS } from '#store/attempt-reports.ts';
-import { DISPLACED } from '#store/history.ts';
 import { emptyTally } from '#store/job-tally.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -26,9 +24,6 @@ import { isFinal, ShardTable } from './job.state.ts';
 import type { JobService, JobRoutes } from './jobs.protocol.ts';
 import { createOpenJobService } from './open/open-job-service.ts';
 import { readLogs } from './views/read-logs.ts';
-import { outlineOf } from './explain/job-outline.ts';
-import { quotaHold } from './explain/quota-hold.ts';
-import { readWhy, withMachineFault } from './explain/read-why.ts';
 import { withRepair } from './retry/repair.ts';
 import { asSubmitted, checkRepeatable } from './retry/retry-spec.ts';
 import { checkJobVisible, requireJob } from './require-job.ts';
@@ -165,30 +160,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         return { at, shard: index, device, deviceName: names.get(device) ?? device, ...event };
       });
     },
-    async why(id, index, tenant) {
-      const job = await requireJob(store, id, tenant);
-      const why = await whyOf({ store, placement, clock }, job, index);
-      const awaited = job.state === 'queued' && job.spec.builtEnvironment === undefined ? job.spec.environmentBuild : undefined;
-      const build = awaited === undefined ? null : await store.findJob(awaited.job);
-      const ofBuild =
-        build?.state === 'running' || build?.state === 'paused' ? await whyOf({ store, placement, clock }, build, null) : null;
-      return ofBuild === null || ofBuild.pending === 0 ? why : { ...why, text: `${why.text}: ${ofBuild.text}` };
-    },
+    why: async (id, index, tenant) => explainJob({ store, placement, clock }, await requireJob(store, id, tenant), index),
     async list(tenant, limit, only) {
       return (await store.listJobs({ tenant, limit, ...only }, clock.wall())).map(listedSummary);
     },
   };
-}
-
-async function whyOf({ store, placement, clock }: Parameters<typeof readWhy>[0], job: JobRow, index: number | null): Promise<WhyPending> {
-  const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([job.id])]);
-  const { counts, interruptions } = tallies.get(job.id) ?? emptyTally();
-  const { why } = await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices });
-  const leased = index === null || !interruptions ? [] : (await store.attemptsOf(job.id, index)).filter((a) => a.state === 'leased');
-  const suspended = index === null ? interruptions?.suspended : Number(leased.length > 0 && leased.every((one) => one.suspendedAt));
-  if (!suspended || job.state !== 'running') return withMachineFault(store, why);
-  const displaced = index === null ? interruptions?.displaced : Number(leased.some(({ reason }) => reason === DISPLACED));
-  const others = index === null && (counts.pending > 0 || why.shard !== null) ? `; for the next shard, ${why.text}` : '';
-  const quota = displaced && others === '' ? await quotaHold(store, job.id, clock.wall(), ['cores', 'running']) : null;
-  return withMachineFault(store, { ...why, text: suspensionText(suspended, displaced) + (quota === null ? others : `; ${quota}`) });
 }

@@ -7,7 +7,7 @@ import type {
   FailedFilesEvent,
   LeaseEvent,
   PlacedLease,
-} from '#actors/job/job-events.ts';
+} from '#actors/job/job-events.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { JobSnapshot, JobSummary, SuspendedJob } from '#contract/api/live.ts';

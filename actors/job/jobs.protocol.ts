@@ -35,7 +35,7 @@ import type {
   LeaseEvent,
   OutputOffer,
   PlacedLease,
-} from './job-events.ts';
+} from './job-events.protocol.ts';
 import type { JobRef } from './job.protocol.ts';
 import type { LogRequest } from './views/read-logs.ts';
 

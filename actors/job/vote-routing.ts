@@ -9,7 +9,7 @@ import { isHandedOver } from '#store/stale-epoch.ts';
 
 import type { JobRef } from './job.protocol.ts';
 import { isFinal } from './job.state.ts';
-import type { IncomingVote, IncomingVotes } from './job-events.ts';
+import type { IncomingVote, IncomingVotes } from './job-events.protocol.ts';
 import type { JobsProtocol } from './jobs.protocol.ts';
 
 /** How long a vote waits for its job to start. Its agent sends it again after this time. */

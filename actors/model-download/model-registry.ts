@@ -1,11 +1,11 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
 import { recentMachines } from '#actors/services/models/engine-support.ts';
-import { contextOf } from '#actors/model-pool/model-need.ts';
+import { contextOf } from '#actors/services/models/model-need.ts';
 import type { ModelsRef, ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
-import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
+import { keepBytes, wantObject } from '#actors/services/storage/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, type SamplingDefaults } from '#contract/inference/model-settings.ts';

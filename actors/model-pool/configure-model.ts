@@ -11,7 +11,7 @@ import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 
 import { chooseContext } from './choose-context.ts';
-import { checkLoadable } from './model-need.ts';
+import { checkLoadable } from '#actors/services/models/model-need.ts';
 import type { FoundModel, ModelsRef } from './model-pool.protocol.ts';
 
 /** `split` is the number of machines over which a load request forces the model to be split. Null removes that setting. */

@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { fitKindOf } from './fit-kind.ts';
-import { contextOf, minBytesOf, needOf } from './model-need.ts';
+import { contextOf, minBytesOf, needOf } from '#actors/services/models/model-need.ts';
 import type { FoundModel, ServingDevice } from './model-pool.protocol.ts';
 
 /** What decides where one model accepts images. */

@@ -19,7 +19,7 @@ import type { FoundModels } from './found-models.ts';
 import { childId } from './child-id.ts';
 import { fitKindOf } from './fit-kind.ts';
 import { imageInputOf } from './image-support.ts';
-import { contextOf, minBytesOf, needOf } from './model-need.ts';
+import { contextOf, minBytesOf, needOf } from '#actors/services/models/model-need.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import type {
   AgentVersions,

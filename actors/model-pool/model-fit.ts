@@ -6,7 +6,7 @@ import type { ModelFacts } from '#contract/inference/models.ts';
 
 import { chooseContext, contextCostOf } from './choose-context.ts';
 import { fitKindOf } from './fit-kind.ts';
-import { minBytesOf, type ModelFiles, needOf } from './model-need.ts';
+import { minBytesOf, type ModelFiles, needOf } from '#actors/services/models/model-need.ts';
 import type { ServingMachine } from './model-pool.protocol.ts';
 import { previewSplit } from './split/preview-split.ts';
 

@@ -9,7 +9,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
-import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
+import { minBytesOf, type ModelNeed, needOf } from '#actors/services/models/model-need.ts';
 import type { PoolReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, type Replica, type UsualMs } from './model-pool.state.ts';
 import type { PoolSituation } from './no-replica.ts';

@@ -1,4 +1,4 @@
-import type { StageBackend, StageEvent, StageCapacity } from '#actors/device/models/stage-claim.ts';
+import type { StageBackend, StageEvent, StageCapacity } from '#actors/device/models/stage.protocol.ts';
 import type { ModelBar } from '#contract/agent/model-bars.ts';
 import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
@@ -22,7 +22,7 @@ import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
 import type { MemoryClaimant, MemoryObstacle } from '#actors/services/scheduling/memory-rule.ts';
 
-import type { ModelNeed } from './model-need.ts';
+import type { ModelNeed } from '#actors/services/models/model-need.ts';
 import type { SplitPlan } from './split/plan-split.ts';
 
 /** A connected device that can serve models. Its `pools` are device pools, not the model pools of this file. */

@@ -4,7 +4,7 @@ import type { Reply } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { Autoscale, type PoolLoad } from './autoscale.ts';
-import { checkLoadable } from './model-need.ts';
+import { checkLoadable } from '#actors/services/models/model-need.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
 

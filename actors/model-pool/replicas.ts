@@ -9,7 +9,7 @@ import type { MemoryClaimant, Urgency } from '#actors/services/scheduling/memory
 import { ReplicaArrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
 import type { ModelHosts } from './model-hosts.ts';
-import type { ModelNeed } from './model-need.ts';
+import type { ModelNeed } from '#actors/services/models/model-need.ts';
 import type { Acquirer, ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';

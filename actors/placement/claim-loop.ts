@@ -1,4 +1,4 @@
-import type { PlacedLease } from '#actors/job/job-events.ts';
+import type { PlacedLease } from '#actors/job/job-events.protocol.ts';
 import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { singleTimer } from '#actors/single-timer.ts';

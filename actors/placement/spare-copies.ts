@@ -1,4 +1,4 @@
-import type { AttemptRecall } from '#actors/job/job-events.ts';
+import type { AttemptRecall } from '#actors/job/job-events.protocol.ts';
 import { chooseForCopy, isWorthCopy, isWorthMove, type Outlook, type Wish } from '#actors/services/scheduling/wishes.ts';
 import type { CopyRequest } from '#store/claims.ts';
 import type { MachineEstimate } from '#actors/services/scheduling/estimates.ts';

@@ -1,4 +1,4 @@
-import { storedModelNeeds } from '#actors/model-pool/model-need.ts';
+import { storedModelNeeds } from '#actors/services/models/model-need.ts';
 import type { Services } from '#actors/services.ts';
 import { currentLevels, type StorageServices } from '#actors/services/storage/admit-bytes.ts';
 import { isFinal } from '#contract/jobs/job-states.ts';

@@ -1,4 +1,4 @@
-import type { OutputOffer } from '#actors/job/job-events.ts';
+import type { OutputOffer } from '#actors/job/job-events.protocol.ts';
 import { fenceText, MIB } from '#contract/primitives.ts';
 
 import type { OutputRoom } from './output-room.ts';

@@ -1,5 +1,5 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { OutputOffer } from '#actors/job/job-events.ts';
+import type { OutputOffer } from '#actors/job/job-events.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { MIB } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';

@@ -1,5 +1,5 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { IncomingVote } from '#actors/job/job-events.ts';
+import type { IncomingVote } from '#actors/job/job-events.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Comparable } from '#contract/jobs/comparator.ts';
 import type { ObjectRef } from '#contract/primitives.ts';

@@ -1,4 +1,4 @@
-import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/job-events.ts';
+import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/job-events.protocol.ts';
 import type { GrowingTree } from '#contract/receipts/merkle.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';

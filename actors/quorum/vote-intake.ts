@@ -1,4 +1,4 @@
-import type { IncomingVotes } from '#actors/job/job-events.ts';
+import type { IncomingVotes } from '#actors/job/job-events.protocol.ts';
 import { REPLACED } from '#contract/exec/entered.ts';
 import { needsDistinctOwners } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';

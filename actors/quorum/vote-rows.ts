@@ -1,4 +1,4 @@
-import type { IncomingVote } from '#actors/job/job-events.ts';
+import type { IncomingVote } from '#actors/job/job-events.protocol.ts';
 import type { ShardOutcome } from '#store/appended-shards.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';
 import type { VoteRow } from '#store/rows.ts';

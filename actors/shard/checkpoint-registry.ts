@@ -1,4 +1,4 @@
-import type { CheckpointEvent } from '#actors/job/job-events.ts';
+import type { CheckpointEvent } from '#actors/job/job-events.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';

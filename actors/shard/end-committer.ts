@@ -1,5 +1,5 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { AttemptEvent } from '#actors/job/job-events.ts';
+import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import type { Context } from '#runtime/actor/actor.ts';

@@ -1,4 +1,4 @@
-import type { FailedFilesEvent } from '#actors/job/job-events.ts';
+import type { FailedFilesEvent } from '#actors/job/job-events.protocol.ts';
 import { claimUploads, presignUpload } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';

@@ -1,5 +1,5 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
-import type { AttemptEvent } from '#actors/job/job-events.ts';
+import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { adaptsMemory, grownLimit, limitBefore, revisedLimit } from '#actors/services/scheduling/memory.ts';

@@ -1,4 +1,4 @@
-import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/job-events.ts';
+import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/job-events.protocol.ts';
 import { allowsRepetition, followsSuspension, yieldsToModels } from '#actors/services/scheduling/job-rules.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import { MAX_FAILURE_TEXT } from '#contract/jobs/failure.ts';

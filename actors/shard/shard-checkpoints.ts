@@ -1,4 +1,4 @@
-import type { CheckpointEvent } from '#actors/job/job-events.ts';
+import type { CheckpointEvent } from '#actors/job/job-events.protocol.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';

@@ -1,4 +1,11 @@
-import type { AttemptEvent, AttemptRecall, AttemptReport, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/job-events.ts';
+import type {
+  AttemptEvent,
+  AttemptRecall,
+  AttemptReport,
+  CheckpointEvent,
+  FailedFilesEvent,
+  PlacedLease,
+} from '#actors/job/job-events.protocol.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';

@@ -1,4 +1,4 @@
-import type { CheckpointEvent } from '#actors/job/job-events.ts';
+import type { CheckpointEvent } from '#actors/job/job-events.protocol.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { presignUpload, uploaderOf } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';

@@ -1,4 +1,5 @@
 import type { DeviceService } from '#actors/device/devices.protocol.ts';
+import { idleNodeOf } from '#actors/placement/idle-node.ts';
 import type { AutoscalerReport, PoolScale, PoolSummary } from '#contract/api/pools.ts';
 import type { JobWait } from '#contract/jobs/why-pending.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
@@ -8,7 +9,7 @@ import { principalOfPool } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { machinesWanted, observe, type ScaledPool, whyUnserved } from './scaling-rules.ts';
-import { idleNodeOf, type WaitingItem, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
+import { type WaitingItem, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
 import { withSleepers } from './wake-rules.ts';
 
 /** An autoscaler or a temporary device that has been silent for this long is taken to have ended. */

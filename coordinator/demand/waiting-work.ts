@@ -1,19 +1,14 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
-import { type JobOutline, outlineOf } from '#actors/job/explain/job-outline.ts';
-import { readWhy } from '#actors/job/explain/read-why.ts';
+import { type JobOutline, outlineOf } from '#actors/waits/job-outline.ts';
+import { readWhy, type WhySources } from '#actors/waits/read-why.ts';
 import type { ModelsRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { type Demand, demandOf } from '#actors/placement/demand.ts';
-import { type FleetNode, fleetNode, suitsGpu } from '#actors/placement/fleet-node.ts';
+import { type FleetNode, suitsGpu } from '#actors/placement/fleet-node.ts';
 import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
-import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { shared } from '#actors/quorum/roster.ts';
-import type { LimitSet } from '#contract/agent/machine-limits.ts';
-import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { lacksInputs, shardsWithoutInput } from '#contract/api/upload-status.ts';
 import { permits } from '#contract/inference/model-settings.ts';
-import { deviceMayHave, mayHave, type Membership, type PoolRules } from '#contract/pools/pool-rules.ts';
-import type { Clock } from '#runtime/actor/host.ts';
-import type { DeviceRow } from '#store/rows.ts';
+import { deviceMayHave, mayHave, type Membership } from '#contract/pools/pool-rules.ts';
 import type { Store } from '#store/store.ts';
 
 /** The shards of a job, or the requests for a model, that wait only for a machine. Calls and entities' turns travel in shards. */
@@ -28,36 +23,14 @@ export interface WaitingItem {
   capacityOf(node: FleetNode): number;
 }
 
-export interface WaitingSources {
-  readonly store: Store;
-  readonly placement: GridPlacement;
+export interface WaitingSources extends WhySources {
   readonly models: Pick<ModelsRef, 'list'>;
-  readonly clock: Clock;
 }
 
 const VALID_MS = 500;
 /** Placement checks every device for each kind of job, so more kinds are checked less often. */
 const VALID_MS_PER_CHECK = 25;
 const MAX_JOBS_LOADED_PER_READING = 500;
-
-/** The limits of a device that is not connected: its own, as far as they are stored, and the present ones of its pools. */
-export function limitsOf({ sleep, pools = [] }: DeviceRow, rules: PoolRules): LimitSet[] {
-  return [...(sleep?.limits ?? []), ...pools.map((pool) => ({ ...rules.limits?.get(pool), pool }))];
-}
-
-/** The device as placement would see it if it were connected and idle, so that only its hardware, software and limits can exclude it. */
-export function idleNodeOf(row: DeviceRow, rules: PoolRules): FleetNode | undefined {
-  const { id, capabilities, trusted, builder, pools = [], sleep } = row;
-  if (capabilities === null) return undefined;
-  return fleetNode({
-    device: id,
-    capabilities,
-    vitals: { ...UNKNOWN_VITALS, power: 'mains', metered: sleep?.metered, limits: limitsOf(row, rules) },
-    trusted,
-    isBuilder: builder,
-    membership: { pools, rules },
-  });
-}
 
 export function waitingShards(job: string, demand: Demand, count: number): WaitingItem {
   const { scope, isBuild, cores, memoryMiB, gpus } = demand;

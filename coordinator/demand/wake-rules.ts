@@ -1,11 +1,12 @@
 import { sleepOf } from '#actors/device/device-view.ts';
+import { idleNodeOf, limitsOf } from '#actors/placement/idle-node.ts';
 import { outsideHours } from '#contract/agent/hours.ts';
 import type { Lan } from '#contract/agent/wake.ts';
 import type { JobWait } from '#contract/jobs/why-pending.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow, SleepNote } from '#store/rows.ts';
 
-import { idleNodeOf, limitsOf, type WaitingItem } from './waiting-work.ts';
+import type { WaitingItem } from './waiting-work.ts';
 
 /** Which sleeping machines may be woken, and through which agents, as pure functions. */
 

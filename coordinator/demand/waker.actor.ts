@@ -1,5 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
+import { idleNodeOf } from '#actors/placement/idle-node.ts';
 import { statusOf } from '#contract/api/device-status.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -8,7 +9,7 @@ import type { Log } from '#runtime/observe/log.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { idleNodeOf, type WaitingItem } from './waiting-work.ts';
+import type { WaitingItem } from './waiting-work.ts';
 import { wakeObstaclesAt, isSleeper, routesAmong, type Sleeper } from './wake-rules.ts';
 
 /**

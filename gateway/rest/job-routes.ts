@@ -1,5 +1,5 @@
 import { checkPriority } from '#actors/job/check-limits.ts';
-import { whyNotReused } from '#actors/job/explain/explain-reuse.ts';
+import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import { pipelineOf } from '#actors/job/sources/pipeline-of.ts';
 import { lastSessionOf } from '#actors/job/sessions/continue-session.ts';
 import { requireSessionOwner } from '#actors/job/sessions/private-session.ts';

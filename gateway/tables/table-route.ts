@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream';
 
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
-import { stderrClause } from '#actors/job/explain/empty-outputs.ts';
+import { stderrClause } from '#actors/job/advice/empty-outputs.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { fileNameOf } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import { objectFile } from '#actors/model-download/inspect-object.ts';
-import { keepStream, wantObject } from '#actors/retention/want-object.ts';
+import { keepStream, wantObject } from '#actors/services/storage/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { measureTiming } from '#actors/job/explain/measure-timing.ts';
+import { measureTiming } from '#actors/job/advice/measure-timing.ts';
 import { timingText } from '#contract/api/words/timing-words.ts';
 import type { Lease } from '#store/claims.ts';
 import type { JobRow } from '#store/rows.ts';

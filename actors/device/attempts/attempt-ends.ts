@@ -1,4 +1,4 @@
-import type { AttemptEvent } from '#actors/job/job-events.ts';
+import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { causeInText } from '#contract/agent/legacy/failure-texts.ts';

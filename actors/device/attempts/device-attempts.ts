@@ -1,4 +1,4 @@
-import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.ts';
+import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.protocol.ts';
 import type { AttemptOutcome, InputNeed } from '#actors/placement/placement.protocol.ts';
 import { type DisplaceOrder, type FromAgent, type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';

@@ -1,4 +1,4 @@
-import type { AttemptReport } from '#actors/job/job-events.ts';
+import type { AttemptReport } from '#actors/job/job-events.protocol.ts';
 import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import { hasUser, suspensionOf } from '#actors/services/scheduling/estimates.ts';

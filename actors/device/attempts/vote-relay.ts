@@ -1,4 +1,4 @@
-import type { IncomingVote } from '#actors/job/job-events.ts';
+import type { IncomingVote } from '#actors/job/job-events.protocol.ts';
 import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { Fence } from '#contract/primitives.ts';

@@ -15,7 +15,7 @@ import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
 import { ADAPTERS } from './inference-features.ts';
-import { modelOfStageKey, stageKeyOf } from './stage-claim.ts';
+import { modelOfStageKey, stageKeyOf } from './stage.protocol.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
 

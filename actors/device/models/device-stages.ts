@@ -33,7 +33,7 @@ import {
   stageKeyOf,
   type StageCapacity,
   type StageStatus,
-} from './stage-claim.ts';
+} from './stage.protocol.ts';
 import { newStage, type Stage, summaryOf } from './stage-entry.ts';
 import { StageRoute } from './stage-route.ts';
 

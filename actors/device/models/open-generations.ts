@@ -5,7 +5,7 @@ import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import type { WorkScope } from '#contract/pools/pool-rules.ts';
 
 import { NOT_ALLOWED } from '../device-gate.ts';
-import type { RouteStage } from './stage-claim.ts';
+import type { RouteStage } from './stage.protocol.ts';
 
 type Report = Extract<FromAgent, { type: 'tokens' | 'values' | 'generationEnding' | 'generationEnded' }>;
 type Command = Extract<ToAgent, { type: 'generate' | 'compute' }>;

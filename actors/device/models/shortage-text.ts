@@ -5,7 +5,7 @@ import { mentionOf } from '#contract/inference/hidden-models.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { BytesByPool, MemoryPool } from './memory-pools.ts';
-import { modelOfStageKey } from './stage-claim.ts';
+import { modelOfStageKey } from './stage.protocol.ts';
 
 interface Shortage {
   readonly needsBytes: number;

@@ -3,7 +3,7 @@ import type { StageInventory } from '#contract/agent/stage-link.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 import { groupsOf, type MemoryPool } from './memory-pools.ts';
-import type { StageBackend } from './stage-claim.ts';
+import type { StageBackend } from './stage.protocol.ts';
 
 /** Bytes of weights per second, assumed until a machine has run a stage: about half of the memory bandwidth of common hardware. */
 const ASSUMED_SPEEDS: Readonly<Record<ModelEngine | 'cpu', number>> = { cpu: 20e9, metal: 100e9, vulkan: 150e9, cuda: 250e9 };

@@ -3,7 +3,7 @@ import type { CachedSlice, StageSpec } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 
-import type { RouteStage, StageStatus } from './stage-claim.ts';
+import type { RouteStage, StageStatus } from './stage.protocol.ts';
 import type { StageRoute } from './stage-route.ts';
 
 /**

@@ -1,7 +1,7 @@
 import { BadFrame, MAX_BYTES_IN_FLIGHT, MAX_FRAME_BYTES, routeOf } from '#contract/inference/stage-frame.ts';
 
 import type { DeviceRef } from '../device.protocol.ts';
-import type { StageEvent } from './stage-claim.ts';
+import type { StageEvent } from './stage.protocol.ts';
 
 /** The head (last stage) of a split model may send one more batch, of up to half of MAX_BYTES_IN_FLIGHT, just below that limit. */
 const MAX_HEAD_BYTES = 1.5 * MAX_BYTES_IN_FLIGHT + MAX_FRAME_BYTES;

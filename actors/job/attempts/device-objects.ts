@@ -1,7 +1,7 @@
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 
-import { keepBytes } from '#actors/retention/want-object.ts';
+import { keepBytes } from '#actors/services/storage/want-object.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
 import { firstArchiveOf } from '#actors/services/legacy/first-archives.ts';
 import type { CopyUse } from '#actors/services/legacy/stored-copies.ts';

@@ -14,7 +14,7 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Ruling } from '#store/changes.ts';
 import type { FaultEvidence } from '#store/rules/machine-faults.ts';
 
-import type { FailedAttempt } from '../job-events.ts';
+import type { FailedAttempt } from '../job-events.protocol.ts';
 
 export type Doubt = FailedAttempt & DoubtedFailure;
 export type ShardOnDevice = Pick<FailedAttempt, 'index' | 'device'>;

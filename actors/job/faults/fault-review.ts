@@ -17,7 +17,7 @@ import type { FaultEvidence } from '#store/rules/machine-faults.ts';
 import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
 
-import type { AttemptEvent, FailedAttempt } from '../job-events.ts';
+import type { AttemptEvent, FailedAttempt } from '../job-events.protocol.ts';
 import type { JobParts } from '../job-parts.ts';
 import { isFinal } from '../job.state.ts';
 import { type Doubt, FaultRecords, type ShardOnDevice } from './fault-records.ts';

@@ -8,7 +8,7 @@ import { GridError, isListed } from '#runtime/errors.ts';
 import type { JobParts } from '../job-parts.ts';
 import type { CallEnd, CallOrder, CallState } from '../job.protocol.ts';
 import { isFinal } from '../job.state.ts';
-import type { LeaseEvent, PlacedLease } from '../job-events.ts';
+import type { LeaseEvent, PlacedLease } from '../job-events.protocol.ts';
 import { appendedShardOf } from './appended-inputs.ts';
 import type { OpenJob } from './open-job.ts';
 import { checkAuthor, closedRefusal } from './refusals.ts';

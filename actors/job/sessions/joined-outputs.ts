@@ -1,5 +1,5 @@
 import { deleteAll } from '#actors/retention/sweep.ts';
-import { keepStream } from '#actors/retention/want-object.ts';
+import { keepStream } from '#actors/services/storage/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import { maxSavedBytes } from '#contract/data/job-sizes.ts';
 import { filesOf } from '#contract/exec/workspace.ts';

@@ -2,7 +2,7 @@ import { buffer } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 
-import { keepBytes } from '#actors/retention/want-object.ts';
+import { keepBytes } from '#actors/services/storage/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import { sortChanges } from '#contract/exec/merge-changes.ts';
 import { isSession } from '#contract/exec/session.ts';

@@ -1,4 +1,4 @@
-import type { StageCapacity } from '#actors/device/models/stage-claim.ts';
+import type { StageCapacity } from '#actors/device/models/stage.protocol.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { gib } from '#contract/gib.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';

@@ -1,4 +1,4 @@
-import type { StageStatus } from '#actors/device/models/stage-claim.ts';
+import type { StageStatus } from '#actors/device/models/stage.protocol.ts';
 import type { StageReport } from '#contract/inference/split-plan.ts';
 
 import type { StageHost } from '../model-pool.protocol.ts';

@@ -1,6 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { StageClaim, StageEvent, StageStatus } from '#actors/device/models/stage-claim.ts';
+import type { StageClaim, StageEvent, StageStatus } from '#actors/device/models/stage.protocol.ts';
 import { layersText } from '#contract/inference/split-plan.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 

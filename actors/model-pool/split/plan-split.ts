@@ -1,4 +1,4 @@
-import type { StageBackend } from '#actors/device/models/stage-claim.ts';
+import type { StageBackend } from '#actors/device/models/stage.protocol.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';

@@ -1,4 +1,4 @@
-import type { StageBackend } from '#actors/device/models/stage-claim.ts';
+import type { StageBackend } from '#actors/device/models/stage.protocol.ts';
 
 export interface DeviceBackend extends StageBackend {
   readonly device: string;

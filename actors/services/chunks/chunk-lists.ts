@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 
-import { keepBytes } from '#actors/retention/want-object.ts';
+import { keepBytes } from '../storage/want-object.ts';
 import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { ChunkList } from '#runtime/chunks/chunk-list.ts';

@@ -1,5 +1,5 @@
 import { deleteAll, UNWANTED_MS } from '#actors/retention/sweep.ts';
-import { wantObject } from '#actors/retention/want-object.ts';
+import { wantObject } from '../storage/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { isFinal } from '#contract/jobs/job-states.ts';

@@ -2,7 +2,7 @@ import type { Readable } from 'node:stream';
 
 import type { FastifyInstance } from 'fastify';
 
-import { keepBytes, keepStream } from '#actors/retention/want-object.ts';
+import { keepBytes, keepStream } from '#actors/services/storage/want-object.ts';
 import { admitBytes, releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { mayUse } from '#gateway/access/permissions.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { DeviceModels } from '#actors/device/models/device-models.ts';
-import { needOf } from '#actors/model-pool/model-need.ts';
+import { needOf } from '#actors/services/models/model-need.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { type Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 import { largeBatchesOf } from '#contract/gguf/memory-estimate.ts';

@@ -1,7 +1,7 @@
 import type { DeviceArgs } from '#actors/device/device-args.ts';
 import { deviceActor } from '#actors/device/device.actor.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { AttemptEvent } from '#actors/job/job-events.ts';
+import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { AgentHello, Capabilities, ToAgent } from '#contract/agent/agent-link.ts';

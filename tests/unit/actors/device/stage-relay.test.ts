@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { namesItsStages, type Routes } from '#actors/audit/split-audit.ts';
 import { DeviceStages, type DeviceStagesArgs } from '#actors/device/models/device-stages.ts';
 import { OpenGenerations } from '#actors/device/models/open-generations.ts';
-import type { StageEvent } from '#actors/device/models/stage-claim.ts';
+import type { StageEvent } from '#actors/device/models/stage.protocol.ts';
 import { MAX_HEAD_FRAMES } from '#actors/device/models/stage-route.ts';
 import type { ToAgent } from '#contract/agent/agent-link.ts';
 import { type StageMessage, STAGES, type StageSpec } from '#contract/agent/stage-link.ts';

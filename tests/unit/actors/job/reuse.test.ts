@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { PoolService } from '#actors/services/pools/pool-service.ts';
-import { whyNotReused } from '#actors/job/explain/explain-reuse.ts';
+import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';

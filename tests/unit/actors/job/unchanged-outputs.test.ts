@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { unchangedOutputWarning } from '#actors/job/explain/unchanged-outputs.ts';
+import { unchangedOutputWarning } from '#actors/job/advice/unchanged-outputs.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { equalTimesWarning } from '#contract/jobs/stale-outputs.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
@@ -9,7 +9,7 @@ import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { sha256Of } from '#tests/support/packed-jobs.ts';
 import { valueOf } from '#tests/support/thresholds/table.ts';
 
-const CHECKED = valueOf('actors/job/explain/unchanged-outputs.ts', 'MAX_CHECKED_SHARDS');
+const CHECKED = valueOf('actors/job/advice/unchanged-outputs.ts', 'MAX_CHECKED_SHARDS');
 
 it.each([
   [CHECKED, 'make', `shard ${CHECKED - 1}: the declared output "report" came back unchanged`],

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { DeviceProtocol, type LoadOrder } from '#actors/device/device.protocol.ts';
-import type { ModelNeed } from '#actors/model-pool/model-need.ts';
+import type { ModelNeed } from '#actors/services/models/model-need.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';

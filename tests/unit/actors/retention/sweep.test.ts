@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { fullCheck } from '#actors/retention/full-check.ts';
 import { sweep, UNWANTED_MS } from '#actors/retention/sweep.ts';
-import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
+import { keepBytes, wantObject } from '#actors/services/storage/want-object.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { explainPending, type PendingFacts } from '#actors/job/explain/explain-pending.ts';
-import { outlineOf } from '#actors/job/explain/job-outline.ts';
+import { explainPending, type PendingFacts } from '#actors/waits/explain-pending.ts';
+import { outlineOf } from '#actors/waits/job-outline.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import { DEVICE_REASONS, REASON_TEXT, WhyPending } from '#contract/jobs/why-pending.ts';

@@ -1,5 +1,5 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
-import { remediesText } from '#actors/job/explain/explain-pending.ts';
+import { remediesText } from './explain-pending.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
 import { isSamePerson, ownerOf } from '#contract/api/person.ts';

@@ -14,6 +14,12 @@ import { explainPending } from './explain-pending.ts';
 import type { JobOutline } from './job-outline.ts';
 import { quotaHold } from './quota-hold.ts';
 
+export interface WhySources {
+  readonly store: Store;
+  readonly placement: GridPlacement;
+  readonly clock: Clock;
+}
+
 export interface WhyQuery {
   readonly job: JobOutline;
   /** Null: any shard that waits. */
@@ -33,7 +39,7 @@ export interface ExplainedWait {
 
 /** Asks the store and placement why a shard waits. It checks every device once. */
 export async function readWhy(
-  { store, placement, clock }: { readonly store: Store; readonly placement: GridPlacement; readonly clock: Clock },
+  { store, placement, clock }: WhySources,
   { job, index, counts: { pending, blocked, leased }, devices }: WhyQuery,
 ): Promise<ExplainedWait> {
   const { id } = job;
@@ -49,16 +55,4 @@ export async function readWhy(
   const mayBeLimited = why.hold === 'quota' || (why.hold === 'none' && blocks !== null && (shard ? shard.wanted : pending) > 0);
   const text = mayBeLimited ? await quotaHold(store, id, clock.wall()) : null;
   return { why: text === null ? why : { ...why, hold: 'quota', text }, blocks, barred, rules };
-}
-
-/**
- * Adds a machine's fault to the explanation. A fault of a machine, such as a full cache, fails no shard. If it keeps a job waiting, only
- * this text tells the user its cause and fix.
- */
-export async function withMachineFault(store: Pick<Store, 'historyOf' | 'shardStates' | 'shardsOf'>, why: WhyPending): Promise<WhyPending> {
-  if (why.eligible > 0 || !why.reasons.some(({ reason }) => reason === 'backoff' || reason === 'failed')) return why;
-  // The history of one shard is cheap to read, unlike that of a large job.
-  const index = why.shard ?? (await shardAwaitingRetry(store, why.job))?.index;
-  const [last] = index === undefined ? [] : await store.historyOf(why.job, { index, limit: 1, trouble: true });
-  return last?.event === 'released' && last.reason !== null ? { ...why, text: `${why.text}; the last attempt: ${last.reason}` } : why;
 }

@@ -1,9 +1,10 @@
-import { remediesText } from '#actors/job/explain/explain-pending.ts';
-import { poolLack } from '#actors/job/explain/explain-pools.ts';
-import type { ExplainedWait } from '#actors/job/explain/read-why.ts';
+import { remediesText } from './explain-pending.ts';
+import { poolLack } from './explain-pools.ts';
+import type { ExplainedWait } from './read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
+import { idleNodeOf } from '#actors/placement/idle-node.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
@@ -12,7 +13,6 @@ import { insideText } from '#contract/pools/pool-words.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { lacksOf, type UnsuitableDevice } from './device-lacks.ts';
-import { idleNodeOf } from '../demand/waiting-work.ts';
 
 /** Caches the results of `idleNodeOf`, because `WaitMonitor` passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();

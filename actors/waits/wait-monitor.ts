@@ -1,8 +1,9 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
-import { type JobOutline, outlineOf } from '#actors/job/explain/job-outline.ts';
+import { withDiskHold } from './explain-job.ts';
+import { type JobOutline, outlineOf } from './job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
-import { readWhy } from '#actors/job/explain/read-why.ts';
+import { readWhy } from './read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -14,11 +15,8 @@ import type { Log } from '#runtime/observe/log.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { withDiskHold } from '../guard-job-service.ts';
-import { describeWait } from './describe-wait.ts';
+import { describeWait, type WaitFacts } from './describe-wait.ts';
 import { JobQueue } from './job-queue.ts';
-import type { PoolDemand } from '../demand/pool-demand.ts';
-import { waitingShards } from '../demand/waiting-work.ts';
 
 const POLL_MS = 1_000;
 /** An explanation checks every device. These bound the work of one poll; the other jobs follow in later polls. */
@@ -36,7 +34,7 @@ export interface WaitMonitorArgs {
   readonly log: Log;
   readonly diskFull: () => Promise<GridError | null>;
   /** Says which machines are coming for a job that lacks one. */
-  readonly explain?: PoolDemand['explain'];
+  readonly withComingMachines?: (wait: JobWait, job: string, facts: WaitFacts) => Promise<JobWait>;
   /** A job's `waiting` field has changed. */
   readonly onChange: (summary: JobSummary) => void;
 }
@@ -193,9 +191,10 @@ export class WaitMonitor {
     // No shard needs a device: the last results are being recorded.
     if (facts.blocks === null || (counts.pending === 0 && facts.why.shard === null)) return undefined;
     const why = withDiskHold(facts.why, await diskFull());
-    const wait = describeWait({ ...facts, why, demand, devices });
+    const all = { ...facts, why, demand, devices };
+    const wait = describeWait(all);
     if (why.hold !== 'none' || why.eligible > 0) return wait;
-    return this.#args.explain?.(wait, waitingShards(outline.id, demand, 1), facts.rules, devices) ?? wait;
+    return this.#args.withComingMachines?.(wait, outline.id, all) ?? wait;
   }
 
   async #readDevices(): Promise<readonly DeviceRow[]> {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { Capabilities } from '#contract/agent/agent-link.ts';
-import { lacksOf, type UnsuitableDevice } from '#coordinator/job-waits/device-lacks.ts';
+import { lacksOf, type UnsuitableDevice } from '#actors/waits/device-lacks.ts';
 import { plainCapabilities } from '#tests/support/plain-capabilities.ts';
 
 const device = (name: string, changes: object, reason: UnsuitableDevice['reason'] = 'kind'): UnsuitableDevice => ({

@@ -3,7 +3,7 @@ import { expect, it, vi } from 'vitest';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { jobStatus } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { WaitMonitor, withWaits } from '#coordinator/job-waits/wait-monitor.ts';
+import { WaitMonitor, withWaits } from '#actors/waits/wait-monitor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import type { Answer } from '#tests/support/simulated-device.ts';
