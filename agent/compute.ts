@@ -1,7 +1,7 @@
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { Caches } from '#agent/bundle/caches.ts';
 import type { DriverContext } from '#agent/drivers/driver.ts';
-import { createDrivers, selectDrivers, type SelectedDrivers } from '#agent/drivers/registry.ts';
+import { createDrivers, selectDrivers, type SelectedDrivers } from './driver-registry.ts';
 import { EngineInstalls } from '#agent/engines/engine-installs.ts';
 import { gpuCapabilities, type GpuPlan, planGpus } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, tryLlamaServer } from '#agent/inference/llama-cpp/engine-trial.ts';

@@ -1,5 +1,5 @@
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { Membership } from '#agent/link/enrol.ts';
+import type { Membership } from '#agent/state/enrol.ts';
 import { localNetworkHint } from '#agent/link/local-network.ts';
 import type { SessionArgs } from '#agent/link/link-args.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';

@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 
-import { enrol, readMembership, writeMembership, type Membership } from '#agent/link/enrol.ts';
+import { enrol, readMembership, writeMembership, type Membership } from '#agent/state/enrol.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';

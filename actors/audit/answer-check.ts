@@ -1,39 +1,12 @@
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
-import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { imageDigestsOf, requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { answerBytes, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 
-import { namesItsStages, type Routes } from './split-audit.ts';
-
-/** A completion as the coordinator received it. */
-export interface SeenAnswer {
-  /** The id of its last attempt. */
-  readonly attempt: string;
-  /** When that attempt started, in milliseconds since 1970; 0 if unknown. */
-  readonly began: number;
-  readonly device: string;
-  /** The hash that identifies the model's weights and its adapter (`modelIdentityOf`). */
-  readonly model: string;
-  readonly request: GenerationRequest;
-  /** The tokens of all attempts. */
-  readonly tokens: readonly number[];
-  /** The text of the last attempt. */
-  readonly text: string;
-  /** The text of the earlier attempts. */
-  readonly textBefore: string;
-  /** The position at which the last attempt started. */
-  readonly tokensFrom: number;
-  readonly textFrom: number;
-  readonly promptTokens: number;
-  /** The context size for prompt and completion together; undefined if unknown. */
-  readonly contextSize: number | undefined;
-  readonly outcome: 'stop' | 'length';
-  /** For a split model: each chain of stages that the last attempt has used. */
-  readonly routes?: Routes | undefined;
-}
+import type { SeenAnswer } from './answers.protocol.ts';
+import { namesItsStages } from './split-audit.ts';
 
 /** The difference between a device's signed statement and what it sent, or null. The signature is checked separately. */
 export function mismatchOf({ statement }: SignedAnswer, seen: SeenAnswer): string | null {

@@ -1,14 +1,47 @@
+import type { RouteStage } from '#actors/device/models/stage.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 
-import type { SeenAnswer } from './answer-check.ts';
-
 /** The longest wait for a statement after its completion has ended, from a device that keeps reporting progress. */
 export const MAX_SIGNING_MS = 120_000;
+
+/**
+ * The routes (chains of stages) that an attempt has used, as the DeviceActor of its head (the last stage) assigned them. The first route is
+ * empty if another coordinator set it up.
+ */
+export type Routes = readonly (readonly RouteStage[])[];
+
+/** A completion as the coordinator received it. */
+export interface SeenAnswer {
+  /** The id of its last attempt. */
+  readonly attempt: string;
+  /** When that attempt started, in milliseconds since 1970; 0 if unknown. */
+  readonly began: number;
+  readonly device: string;
+  /** The hash that identifies the model's weights and its adapter (`modelIdentityOf`). */
+  readonly model: string;
+  readonly request: GenerationRequest;
+  /** The tokens of all attempts. */
+  readonly tokens: readonly number[];
+  /** The text of the last attempt. */
+  readonly text: string;
+  /** The text of the earlier attempts. */
+  readonly textBefore: string;
+  /** The position at which the last attempt started. */
+  readonly tokensFrom: number;
+  readonly textFrom: number;
+  readonly promptTokens: number;
+  /** The context size for prompt and completion together; undefined if unknown. */
+  readonly contextSize: number | undefined;
+  readonly outcome: 'stop' | 'length';
+  /** For a split model: each chain of stages that the last attempt has used. */
+  readonly routes?: Routes | undefined;
+}
 
 /** A finished completion, and its device's signed statement. */
 export interface FinishedAnswer {

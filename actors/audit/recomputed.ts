@@ -3,7 +3,7 @@ import type { ModelTask } from '#contract/inference/model-task.ts';
 import { type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
-import type { SeenAnswer } from './answer-check.ts';
+import type { SeenAnswer } from './answers.protocol.ts';
 import { type Opinion, opinionFromGaps, type Tolerance } from './judgement.ts';
 
 /** An auditor's results for a completion. */

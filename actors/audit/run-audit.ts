@@ -9,8 +9,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { isOwner, isTemporary } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
-import type { SeenAnswer } from './answer-check.ts';
-import type { FinishedAnswer } from './answers.protocol.ts';
+import type { FinishedAnswer, SeenAnswer } from './answers.protocol.ts';
 import {
   disputed,
   engineOf,

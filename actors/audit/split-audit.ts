@@ -1,14 +1,9 @@
-import type { RouteStage } from '#actors/device/models/stage.protocol.ts';
 import { type StagePart, stagesOf } from '#contract/inference/split-plan.ts';
 import type { ReputationUpdate } from '#store/changes.ts';
 
-/** What changes in an audit when the author or an auditor is a split replica. All functions are pure. */
+import type { Routes } from './answers.protocol.ts';
 
-/**
- * The routes (chains of stages) that an attempt has used, as the DeviceActor of its head (the last stage) assigned them. The first route is
- * empty if another coordinator set it up.
- */
-export type Routes = readonly (readonly RouteStage[])[];
+/** What changes in an audit when the author or an auditor is a split replica. All functions are pure. */
 
 /**
  * Whether a head has signed the stages that it was given. It may have finished before the last routes reached it. After a coordinator's

@@ -1,5 +1,4 @@
-import type { SeenAnswer } from '#actors/audit/answer-check.ts';
-import { MAX_SIGNING_MS } from '#actors/audit/answers.protocol.ts';
+import { MAX_SIGNING_MS, type SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 
 import type { GenerationAttempt } from './attempt.ts';

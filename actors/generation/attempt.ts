@@ -1,4 +1,4 @@
-import type { SeenAnswer } from '#actors/audit/answer-check.ts';
+import type { SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 

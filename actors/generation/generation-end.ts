@@ -1,4 +1,4 @@
-import type { SeenAnswer } from '#actors/audit/answer-check.ts';
+import type { SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 

@@ -5,7 +5,7 @@ import { GridError } from '#runtime/errors.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 
-import { checkFileStart, checkModel, joinFiles, type NamedFile } from './check-model.ts';
+import { checkFileStart, checkModel, joinFiles, type NamedFile } from '#actors/services/models/check-model.ts';
 import { download, deletePartialFile, hashOf, probe, type Remote } from './download.ts';
 import type { HttpSession } from './http-requests.ts';
 

@@ -5,7 +5,7 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { badModelOf } from './check-model.ts';
+import { badModelOf } from '#actors/services/models/check-model.ts';
 import { withEngine } from './choose-engine.ts';
 import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
 import type { HttpSession } from './http-requests.ts';

@@ -18,8 +18,8 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
-import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
-import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
+import { chunkCount, HASH_BYTES } from '#actors/services/models/chunk-hashes.ts';
+import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from '#actors/services/models/inspect-object.ts';
 import type { Uploader } from './model-download.protocol.ts';
 
 export type RegistryServices = Services<

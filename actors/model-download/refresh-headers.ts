@@ -2,8 +2,8 @@ import type { Services } from '#actors/services.ts';
 import { parseGgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { readHeader } from './check-model.ts';
-import { objectFile } from './inspect-object.ts';
+import { readHeader } from '#actors/services/models/check-model.ts';
+import { objectFile } from '#actors/services/models/inspect-object.ts';
 
 /**
  * Reads the header of each model that a release up to version 0.3.0 stored with fewer facts, so that it gets the current memory estimate,

@@ -12,7 +12,7 @@ import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { describeUpload } from '#agent/bundle/upload-file.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
-import { syncFile } from '#agent/link/durable-file.ts';
+import { syncFile } from '#runtime/os/durable-file.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { INLINE_LIMIT, fenceText } from '#contract/primitives.ts';
 import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';

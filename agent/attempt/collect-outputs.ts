@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { Paced } from '#agent/bulk/paced.ts';
 import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
+import { quoted } from '#agent/drivers/one-line.ts';
 import { hasTime, isStandIn } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { Capture } from '#contract/environments/capture.ts';
@@ -14,7 +15,7 @@ import { outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { capturedSearches } from './captured-outputs.ts';
-import { BadOutput, type FoundOutput, OutputFinder, quoted, explainReadErrors, type Search } from './find-outputs.ts';
+import { BadOutput, explainReadErrors, type FoundOutput, OutputFinder, type Search } from './find-outputs.ts';
 import { type OutputFile, writeFileSet } from './write-file-set.ts';
 
 export interface Collection extends Search {

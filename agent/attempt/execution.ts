@@ -25,7 +25,7 @@ import type { EnvironmentCache } from '#agent/environments/environment-cache.ts'
 import { type Holdings, UNKNOWN_TERMS } from '#agent/erasure/holdings.ts';
 import { sessionRestorer } from '#agent/sessions/restore-session.ts';
 import type { WorkspaceUpload } from '#agent/sessions/workspace/workspace-upload.ts';
-import { workerOwnerOf, type WorkerSeats } from '#agent/link/worker-seats.ts';
+import { workerOwnerOf, type WorkerSeats } from './worker-seats.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { scratchMiBOf } from '#contract/jobs/process-fields.ts';
 import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';

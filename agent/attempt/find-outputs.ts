@@ -3,6 +3,7 @@ import { readdir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Layer } from '#agent/drivers/driver.ts';
+import { quoted } from '#agent/drivers/one-line.ts';
 import { type Entry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -47,8 +48,6 @@ export interface Search {
 }
 
 const SMALL_FOLDER_BYTES = 4096;
-
-export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
 
 /** Turns the errors that the program has caused, by the name or mode of a file, into `BadOutput`. */
 export async function explainReadErrors<T>(name: string, read: () => T | Promise<T>): Promise<T> {

@@ -1,7 +1,7 @@
 import { link, mkdir, open, readdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { LocalFile } from '#agent/peers/shared-object.ts';
+import type { LocalFile } from './shared-object.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import type { ChunkSource } from '#runtime/chunks/fetch-chunks.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';

@@ -1,7 +1,7 @@
 import { buffer } from 'node:stream/consumers';
 
 import { interruptible } from '#agent/bulk/paced.ts';
-import type { LocalFile } from '#agent/peers/shared-object.ts';
+import type { LocalFile } from './shared-object.ts';
 import { scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { ObjectUse } from '#contract/agent/peer-link.ts';

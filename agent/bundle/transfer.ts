@@ -1,5 +1,5 @@
 import { interruptible, throttled, type Paced } from '#agent/bulk/paced.ts';
-import type { PeerDownloads } from '#agent/peers/peer-downloads.ts';
+import type { PeerDownloads } from './peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
 import { rethrowAsFailedFetch, stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';

@@ -5,7 +5,7 @@ import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { cannotWriteText } from '#contract/api/device-status.ts';
 
-import type { Contribution } from './contribution.ts';
+import type { Contribution } from '#agent/state/contribution.ts';
 
 export type AgentState = 'available' | 'working' | 'in-use' | 'outside-hours' | 'paused' | 'drained' | 'offline';
 

@@ -1,7 +1,7 @@
 import path from 'node:path';
 
-import { writeDurably } from '#agent/link/durable-file.ts';
-import { readPolledFile } from '#agent/link/polled-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
+import { readPolledFile } from '#agent/state/polled-file.ts';
 import { type LimitsChange, MachineLimits } from '#contract/agent/machine-limits.ts';
 import { settingsAfter } from '#contract/setting.ts';
 

@@ -17,7 +17,7 @@ import type { Log } from '#runtime/observe/log.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { type AgentStatus, isWorking, stateOf } from './agent-status.ts';
-import { type Contribute, openContribution } from './contribution.ts';
+import { type Contribute, openContribution } from '#agent/state/contribution.ts';
 import { CoreLimit } from './core-limit.ts';
 import { DiskExcess } from './disk-excess.ts';
 import { folderBytes } from './folder-bytes.ts';

@@ -3,7 +3,7 @@ import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { agentIn } from '#agent/link/state-folder.ts';
+import { agentIn } from '#agent/state/state-folder.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 /**

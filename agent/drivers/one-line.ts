@@ -6,3 +6,6 @@ export function oneLine(text: string, limit = MAX_REASON): string {
   const clean = text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\s]+/gu, ' ').trim();
   return clean.length > limit ? `${clean.slice(0, limit - 3)}...` : clean;
 }
+
+/** A file name as a message shows it. */
+export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));

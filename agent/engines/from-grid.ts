@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { readMembership } from '#agent/link/enrol.ts';
+import { readMembership } from '#agent/state/enrol.ts';
 import { EngineReply, engineRequestBytes } from '#contract/agent/engine-request.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';

@@ -1,11 +1,17 @@
 import type { CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { removeLeftSandboxFolders } from '#agent/sandbox/sandbox-folders.ts';
-import type { Journal } from '#agent/link/journal.ts';
 import { type DataScope, distinctScopes, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import { ENVIRONMENT, type Holding, Holdings, UNKNOWN_TERMS } from './holdings.ts';
+
+/** The part of the link's journal that erasure needs. */
+interface StoredVotes {
+  jobs(): string[];
+  pending(): readonly { readonly job: string }[];
+  erase(jobs: ReadonlySet<string>): Promise<void>;
+}
 
 export interface JobDataOptions {
   /** For the records of the holdings. */
@@ -13,7 +19,7 @@ export interface JobDataOptions {
   /** Wall clock, ms. */
   readonly now: () => number;
   readonly caches: Readonly<Record<'builds' | 'bundles' | 'modules' | 'environments', Pick<SharedCache, 'entries'>>>;
-  readonly journal: Pick<Journal, 'jobs' | 'pending' | 'erase'>;
+  readonly journal: StoredVotes;
   /** Ends the idle sandboxes, which have files of their jobs. */
   readonly closeIdle: () => Promise<void>;
 }

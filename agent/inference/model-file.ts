@@ -4,6 +4,7 @@ import { stat } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { readGgufHeader } from './gguf-header.ts';
@@ -19,6 +20,16 @@ export interface CheckedFile {
 
 export interface ModelFile extends CheckedFile {
   readonly header: GgufHeader;
+}
+
+/** A verified GGUF file with a range of a model's layers. */
+export interface SliceFile {
+  readonly path: string;
+  /** The identity of the file when it was verified. */
+  readonly identity?: string;
+  readonly layers: LayerRange;
+  /** The number of layers that the whole model computes. The slice that ends there is the head's. */
+  readonly modelLayers: number;
 }
 
 /** A LoRA adapter's file, and the scale with which it is applied. */

@@ -1,13 +1,13 @@
 import type { AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import type { WorkerLease } from '#agent/attempt/worker-lease.ts';
-import type { SessionPolicy } from '#agent/sessions/policy/session-policy.ts';
+import type { SessionPolicy } from '#agent/sessions/session-policy.ts';
 import type { UserInput } from '#agent/sessions/user-input.ts';
 import type { SandboxServer } from '#agent/models/sandbox-server.ts';
 import type { DisplaceOrder } from '#contract/agent/agent-link.ts';
 
 import type { MeasuredAttempt } from './memory-review.ts';
 import type { RunningShard } from './link.protocol.ts';
-import { reservedBy } from './within-limits.ts';
+import { reservedBy } from '#agent/attempt/within-limits.ts';
 
 /** What the agent's session knows about one of its attempts. */
 export interface SessionAttempt extends MeasuredAttempt {

@@ -6,7 +6,7 @@ import { parseJson } from '#contract/json-value.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { readIfPresent } from '#runtime/os/missing-file.ts';
 
-import { writeDurably } from './durable-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 
 const Stored = z.record(z.string().regex(/^\d{1,3}$/), z.number().int().nonnegative());
 

@@ -8,7 +8,7 @@ import { validBytes, validVitals } from '#agent/telemetry/valid-readings.ts';
 import type { SessionArgs } from './link-args.ts';
 import type { SessionContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
-import type { Readings } from './worker-seats.ts';
+import type { Readings } from '#agent/attempt/worker-seats.ts';
 
 /** The interval while the agent has work, and otherwise. The grid's leases are several times as long. */
 const BUSY_MS = 1_000;

@@ -12,7 +12,7 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { syncFile } from './durable-file.ts';
+import { syncFile } from '#runtime/os/durable-file.ts';
 import { readVoteFiles, removeVoteFiles } from './legacy/vote-files.ts';
 import { type FoundVote, type LoggedVote, VoteLog } from './vote-log.ts';
 

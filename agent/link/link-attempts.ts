@@ -3,7 +3,7 @@ import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import { SessionPolicy } from '#agent/sessions/policy/session-policy.ts';
+import { SessionPolicy } from '#agent/sessions/session-policy.ts';
 import { UserInput } from '#agent/sessions/user-input.ts';
 import { SandboxServer } from '#agent/models/sandbox-server.ts';
 import {
@@ -30,8 +30,8 @@ import { Preemption, RELEASE_REASONS } from './preemption.ts';
 import type { SessionArgs } from './link-args.ts';
 import type { RunningShard, SessionContext } from './link.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
-import { excessOf, fitsBeside, isWithin, OVER_LIMITS_REASON, type Reserved, reservedBy } from './within-limits.ts';
-import { WorkerSeats } from './worker-seats.ts';
+import { excessOf, fitsBeside, isWithin, OVER_LIMITS_REASON, type Reserved, reservedBy } from '#agent/attempt/within-limits.ts';
+import { WorkerSeats } from '#agent/attempt/worker-seats.ts';
 
 /** Why a paused machine hands work back. */
 export function pauseReason({ outsideHours }: Vitals): string {

@@ -15,7 +15,7 @@ import type { SessionErasures } from './link-erasures.ts';
 import type { Execs } from './link-execs.ts';
 import { CANNOT_WRITE, type SessionResults } from './link-results.ts';
 import type { Uplink } from './uplink.ts';
-import { workerOwnerOf } from './worker-seats.ts';
+import { workerOwnerOf } from '#agent/attempt/worker-seats.ts';
 
 /** Most remembered stops are of attempts that had already ended; far fewer commands are ever in flight. */
 const STOPS_REMEMBERED = 10_000;

@@ -19,7 +19,7 @@ import type { SessionAttempts } from './link-attempts.ts';
 import type { SessionResults } from './link-results.ts';
 import type { SessionContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
-import { workerOwnerOf } from './worker-seats.ts';
+import { workerOwnerOf } from '#agent/attempt/worker-seats.ts';
 
 /** The interval for removing job data whose cache time is over. */
 const EXPIRE_MS = 20_000;

@@ -19,7 +19,7 @@ import { SessionResults } from './link-results.ts';
 import { type SessionContext, SessionProtocol } from './link.protocol.ts';
 import { Uplink } from './uplink.ts';
 import { availabilityOf } from './vitals-log.ts';
-import { OVER_LIMITS_REASON } from './within-limits.ts';
+import { OVER_LIMITS_REASON } from '#agent/attempt/within-limits.ts';
 
 function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   const unfinished = (): number => attempts.size + results.fences().length;

@@ -10,7 +10,7 @@ import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
 import { mayPageOut, type Paging } from './paging.ts';
 import type { Preemption } from './preemption.ts';
 import type { SessionArgs } from './link-args.ts';
-import { crowdedOut, isOverReservation, MIN_FREE_BYTES, reservedBy } from './within-limits.ts';
+import { crowdedOut, isOverReservation, MIN_FREE_BYTES, reservedBy } from '#agent/attempt/within-limits.ts';
 
 export interface MeasuredAttempt {
   readonly command: AttemptSpec;

@@ -9,7 +9,7 @@ import { pinnedFetch } from '#runtime/net/pinned.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 
-import type { Membership } from './enrol.ts';
+import type { Membership } from '#agent/state/enrol.ts';
 
 const REPLY_LIMIT_MS = 15_000;
 const NEXT_KEY_NAME = 'device-next';

@@ -14,7 +14,7 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { replaceFile } from './durable-file.ts';
+import { replaceFile } from '#runtime/os/durable-file.ts';
 
 /**
  * The append-only file of an agent's votes. Each record is

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { writeDurably } from '#agent/link/durable-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 import { Installation } from '#contract/agent/agent-update.ts';
 import { PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';

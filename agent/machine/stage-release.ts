@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import { syncFile } from '#agent/link/durable-file.ts';
+import { syncFile } from '#runtime/os/durable-file.ts';
 import { MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
 import type { Body } from '#contract/primitives.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';

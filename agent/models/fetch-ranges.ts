@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers';
 import { type Listed, receive } from '#agent/bundle/fetch-listed.ts';
 import { objectBytes } from '#agent/bundle/fetch-object.ts';
 import { storedBytes, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import type { LocalFile } from '#agent/peers/shared-object.ts';
+import type { LocalFile } from '#agent/bundle/shared-object.ts';
 import type { FileDelivery } from '#contract/agent/agent-link.ts';
 import { readRange } from '#contract/gguf/gguf-writer.ts';
 import type { HashedRange, SlicePart } from '#contract/gguf/slice-plan.ts';

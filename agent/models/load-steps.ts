@@ -10,7 +10,7 @@ import { ServedError } from '#agent/inference/http-engine/http-client.ts';
 import { VOCABULARY_MISMATCH } from '#agent/inference/llama-server/vocabulary-check.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { LoadServer } from '#agent/inference/vision-host.ts';
-import { replaceFile } from '#agent/link/durable-file.ts';
+import { replaceFile } from '#runtime/os/durable-file.ts';
 import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory, largeBatchesOf, type ModelUse } from '#contract/gguf/memory-estimate.ts';

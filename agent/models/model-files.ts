@@ -9,8 +9,15 @@ import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-header.ts';
-import { type CheckedFile, inspectFile, inspectModelFile, isUnchanged, type ModelFile } from '#agent/inference/model-file.ts';
-import { writeDurably } from '#agent/link/durable-file.ts';
+import {
+  type CheckedFile,
+  inspectFile,
+  inspectModelFile,
+  isUnchanged,
+  type ModelFile,
+  type SliceFile,
+} from '#agent/inference/model-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 import type { AdapterDelivery, FileDelivery, ModelDelivery, ProjectorDelivery } from '#contract/agent/agent-link.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
@@ -22,7 +29,7 @@ import { rename } from '#runtime/os/rename.ts';
 
 import { fetchModelFile, sizeOf } from './fetch-ranges.ts';
 import { filesOf, identityOf, type OfferedModel } from './offered-model.ts';
-import { cachedSlice, downloadSlice, SLICE_NOTE, type SliceFile, sliceKeyOf } from './slice-files.ts';
+import { cachedSlice, downloadSlice, SLICE_NOTE, sliceKeyOf } from './slice-files.ts';
 
 const File = z.object({ path: z.string(), size: z.number(), sha256: Sha256, identity: z.string() });
 

@@ -1,4 +1,4 @@
-import type { Contribute } from '#agent/control/contribution.ts';
+import type { Contribute } from '#agent/state/contribution.ts';
 import type { GenerationHandle } from '#agent/inference/engine-client.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';

@@ -3,7 +3,7 @@ import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
-import { OVER_LIMITS_REASON } from '#agent/link/within-limits.ts';
+import { OVER_LIMITS_REASON } from '#agent/attempt/within-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -20,7 +20,7 @@ import { type ModelOffer, partsOf, takesImages } from './offered-model.ts';
 import { type MachineBytes, savedBudget } from './saved-budget.ts';
 import { ServedModels, type ServingArgs } from './served-models.ts';
 import type { StageStore } from './stage-store.ts';
-import { threadShare } from './thread-share.ts';
+import { threadShare } from '#agent/inference/thread-share.ts';
 import type { UpstreamOffers } from './upstream-offers.ts';
 
 export interface ModelsArgs extends ServingArgs, GenerationArgs {

@@ -7,8 +7,8 @@ import { z } from 'zod';
 
 import { objectBytes } from '#agent/bundle/fetch-object.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import { fileIdentity } from '#agent/inference/model-file.ts';
-import { writeDurably } from '#agent/link/durable-file.ts';
+import { fileIdentity, type SliceFile } from '#agent/inference/model-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 import { CachedSlice } from '#contract/agent/stage-link.ts';
 import { BadGguf } from '#contract/gguf/gguf-bytes.ts';
 import { RangeTable, type SliceDelivery } from '#contract/gguf/range-table.ts';
@@ -22,16 +22,6 @@ import { fetchRanges, sizeOf } from './fetch-ranges.ts';
 export const SLICE_NOTE = '.slice';
 
 const Note = z.object({ identity: z.string(), modelLayers: z.number().int().positive(), slice: CachedSlice.optional() });
-
-/** A verified GGUF file with a range of a model's layers. */
-export interface SliceFile {
-  readonly path: string;
-  /** The identity of the file when it was verified. */
-  readonly identity?: string;
-  readonly layers: LayerRange;
-  /** The number of layers that the whole model computes. The slice that ends there is the head's. */
-  readonly modelLayers: number;
-}
 
 /** The name of a slice in the cache: 64 hex digits. */
 export function sliceKeyOf({ table, layers }: Pick<SliceDelivery, 'table' | 'layers'>): string {

@@ -17,7 +17,7 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 
-import { PeerDownloads } from './peer-downloads.ts';
+import { PeerDownloads } from '#agent/bundle/peer-downloads.ts';
 import { mayDial, type PeerServer, readPeer, startPeerServer } from './peer-wire.ts';
 
 /** After the link starts a new session, the machine stops serving unless the coordinator allows it again within this time. */

@@ -14,7 +14,7 @@ import { verify } from '#runtime/identity/verify.ts';
 import { isLoopback } from '#runtime/listen-url.ts';
 import { scopeOf } from '#runtime/net/address-scope.ts';
 
-import type { PeerDownloads } from './peer-downloads.ts';
+import type { PeerDownloads } from '#agent/bundle/peer-downloads.ts';
 
 /**
  * The protocol between peers: TLS 1.3, in which both sides prove their device keys, and one request on each connection.

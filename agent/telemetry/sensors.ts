@@ -1,6 +1,6 @@
 import { type CpuInfo, cpus, loadavg } from 'node:os';
 
-import type { StateFolder } from '#agent/link/state-folder.ts';
+import type { StateFolder } from '#agent/state/state-folder.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -2,7 +2,7 @@ import { accessSync, constants, existsSync, mkdirSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { StateFolder } from '#agent/link/state-folder.ts';
+import type { StateFolder } from '#agent/state/state-folder.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
-import type { SeenAnswer } from '#actors/audit/answer-check.ts';
+import type { SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import { auditTaskOf, type Recomputed } from '#actors/audit/recomputed.ts';
 import { createInferenceHost } from '#agent/inference/inference-host.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';

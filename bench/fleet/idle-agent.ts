@@ -1,6 +1,6 @@
 import { WebSocket } from 'ws';
 
-import { readCapabilities } from '#agent/telemetry/capabilities.ts';
+import { readCapabilities } from '#agent/capabilities.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';

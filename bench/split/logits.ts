@@ -2,7 +2,7 @@ import { globSync } from 'node:fs';
 import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 
-import type { SliceFile } from '#agent/models/slice-files.ts';
+import type { SliceFile } from '#agent/inference/model-file.ts';
 import { MAX_BATCH_ROWS } from '#contract/inference/stage-frame.ts';
 import { streamFrom } from '#tests/support/split-grid.ts';
 

@@ -3,7 +3,7 @@ import { rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 
-import { checkModel, readHeader } from '#actors/model-download/check-model.ts';
+import { checkModel, readHeader } from '#actors/services/models/check-model.ts';
 import type { Conversion, ConversionPlan } from '#actors/model-download/model-converter.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises';
 
-import { joinFiles, type NamedFile } from '#actors/model-download/check-model.ts';
+import { joinFiles, type NamedFile } from '#actors/services/models/check-model.ts';
 import { partPathsOf } from '#contract/gguf/gguf-split.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -1,7 +1,7 @@
 import { totalmem } from 'node:os';
 import path from 'node:path';
 
-import { checkModel } from '#actors/model-download/check-model.ts';
+import { checkModel } from '#actors/services/models/check-model.ts';
 import type { Conversion, ConversionPlan } from '#actors/model-download/model-converter.ts';
 import { isEngineInstalled } from '#agent/engines/engines.ts';
 import { installEngine } from '#agent/engines/install-engine.ts';

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import { readMachine } from '#agent/machine/machine-file.ts';
-import { readMembership } from '#agent/link/enrol.ts';
+import { readMembership } from '#agent/state/enrol.ts';
 import { ownerAccessOf } from '#bin/commands/access-options.ts';
 import { checkAgent, findMachineSandbox } from '#bin/doctor/agent.ts';
 import { runCheck } from '#bin/doctor/finding.ts';

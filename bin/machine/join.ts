@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { readLimits } from '#agent/control/limits-file.ts';
 import { type Machine, readMachine, writeMachine } from '#agent/machine/machine-file.ts';
-import { readMembership } from '#agent/link/enrol.ts';
+import { readMembership } from '#agent/state/enrol.ts';
 import { agentCommand } from '#bin/commands/agent/agent-command.ts';
 import { checkReleaseKey } from '#bin/commands/agent/release-key.ts';
 import { confirmConnection } from '#bin/service/confirm-connection.ts';

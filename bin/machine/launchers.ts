@@ -3,7 +3,7 @@ import { chmod, mkdir, readFile, readlink, rm, symlink, writeFile } from 'node:f
 import { homedir } from 'node:os';
 import path from 'node:path';
 
-import { writeDurably } from '#agent/link/durable-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 import { userFolder } from '#bin/service/install-service.ts';
 import { batchPath, forwarder, forwardsTo, windowsLink } from '#bin/terminal/windows-link.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';

@@ -96,7 +96,7 @@ async function withSavedOptions(folder: string, args: readonly string[]): Promis
 async function needsAuthorities(folder: string, args: readonly string[]): Promise<boolean> {
   if (!['agent', 'engines', 'doctor', 'service'].includes(args[0] ?? '')) return false;
   if (args.some((arg) => arg.startsWith('--pin='))) return args.includes('--pin=none');
-  const { readMembership } = await import('#agent/link/enrol.ts');
+  const { readMembership } = await import('#agent/state/enrol.ts');
   const membership = await readMembership(path.join(folder, 'state')).catch(() => null);
   return membership?.url.startsWith('https:') === true && membership.pin === undefined;
 }

@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { readMembership } from '#agent/link/enrol.ts';
-import { agentIn } from '#agent/link/state-folder.ts';
+import { readMembership } from '#agent/state/enrol.ts';
+import { agentIn } from '#agent/state/state-folder.ts';
 import { serviceManager, uninstallService } from '#bin/service/install-service.ts';
 import { print } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -1,5 +1,5 @@
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
-import { objectFile } from '#actors/model-download/inspect-object.ts';
+import { objectFile } from '#actors/services/models/inspect-object.ts';
 import { OpenJobClient } from '#contract/api/open-job-client.ts';
 import { type ByteFile, bytesFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import { objectFile } from '#actors/model-download/inspect-object.ts';
+import { objectFile } from '#actors/services/models/inspect-object.ts';
 import { keepStream, wantObject } from '#actors/services/storage/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';

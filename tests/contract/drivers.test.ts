@@ -6,7 +6,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { PreparedAttempt } from '#agent/drivers/driver.ts';
-import { createDrivers } from '#agent/drivers/registry.ts';
+import { createDrivers } from '#agent/driver-registry.ts';
 import { hasFullSandbox, isOwnGrade, TEST_MACHINE } from '#tests/support/sandbox-grade.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';

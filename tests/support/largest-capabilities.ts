@@ -1,6 +1,6 @@
 import { BUILD_FEATURES } from '#agent/builds/build-driver.ts';
 import { kernelFeatures } from '#agent/drivers/kernel/kernel-driver.ts';
-import { readCapabilities } from '#agent/telemetry/capabilities.ts';
+import { readCapabilities } from '#agent/capabilities.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { WebSocket } from 'ws';
 
-import { enrol } from '#agent/link/enrol.ts';
+import { enrol } from '#agent/state/enrol.ts';
 import { type FromAgent, type AttemptSpec, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { type Fence, fenceText, type SignedRequest } from '#contract/primitives.ts';

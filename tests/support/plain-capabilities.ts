@@ -1,4 +1,4 @@
-import { readCapabilities } from '#agent/telemetry/capabilities.ts';
+import { readCapabilities } from '#agent/capabilities.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 
 type Options = Parameters<typeof readCapabilities>[0];

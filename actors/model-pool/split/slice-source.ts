@@ -1,4 +1,4 @@
-import { storeRangeTable } from '#actors/model-download/range-hashes.ts';
+import { storeRangeTable } from '#actors/services/models/range-hashes.ts';
 import type { Services } from '#actors/services.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';

@@ -1,6 +1,6 @@
 import { platform } from 'node:process';
 
-import { isAnyGpuBusy } from '#agent/sessions/gpu-work.ts';
+import { isAnyGpuBusy } from './sessions/gpu-work.ts';
 import { grantedAccess } from '#agent/sandbox/gpu-access.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { captureIn } from '#contract/environments/capture.ts';

@@ -2,10 +2,10 @@ import { unlinkSync } from 'node:fs';
 import { devNull } from 'node:os';
 
 import { savedOutputs } from '#agent/sessions/legacy/saved-outputs.ts';
-import { writesFingerprint } from '#agent/sessions/policy/file-writes.ts';
-import { watchInstalls } from '#agent/sessions/policy/install-hints.ts';
-import { MemoryGuard } from '#agent/sessions/policy/memory-guard.ts';
-import { watchIdle } from '#agent/sessions/policy/watch-idle.ts';
+import { writesFingerprint } from './sessions/file-writes.ts';
+import { watchInstalls } from './sessions/install-hints.ts';
+import { MemoryGuard } from './memory-guard.ts';
+import { watchIdle } from './sessions/watch-idle.ts';
 import { createProxy } from '#agent/network/proxy.ts';
 import { type CommandEnd, HOME_PATH, type Observed } from '#agent/sandbox/process-tree.ts';
 import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-report.ts';

@@ -1,4 +1,4 @@
-import type { MemoryGuard } from '#agent/sessions/policy/memory-guard.ts';
+import type { MemoryGuard } from './memory-guard.ts';
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { GROUP_KILL, GROWTH_BYTES_PER_MS } from '#agent/telemetry/group-kill.ts';
 import { MIB } from '#contract/primitives.ts';

@@ -14,7 +14,7 @@ import { readLines } from '#agent/inference/llama-cpp/forked-host.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
 import { maxBytes } from '#agent/inference/model-process.ts';
 import { biasProblem } from '#agent/inference/token-sampler.ts';
-import { threadShare } from '#agent/models/thread-share.ts';
+import { threadShare } from '../thread-share.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { checkpointLimitsOf, CHECKPOINTS, estimateModelMemory } from '#contract/gguf/memory-estimate.ts';

@@ -1,6 +1,5 @@
 import type { ChildProcess } from 'node:child_process';
 
-import type { SliceFile } from '#agent/models/slice-files.ts';
 import { type GpuAccess, type Sandbox, signalIn } from '#agent/sandbox/sandbox.ts';
 import { estimateSliceMemory } from '#contract/gguf/slice-memory.ts';
 import { MAX_FRAME_BYTES } from '#contract/inference/stage-frame.ts';
@@ -14,6 +13,7 @@ import type { HostLimits } from '../host-options.ts';
 import { type LoadOptions, shortReason } from '../host-protocol.ts';
 import { readLines } from '../llama-cpp/forked-host.ts';
 import { backEndFiles } from '../llama-cpp/gpu-packages.ts';
+import type { SliceFile } from '../model-file.ts';
 import { maxBytes } from '../model-process.ts';
 import { createProgressWatchdog, createWatchdog } from '../watchdog.ts';
 import { monitorReportOf } from './monitor-line.ts';

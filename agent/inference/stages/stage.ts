@@ -1,4 +1,3 @@
-import type { SliceFile } from '#agent/models/slice-files.ts';
 import type { GpuAccess, Sandbox } from '#agent/sandbox/sandbox.ts';
 
 import type { StartEngine } from '../engine.ts';
@@ -6,7 +5,7 @@ import { guardFiles } from '../file-guard.ts';
 import { hostEnvironment } from '../host-environment.ts';
 import { type InferenceHostOptions, LIMITS } from '../host-options.ts';
 import { createInferenceHost, type InferenceHost } from '../inference-host.ts';
-import { currentIdentity } from '../model-file.ts';
+import { currentIdentity, type SliceFile } from '../model-file.ts';
 import { type StageProcess, startStageProcess } from './stage-process.ts';
 import type { RouteFailure } from './stage-protocol.ts';
 

@@ -4,8 +4,8 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 
-import { quoted } from '#agent/attempt/find-outputs.ts';
 import type { Layer, SessionWorkspace } from '#agent/drivers/driver.ts';
+import { quoted } from '#agent/drivers/one-line.ts';
 import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
 import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { conflictText } from '#contract/exec/merge-changes.ts';

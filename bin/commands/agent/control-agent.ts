@@ -2,12 +2,12 @@ import path from 'node:path';
 
 import { CACHE_FOLDERS, type CacheName } from '#agent/bundle/caches.ts';
 import type { AgentStatus } from '#agent/control/agent-status.ts';
-import { readContribution } from '#agent/control/contribution.ts';
+import { readContribution } from '#agent/state/contribution.ts';
 import { folderBytes } from '#agent/control/folder-bytes.ts';
 import { changeLimits, readLimits, UNREADABLE_LIMITS } from '#agent/control/limits-file.ts';
 import type { Cleaned } from '#agent/control/local-control.ts';
 import { askAgent, type Verb } from '#agent/control/requests.ts';
-import { openStateFolder } from '#agent/link/state-folder.ts';
+import { openStateFolder } from '#agent/state/state-folder.ts';
 import { bytesWords, limitLines, statusLines } from '#bin/terminal/agent-status-lines.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';

@@ -1,9 +1,9 @@
 import { stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { readMembership } from '#agent/link/enrol.ts';
-import { readPause } from '#agent/link/pause.ts';
-import { agentIn } from '#agent/link/state-folder.ts';
+import { readMembership } from '#agent/state/enrol.ts';
+import { readPause } from '#agent/state/pause.ts';
+import { agentIn } from '#agent/state/state-folder.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -1,4 +1,4 @@
-import { endPause, writePause } from '#agent/link/pause.ts';
+import { endPause, writePause } from '#agent/state/pause.ts';
 import { pauseWords } from '#bin/terminal/pause-words.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import type { Pause } from '#contract/agent/vitals.ts';

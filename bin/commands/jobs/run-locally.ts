@@ -6,7 +6,7 @@ import path from 'node:path';
 import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import type { DriverResult, Environment, PreparedProcess, WorkerSeat } from '#agent/drivers/driver.ts';
-import { createDrivers } from '#agent/drivers/registry.ts';
+import { createDrivers } from '#agent/driver-registry.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { missingProgramAdvice } from '#bin/advice/missing-program.ts';

@@ -3,9 +3,9 @@ import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 
 import { join } from '#agent/grid-membership.ts';
-import { writeDurably } from '#agent/link/durable-file.ts';
-import { readMembership } from '#agent/link/enrol.ts';
-import { openStateFolder } from '#agent/link/state-folder.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
+import { readMembership } from '#agent/state/enrol.ts';
+import { openStateFolder } from '#agent/state/state-folder.ts';
 import { lineWarnings, printWarnings } from '#bin/advice/doubtful-settings.ts';
 import { agentCommand } from '#bin/commands/agent/agent-command.ts';
 import { adminLimitsOf, CONFIGURATION_FILE, RESTART_SERVICE, SERVICE, WAITS_FOR_ADMIN } from '#bin/commands/agent/system-agent.ts';

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { startAgent } from '#agent/agent.ts';
-import { writeMembership } from '#agent/link/enrol.ts';
+import { writeMembership } from '#agent/state/enrol.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { joinFiles } from '#actors/model-download/check-model.ts';
+import { joinFiles } from '#actors/services/models/check-model.ts';
 import { ModelChat } from '#agent/inference/chat/model-chat.ts';
 import { bytesFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import type { GenerationRequest, ToolChoice } from '#contract/inference/generation.ts';

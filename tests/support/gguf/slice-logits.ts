@@ -1,8 +1,8 @@
+import type { SliceFile } from '#agent/inference/model-file.ts';
 import { koffi, loadBackEnds, openLibllama } from '#agent/inference/stages/child/libllama.ts';
 import { LoadedSlice } from '#agent/inference/stages/child/loaded-slice.ts';
 import { openTokenEmbeddings } from '#agent/inference/stages/child/token-embeddings.ts';
 import { libraryFolder } from '#agent/inference/stages/stage-program.ts';
-import type { SliceFile } from '#agent/models/slice-files.ts';
 import { MAX_BATCH_ROWS, rowCountOf, type Segment } from '#contract/inference/stage-frame.ts';
 
 /** Computes the logits of a model's slices in this process. Importing this module loads libllama. */

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 
-import { rangeTableOf } from '#actors/model-download/range-hashes.ts';
-import type { SliceFile } from '#agent/models/slice-files.ts';
+import { rangeTableOf } from '#actors/services/models/range-hashes.ts';
+import type { SliceFile } from '#agent/inference/model-file.ts';
 import { bytesFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import { planSlice, type SlicePlan } from '#contract/gguf/slice-plan.ts';
 

@@ -1,6 +1,6 @@
 import { inhibitorsOf } from '#agent/control/inhibitors.ts';
 import { KeepAwake } from '#agent/control/keep-awake.ts';
-import type { StateFolder } from '#agent/link/state-folder.ts';
+import type { StateFolder } from '#agent/state/state-folder.ts';
 import { openSensors } from '#agent/telemetry/sensors.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import { realHost } from '#runtime/host.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
 
 import { readLimits } from '#agent/control/limits-file.ts';
-import { writeMembership } from '#agent/link/enrol.ts';
+import { writeMembership } from '#agent/state/enrol.ts';
 import { cleanCaches, setLimits, showStatus } from '#bin/commands/agent/control-agent.ts';
 import { changeOf } from '#bin/commands/setting-options.ts';
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';

@@ -4,9 +4,9 @@ import path from 'node:path';
 import { Command } from 'commander';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { readPause, writePause } from '#agent/link/pause.ts';
-import { openStateFolder } from '#agent/link/state-folder.ts';
-import { writeMembership } from '#agent/link/enrol.ts';
+import { readPause, writePause } from '#agent/state/pause.ts';
+import { openStateFolder } from '#agent/state/state-folder.ts';
+import { writeMembership } from '#agent/state/enrol.ts';
 import { agentCommand } from '#bin/commands/agent/agent-command.ts';
 import { pauseAgent, parseDuration, resumeAgent } from '#bin/commands/agent/pause-commands.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -10,7 +10,7 @@ import { json } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { LimitsWatch } from '#agent/control/limits-watch.ts';
-import { readMembership } from '#agent/link/enrol.ts';
+import { readMembership } from '#agent/state/enrol.ts';
 import { adminLimitsOf } from '#bin/commands/agent/system-agent.ts';
 import { type Enrolment, ensureIdentity } from '#bin/machine/system/enrol-machine.ts';
 import { differingMarks, readMarks } from '#bin/machine/system/machine-marks.ts';

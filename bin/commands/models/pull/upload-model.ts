@@ -1,4 +1,4 @@
-import { badModelOf, checkModel } from '#actors/model-download/check-model.ts';
+import { badModelOf, checkModel } from '#actors/services/models/check-model.ts';
 import { modelSize } from '#bin/terminal/model-size.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { Progress } from '#bin/terminal/progress.ts';

@@ -1,6 +1,6 @@
 import { readFile, writeFile } from 'node:fs/promises';
 
-import { writeDurably } from '#agent/link/durable-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 import { CONFIGURATION_FILE } from '#bin/commands/agent/system-agent.ts';
 import { GridError } from '#runtime/errors.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';

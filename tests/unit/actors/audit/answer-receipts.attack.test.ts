@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { mismatchOf, isSignedBy, type SeenAnswer } from '#actors/audit/answer-check.ts';
+import { isSignedBy, mismatchOf } from '#actors/audit/answer-check.ts';
+import type { SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { GenerationEndedMessage } from '#contract/inference/generation-end.ts';

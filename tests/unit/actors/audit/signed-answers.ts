@@ -1,4 +1,4 @@
-import type { SeenAnswer } from '#actors/audit/answer-check.ts';
+import type { SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { answerBytes, answerManifestBytes, type AnswerReceipt, type SignedAnswer } from '#contract/receipts/answer-receipt.ts';

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { namesItsStages, type Routes } from '#actors/audit/split-audit.ts';
+import type { Routes } from '#actors/audit/answers.protocol.ts';
+import { namesItsStages } from '#actors/audit/split-audit.ts';
 import { DeviceStages, type DeviceStagesArgs } from '#actors/device/models/device-stages.ts';
 import { OpenGenerations } from '#actors/device/models/open-generations.ts';
 import type { StageEvent } from '#actors/device/models/stage.protocol.ts';

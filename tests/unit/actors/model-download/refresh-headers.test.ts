@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { inspectStoredModel } from '#actors/model-download/inspect-object.ts';
+import { inspectStoredModel } from '#actors/services/models/inspect-object.ts';
 import { refreshHeaders } from '#actors/model-download/refresh-headers.ts';
 import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { readHeader } from '#actors/model-download/check-model.ts';
+import { readHeader } from '#actors/services/models/check-model.ts';
 import { RESERVE_BYTES } from '#actors/model-download/disk-space.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import { modelConverter } from '#bin/conversion/converter.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-import { createDrivers } from '#agent/drivers/registry.ts';
+import { createDrivers } from '#agent/driver-registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { readManifest } from '#runtime/environments/archive.ts';
 import { realHost } from '#runtime/host.ts';

@@ -10,7 +10,7 @@ import { inputRule, outputRule, resultRule, UPDATE_RULE } from '#agent/bulk/spee
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { listedOf, receive } from '#agent/bundle/fetch-listed.ts';
 import { objectBytes } from '#agent/bundle/fetch-object.ts';
-import { PeerDownloads } from '#agent/peers/peer-downloads.ts';
+import { PeerDownloads } from '#agent/bundle/peer-downloads.ts';
 import { modelBarOf } from '#contract/agent/model-bars.ts';
 import { type Disturbance, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { createLog } from '#runtime/observe/log.ts';

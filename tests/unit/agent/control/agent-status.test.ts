@@ -8,7 +8,7 @@ import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
 import { LimitsWatch } from '#agent/control/limits-watch.ts';
 import { askAgent, openRequests, takeRequests } from '#agent/control/requests.ts';
 import type { RunningShard, SessionActivity } from '#agent/link/link.protocol.ts';
-import { openStateFolder } from '#agent/link/state-folder.ts';
+import { openStateFolder } from '#agent/state/state-folder.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

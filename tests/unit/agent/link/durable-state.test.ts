@@ -10,7 +10,7 @@ import { AddressError } from '#agent/bundle/transfer.ts';
 import { openEpochs } from '#agent/link/epochs.ts';
 import { KEEP_MS, openJournal } from '#agent/link/journal.ts';
 import { createOutbox } from '#agent/link/outbox.ts';
-import { openStateFolder } from '#agent/link/state-folder.ts';
+import { openStateFolder } from '#agent/state/state-folder.ts';
 import { VoteLog } from '#agent/link/vote-log.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { GridError } from '#runtime/errors.ts';

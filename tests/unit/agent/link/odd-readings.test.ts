@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { readCapabilities } from '#agent/telemetry/capabilities.ts';
+import { readCapabilities } from '#agent/capabilities.ts';
 import { heatJudge } from '#agent/telemetry/heat.ts';
 import { AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import { CHUNK_BYTES, chunkCount } from '#actors/model-download/chunk-hashes.ts';
+import { CHUNK_BYTES, chunkCount } from '#actors/services/models/chunk-hashes.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';

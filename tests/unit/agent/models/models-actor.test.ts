@@ -3,7 +3,7 @@ import { hash, randomUUID } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
 
 import type { LoadPlan } from '#contract/inference/model-settings.ts';
-import { CHUNK_BYTES, chunkCount } from '#actors/model-download/chunk-hashes.ts';
+import { CHUNK_BYTES, chunkCount } from '#actors/services/models/chunk-hashes.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';

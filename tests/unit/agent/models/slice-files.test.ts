@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { rangeTableOf } from '#actors/model-download/range-hashes.ts';
+import { rangeTableOf } from '#actors/services/models/range-hashes.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { readModelFrame } from '#agent/inference/gguf-header.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';

@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
-import { PeerDownloads } from '#agent/peers/peer-downloads.ts';
+import { PeerDownloads } from '#agent/bundle/peer-downloads.ts';
 import { PeerService } from '#agent/peers/peer-service.ts';
 import { mayDial, readPeer, startPeerServer } from '#agent/peers/peer-wire.ts';
 import { peerPortOf } from '#bin/commands/agent/peer-port.ts';

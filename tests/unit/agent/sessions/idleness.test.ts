@@ -3,10 +3,10 @@ import { setImmediate as settled } from 'node:timers/promises';
 
 import { expect, it } from 'vitest';
 
-import { isAnyGpuBusy } from '#agent/sessions/gpu-work.ts';
-import { writesFingerprint } from '#agent/sessions/policy/file-writes.ts';
+import { isAnyGpuBusy } from '#agent/drivers/process/sessions/gpu-work.ts';
+import { writesFingerprint } from '#agent/drivers/process/sessions/file-writes.ts';
 import { UserInput } from '#agent/sessions/user-input.ts';
-import { type WatchedSession, watchIdle } from '#agent/sessions/policy/watch-idle.ts';
+import { type WatchedSession, watchIdle } from '#agent/drivers/process/sessions/watch-idle.ts';
 import { manualTiming } from '#tests/support/manual-timing.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

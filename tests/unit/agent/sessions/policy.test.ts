@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 
-import { watchInstalls } from '#agent/sessions/policy/install-hints.ts';
-import { MemoryGuard } from '#agent/sessions/policy/memory-guard.ts';
+import { watchInstalls } from '#agent/drivers/process/sessions/install-hints.ts';
+import { MemoryGuard } from '#agent/drivers/process/memory-guard.ts';
 import { MIB } from '#contract/primitives.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
 import { holdMemory, plainSession } from '#tests/support/plain-session.ts';

@@ -3,7 +3,7 @@ import { setImmediate as settle } from 'node:timers/promises';
 
 import { expect, it } from 'vitest';
 
-import type { StateFolder } from '#agent/link/state-folder.ts';
+import type { StateFolder } from '#agent/state/state-folder.ts';
 import { linuxTable, macTable } from '#agent/telemetry/process-tables.ts';
 import { openSensors } from '#agent/telemetry/sensors.ts';
 import { userCores, watchLoad } from '#agent/telemetry/user-load.ts';

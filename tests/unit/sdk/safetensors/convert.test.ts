@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { checkModel, readHeader } from '#actors/model-download/check-model.ts';
+import { checkModel, readHeader } from '#actors/services/models/check-model.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { readRange } from '#contract/gguf/gguf-writer.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { WorkerSeats } from '#agent/link/worker-seats.ts';
+import { WorkerSeats } from '#agent/attempt/worker-seats.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { MIB } from '#contract/primitives.ts';
 

@@ -38,10 +38,10 @@ import type { JobKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { LEVEL } from '#contract/level.ts';
 
-import { readCpuFamily } from './cpu-family.ts';
-import { usableMemoryBytes } from './group-kill.ts';
-import { allocatedBytes, allocatedCores } from './allocation.ts';
-import { validBytes, validGpu } from './valid-readings.ts';
+import { readCpuFamily } from '#agent/telemetry/cpu-family.ts';
+import { usableMemoryBytes } from '#agent/telemetry/group-kill.ts';
+import { allocatedBytes, allocatedCores } from '#agent/telemetry/allocation.ts';
+import { validBytes, validGpu } from '#agent/telemetry/valid-readings.ts';
 
 /**
  * What coordinators of version 0.1.0 expect every agent to list. Add nothing here: a new feature goes into

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { enrol } from '#agent/link/enrol.ts';
+import { enrol } from '#agent/state/enrol.ts';
 import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { json, scriptedHttp } from '#tests/support/scripted-http.ts';

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 
 import { describe, expect, it } from 'vitest';
 
-import { CHUNK_BYTES, chunkCount, chunkHashes, HASH_BYTES } from '#actors/model-download/chunk-hashes.ts';
+import { CHUNK_BYTES, chunkCount, chunkHashes, HASH_BYTES } from '#actors/services/models/chunk-hashes.ts';
 
 const file = Buffer.alloc(2 * CHUNK_BYTES + 5, 'abcdefg');
 

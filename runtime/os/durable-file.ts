@@ -3,8 +3,8 @@ import { open, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import { rename } from '#runtime/os/rename.ts';
-import { syncFolder } from '#runtime/os/sync-folder.ts';
+import { rename } from './rename.ts';
+import { syncFolder } from './sync-folder.ts';
 
 /** The suffix of a temporary file, which a crash may leave behind. */
 const UNFINISHED = '.new';

@@ -1,5 +1,5 @@
-import type { MemoryGrowth } from '#agent/drivers/driver.ts';
-import { oneLine } from '#agent/drivers/one-line.ts';
+import type { MemoryGrowth } from '../driver.ts';
+import { oneLine } from '../one-line.ts';
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { MIB } from '#contract/primitives.ts';

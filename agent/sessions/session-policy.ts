@@ -1,4 +1,4 @@
-import type { UserInput } from '../user-input.ts';
+import type { UserInput } from './user-input.ts';
 
 /** What the driver of a session and the grid tell each other. Placement's part of the policy is actors/placement/sharing/sessions.ts. */
 export class SessionPolicy {

@@ -12,7 +12,7 @@ import { tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 
-import { writeDurably } from './durable-file.ts';
+import { writeDurably } from '#runtime/os/durable-file.ts';
 
 /** `more` are the addresses of other coordinators of the same grid, for when the one at `url` does not answer. `pin` pins the certificates of all. */
 const Membership = z.strictObject({

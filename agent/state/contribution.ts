@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { replaceFile } from '#agent/link/durable-file.ts';
+import { replaceFile } from '#runtime/os/durable-file.ts';
 
 const Count = z.number().nonnegative();
 

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 
 import type { Driver, Fingerprint } from '#agent/drivers/driver.ts';
-import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
+import { createDrivers, selectDrivers } from '#agent/driver-registry.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { RUNNABLE_KINDS, type RunnableKind } from '#contract/jobs/requirements.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 
-import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
+import { walkFolder } from '../walk-folder.ts';
 
 /** Servers keep their own state in hidden files, and rewrite them whenever an open browser tab polls. */
 const HIDDEN_PATH = /(^|\/)\./;

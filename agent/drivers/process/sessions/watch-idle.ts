@@ -1,5 +1,5 @@
-import type { PreparedSession } from '#agent/drivers/driver.ts';
-import { repeat, type Repeating } from '#agent/drivers/process/repeat.ts';
+import type { PreparedSession } from '../../driver.ts';
+import { repeat, type Repeating } from '../repeat.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 

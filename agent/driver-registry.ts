@@ -3,10 +3,10 @@ import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import type { Driver, DriverContext, JobRunner } from './driver.ts';
-import { createKernelDriver } from './kernel/kernel-driver.ts';
-import { createProcessDriver } from './process/process-driver.ts';
-import { createWasmDriver } from './wasm/wasm-driver.ts';
+import type { Driver, DriverContext, JobRunner } from '#agent/drivers/driver.ts';
+import { createKernelDriver } from '#agent/drivers/kernel/kernel-driver.ts';
+import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
+import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 
 const DRIVERS: readonly ((context: DriverContext) => Driver)[] = [
   createWasmDriver,

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { threadShare } from '#agent/models/thread-share.ts';
+import { threadShare } from '#agent/inference/thread-share.ts';
 
 it('models share the processor, and leave half of it to the machine’s user', () => {
   const shares = (cores: number, alone: number, isInUse: boolean): number[] =>
