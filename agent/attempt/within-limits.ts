@@ -23,8 +23,8 @@ export function reservedBy(commands: readonly AttemptSpec[]): Reserved {
 
 /** The most cores that placement may have given both to model servers or their builds, and to the attempts that call models. */
 function sharedCores(commands: readonly AttemptSpec[]): number {
-  const { servers = [], others = [] } = Object.groupBy(commands, ({ process }) =>
-    (process?.server ?? process?.build) ? 'servers' : 'others',
+  const { servers = [], others = [] } = Object.groupBy(commands, ({ servesModel, process }) =>
+    (servesModel ?? process?.build) ? 'servers' : 'others',
   );
   const callers = others.filter(({ process }) => process?.access?.credentials !== undefined);
   return Math.min(reservedBy(servers).cores, reservedBy(callers).cores);
@@ -58,7 +58,7 @@ type Measured = Readonly<{ command: AttemptSpec; memoryBytes?: number; startedAt
 /** Whether the attempt uses more than a reservation that is below its limit. A session is never released for that. */
 export function isOverReservation({ command, memoryBytes = 0 }: Measured): boolean {
   const { memoryMiB } = reservedBy([command]);
-  return command.process?.session === undefined && memoryMiB < command.limits.memoryMiB && memoryBytes > memoryMiB * MIB;
+  return command.isAttended !== true && memoryMiB < command.limits.memoryMiB && memoryBytes > memoryMiB * MIB;
 }
 
 /** The attempts to release, newest first, so that the others fit the machine's limit and its real memory. */

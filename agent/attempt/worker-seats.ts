@@ -124,7 +124,7 @@ export class WorkerSeats {
       const capacity = this.#options.capacity();
       const running = [...this.#running].filter(({ command }) => this.#options.isDisplaced?.(command) !== true);
       const commands = [...running, ...this.#idle.keys()].map(({ command }) => command);
-      const inSlots = commands.filter(({ process }) => (process?.server ?? process?.build) === undefined);
+      const inSlots = commands.filter(({ servesModel, process }) => (servesModel ?? process?.build) === undefined);
       if (inSlots.length <= capacity.slots && isWithin(commands, capacity)) return;
       this.#close(occupant);
     }

@@ -493,8 +493,7 @@ export class SessionAttempts {
     const isKeptDuringPause = (vitals.outsideHours === true || willDeliverResult) && command.longSuspensions === true;
     if (vitals.paused !== undefined && !isKeptDuringPause) preemption?.leave(this.#pauseReason());
     else if (cause !== null && mustRelease) preemption?.leave(RELEASE_REASONS.displaced, cause);
-    else if (cause !== null && (command.process?.worker?.leavesAtOnce ?? command.process?.server))
-      preemption?.leave(RELEASE_REASONS[cause]);
+    else if (cause !== null && command.leavesAtOnce === true) preemption?.leave(RELEASE_REASONS[cause]);
     else preemption?.update(cause);
   }
 }

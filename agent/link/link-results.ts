@@ -88,7 +88,7 @@ export class SessionResults {
   add({ vote: bare, output, report }: FinishedAttempt, command: AttemptSpec | undefined, onMoved: () => void): void {
     const key = fenceText(bare.fence);
     this.#unwritten.set(key, bare.fence);
-    if (command?.process?.session !== undefined) this.#interactive = [...this.#unsettledInteractive(), key];
+    if (command?.isAttended === true) this.#interactive = [...this.#unsettledInteractive(), key];
     if (report !== undefined) this.#reports.set(key, report.message);
     if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
     const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;

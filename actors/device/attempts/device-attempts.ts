@@ -456,13 +456,10 @@ function inputSpaceOf(command: AttemptSpec): InputSpace {
   return { cachedMiB: mibOf(shared), inputMiB: Math.floor(mibOf(own)) };
 }
 
-/**
- * Turns the command into a worker's lease, which is never suspended because callers wait for it. A lease that was recalled before it began
- * still serves one call, so that it progresses.
- */
+/** Turns the command into a worker's lease. A lease that was recalled before it began still serves one call, so that it progresses. */
 function asLease(command: AttemptSpec, isRecalled: boolean): AttemptSpec {
   const { process } = command;
   if (process?.worker === undefined) return command;
   const lease = isRecalled ? { ...LEASE_TERMS, ms: 0 } : LEASE_TERMS;
-  return { ...command, process: { ...process, worker: { ...process.worker, lease, leavesAtOnce: true } } };
+  return { ...command, process: { ...process, worker: { ...process.worker, lease } } };
 }

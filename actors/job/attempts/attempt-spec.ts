@@ -1,4 +1,5 @@
 import { readerOf } from '#actors/services/ownership/reader.ts';
+import { isInteractive } from '#actors/services/scheduling/job-rules.ts';
 import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
 import { hasAutoMemory } from '#contract/agent/auto-memory.ts';
 import type { ListedObject } from '#contract/agent/peer-link.ts';
@@ -195,6 +196,7 @@ function mergeLaunch(launch: KernelLaunch, settings: KernelSettings = launch): K
 export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly ObjectRef[], tools: CommandTools): Promise<AttemptSpec> {
   const { spec } = job;
   const { index } = lease;
+  const policy = policyOf(spec);
   const isMerge = isMergeShard(spec, index);
   const digest = inputDigest(spec, index, outputs);
   const module = moduleOf(spec, index);
@@ -226,7 +228,10 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(isWatched(job) && { watch: true }),
     ...(spec.exactCores && { exactCores: true }),
     ...(hasRandomIds(spec) && { randomIds: true }),
-    ...(policyOf(spec).growsMemory && hasAutoMemory(spec) && { growsMemory: true }),
+    ...(isInteractive(spec) && { leavesAtOnce: true }),
+    ...(policy.isAttended && { isAttended: true }),
+    ...(policy.servesModel && { servesModel: true }),
+    ...(policy.growsMemory && hasAutoMemory(spec) && { growsMemory: true }),
     ...(usesCountedResources(spec) && { confirmsStop: true }),
     through: toleratedDisturbances(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },

@@ -10,7 +10,6 @@ import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { isInteractive } from '#actors/services/scheduling/job-rules.ts';
 import { usesCountedResources } from '#contract/jobs/requirements.ts';
 
 /** Adds a signed URL to an object. */
@@ -78,7 +77,6 @@ export async function processSpecOf(
         ...(spec.workerGroup && { group: spec.workerGroup }),
         sharedBundles: bundlesOf(spec).length,
         values: [...parametersOf(spec, index, row)],
-        ...(isInteractive(spec) && { leavesAtOnce: true as const }),
       },
     }),
     okExitCodes,

@@ -72,8 +72,6 @@ const ProcessSpec = z.strictObject({
     values: z.array(z.tuple([z.string(), z.string()])),
     /** The worker, the job's bundles and its environment belong to this group of jobs, and outlive the job and its erasure. */
     group: Sha256.optional(),
-    /** Callers wait for the shard, so it is released at once when the machine is wanted back, instead of being suspended. */
-    leavesAtOnce: z.literal(true).optional(),
     /** The attempt serves calls, and its own input is not run. For agents with the feature `worker-leases`. */
     lease: LeaseTerms.optional(),
   }).optional(),
@@ -144,6 +142,12 @@ export const AttemptSpec = z.strictObject({
   exactCores: z.literal(true).optional(),
   /** The program's process ids must not start at the same number in every sandbox. For agents with the feature `random-ids`. */
   randomIds: z.literal(true).optional(),
+  /** Callers wait for the attempt, so it is released at once when the machine is wanted back, instead of being suspended. */
+  leavesAtOnce: z.literal(true).optional(),
+  /** A person works in the attempt, so it is not released for exceeding its reservation, and its result is urgent. */
+  isAttended: z.literal(true).optional(),
+  /** The attempt takes no slot, and shares its cores with the attempts that call models. */
+  servesModel: z.literal(true).optional(),
   /** A session or a model server may exceed its memory limit while its machine has memory. For agents with the feature `session-policy`. */
   growsMemory: z.literal(true).optional(),
   /** The attempt holds counted resources, so the agent answers a stop with `stopped`. For agents with the feature `confirmed-stops`. */

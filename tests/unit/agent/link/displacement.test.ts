@@ -75,7 +75,7 @@ it('an attempt whose program has ended delivers its result despite an order', as
 });
 
 it('an attempt for which callers wait is released instead of suspended', async () => {
-  const { displace, reasons } = await running(attempt(1, { process: { worker: { leavesAtOnce: true } } }));
+  const { displace, reasons } = await running(attempt(1, { leavesAtOnce: true }));
   await displace([1]);
   expect(reasons()).toEqual(['it made room for other work']);
 });
