@@ -14,11 +14,10 @@ import {
   type ChallengeAndHello,
   type Entropy,
 } from './handshake.ts';
-import { decodeWelcome, encodeHello, type HelloFields, type WelcomeFields } from './hello.ts';
+import { readWelcome, writeHello, type HelloFields, type WelcomeFields } from './hello.ts';
 import type { LinkLimits } from './limits.ts';
 import { messageSize } from './message-size.ts';
 import { CLOSE, type SocketLike } from './socket.ts';
-import { commonVersion, noCommonVersion, rangeOf, type VersionRange } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
@@ -29,7 +28,6 @@ import { LinkViolation } from './violation.ts';
 export interface AttemptOptions {
   readonly host: Host;
   readonly limits: LinkLimits;
-  readonly versions: VersionRange;
   readonly peer: string;
   readonly key: KeyPair;
   /** The key that the server must have: 64 lower-case hex digits. */
@@ -37,11 +35,11 @@ export interface AttemptOptions {
   readonly entropy: Entropy;
   readonly bootId: string;
   readonly connect: () => SocketLike | Promise<SocketLike>;
-  /** Returns the hello's session state for that protocol version, and the application's payload. */
-  readonly state: (version: number) => Pick<HelloFields, 'sessionId' | 'position' | 'window'> & { readonly payload: unknown };
+  /** Returns the hello's session state, and the application's payload. */
+  readonly state: () => Pick<HelloFields, 'sessionId' | 'position' | 'window'> & { readonly payload: unknown };
   /** The server has proved its key and accepted the client. Throws `LinkViolation` if its welcome is inconsistent. */
-  readonly onWelcome: (socket: SocketLike, version: number, welcomeFields: WelcomeFields) => Receiver;
-  /** The reason is either signed by the server or local: `wrong-server`, `version: ...`. */
+  readonly onWelcome: (socket: SocketLike, welcomeFields: WelcomeFields) => Receiver;
+  /** The reason is either signed by the server or `wrong-server`. */
   readonly onRefused: (reason: string) => void;
   /** No server was reached, or its messages were not understood. */
   readonly onFailed: (error: unknown) => void;
@@ -53,10 +51,10 @@ export interface ConnectionAttempt {
 }
 
 export function createAttempt(options: AttemptOptions): ConnectionAttempt {
-  const { host, limits, versions, key, serverKey, entropy } = options;
+  const { host, limits, key, serverKey, entropy } = options;
   let hasEnded = false;
   let socket: SocketLike | undefined;
-  let asked: (ChallengeAndHello & { readonly version: number }) | undefined;
+  let asked: ChallengeAndHello | undefined;
   const deadline = host.scheduler.after(limits.handshakeMs, () => {
     fail(new LinkViolation(`The server sent no welcome within ${limits.handshakeMs} ms.`));
   });
@@ -121,24 +119,19 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
 
   function answerChallenge(to: SocketLike, data: Uint8Array): typeof asked {
     const challenge = readChallenge(data);
-    const version = commonVersion(rangeOf(challenge), versions);
-    if (version === undefined) {
-      refused(noCommonVersion(rangeOf(challenge), versions));
-      return undefined;
-    }
     if (challenge.serverKey !== serverKey) {
       refused('wrong-server');
       return undefined;
     }
-    const { payload, ...session } = options.state(version);
+    const { payload, ...session } = options.state();
     messageSize(payload, limits.messageBytes);
     const { peer, bootId } = options;
-    const fields = { ...session, version, versions, peer, bootId, payload: writePayload(payload) };
-    const helloFrame = encodeHello(fields, freshNonce(entropy), challenge, key);
+    const fields = { ...session, peer, bootId, nonce: freshNonce(entropy), payload: writePayload(payload) };
+    const helloFrame = writeHello(fields, challenge, key);
     if (helloFrame.length > limits.helloBytes)
       throw new GridError('TOO_LARGE', `The hello has ${helloFrame.length} bytes; the limit is ${limits.helloBytes}.`);
     to.send(helloFrame);
-    return { challenge, helloFrame, version };
+    return { challenge, helloFrame };
   }
 
   function readRefusal(data: Uint8Array, to: ChallengeAndHello): void {
@@ -147,10 +140,10 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
     refused(refusal.reason);
   }
 
-  function acceptWelcome(from: SocketLike, data: Uint8Array, to: ChallengeAndHello & { readonly version: number }): Receiver | undefined {
-    const welcomeFields = decodeWelcome(to.version, data, to, serverKey);
+  function acceptWelcome(from: SocketLike, data: Uint8Array, to: ChallengeAndHello): Receiver | undefined {
+    const welcomeFields = readWelcome(data, to, serverKey);
     if (!finish()) return undefined;
-    return options.onWelcome(from, to.version, welcomeFields);
+    return options.onWelcome(from, welcomeFields);
   }
 
   void dial();

@@ -1,15 +1,14 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { createFrameBuffers } from './frame-buffers.ts';
-import { frameLayout, isHandshakeFrame, KIND, MAX_HEADER_BYTES, NO_BODY, type FrameKind, type FrameLayout, type Header } from './frame.ts';
+import { HEADER_BYTES, isHandshakeFrame, KIND, NO_BODY, readFrame, writeFrame, type FrameKind, type Header } from './frame.ts';
 import type { Inbox } from './inbox.ts';
-import { createLaneReader, type ReceivedMessages, type LaneReader } from './lane-reader.ts';
-import { BATCH_SLACK, createLaneWriter, type LaneWriter, type Piece } from './lane-writer.ts';
+import { LaneReader, type ReceivedMessages } from './lane-reader.ts';
+import { BATCH_SLACK, LaneWriter, type Piece } from './lane-writer.ts';
 import type { Lane, PerLane } from './lane.ts';
 import { DEFAULT_LIMITS, type LinkLimits } from './limits.ts';
 import type { Outbox } from './outbox.ts';
 import { CLOSE, type SocketLike } from './socket.ts';
-import { FIRST_VERSION } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
@@ -18,8 +17,7 @@ import { LinkViolation } from './violation.ts';
  * While open, it sends the queued messages in frames of many, the control lane first, and answers pings. Every frame carries
  * acknowledgements; a separate frame is sent when too many are owed or for too long. At most `flightBytes` of the data lane are sent but
  * not yet received, in all buffers together, so a control message never waits behind more than that. While the last frame is unconfirmed, a
- * few data messages wait briefly for others, because a frame costs more than its content. (Version 1 cannot confirm frames.) The channel
- * ends:
+ * few data messages wait briefly for others, because a frame costs more than its content. The channel ends:
  *
  * - `lost`: the socket closed, nothing was received for `deadAfterMs` despite a ping, or the peer keeps pinging without reading the
  *   replies. The session may continue on another socket. While the application is idle (`rest`) and the peer has consumed everything, pings
@@ -76,8 +74,6 @@ export interface ChannelOptions {
   readonly host: Host;
   readonly limits: LinkLimits;
   readonly socket: SocketLike;
-  /** The protocol version. */
-  readonly version: number;
   /** The number of this connection. Frames with another number are ignored. */
   readonly generation: number;
   readonly port: ChannelPort;
@@ -85,7 +81,7 @@ export interface ChannelOptions {
 
 const MAX_REASON_BYTES = 120;
 /** Shared by all links of the process. */
-const buffers = createFrameBuffers(DEFAULT_LIMITS.frameBytes + MAX_HEADER_BYTES, 32);
+const buffers = createFrameBuffers(DEFAULT_LIMITS.frameBytes + HEADER_BYTES, 32);
 
 export function createChannel(options: ChannelOptions): Channel {
   return new OpenChannel(options);
@@ -100,13 +96,11 @@ class OpenChannel implements Channel {
   readonly #socket: SocketLike;
   readonly #generation: number;
   readonly #port: ChannelPort;
-  readonly #layout: FrameLayout;
   readonly #control: ChannelLane;
   readonly #data: ChannelLane;
   readonly #writers: PerLane<LaneWriter>;
   readonly #readers: PerLane<LaneReader>;
   readonly #maxBuffered: number;
-  readonly #confirmsFrames: boolean;
   #ended = false;
   #sentFrames = 0;
   #receivedFrames = 0;
@@ -138,21 +132,19 @@ class OpenChannel implements Channel {
   /** The liveness check was moved forward for a message that was sent while idle. */
   #isIdleCheckAdvanced = false;
 
-  constructor({ host, limits, socket, version, generation, port }: ChannelOptions) {
+  constructor({ host, limits, socket, generation, port }: ChannelOptions) {
     const { control, data } = port.lanes;
     this.#host = host;
     this.#limits = limits;
     this.#socket = socket;
     this.#generation = generation;
     this.#port = port;
-    this.#layout = frameLayout(version);
     this.#control = control;
     this.#data = data;
-    this.#writers = { control: createLaneWriter(version, control.outbox, limits), data: createLaneWriter(version, data.outbox, limits) };
-    this.#readers = { control: createLaneReader(version, control.inbox, limits), data: createLaneReader(version, data.inbox, limits) };
+    this.#writers = { control: new LaneWriter(control.outbox, limits), data: new LaneWriter(data.outbox, limits) };
+    this.#readers = { control: new LaneReader(control.inbox, limits), data: new LaneReader(data.inbox, limits) };
     // Twice the most that an honest peer can have in transit.
     this.#maxBuffered = 2 * (limits.messageBytes + limits.windowBytes + limits.reserveBytes);
-    this.#confirmsFrames = version !== FIRST_VERSION;
     this.#receivedAt = host.clock.now();
     this.#silenceTimer = host.scheduler.after(limits.pingAfterMs, () => this.#checkSilence());
   }
@@ -172,8 +164,8 @@ class OpenChannel implements Channel {
       controlAck: this.#control.inbox.consumed,
       ack: this.#data.inbox.consumed,
     };
-    if (!buffers.suits(body.length)) return this.#socket.send(this.#layout.write(header, body));
-    const frame = this.#layout.write(header, body, buffers.take);
+    if (!buffers.suits(body.length)) return this.#socket.send(writeFrame(header, body));
+    const frame = writeFrame(header, body, buffers.take);
     this.#socket.send(frame, () => buffers.release(frame));
   }
 
@@ -188,7 +180,7 @@ class OpenChannel implements Channel {
 
   /** Whether a frame's bytes count as in flight until the peer confirms it. */
   #isInFlight({ lane, kind }: Pick<Header, 'lane' | 'kind'>): boolean {
-    return this.#confirmsFrames && (lane === 'data' || kind === KIND.part);
+    return lane === 'data' || kind === KIND.part;
   }
 
   /** Sends one frame, if anything may be sent. */
@@ -196,7 +188,7 @@ class OpenChannel implements Channel {
     if (this.#ended) return false;
     this.#isAwaitingConfirmation =
       this.#unconfirmedBytes > 0 && this.#unconfirmedBytes + this.#limits.frameBytes > this.#limits.flightBytes;
-    const urgent = !this.#confirmsFrames ? undefined : this.#writers.control.next(this.#isAwaitingConfirmation);
+    const urgent = this.#writers.control.next(this.#isAwaitingConfirmation);
     const piece = urgent ?? (this.#isAwaitingConfirmation ? undefined : this.#writers.data.next(false));
     if (piece === undefined) return false;
     this.#transmitPiece(urgent === undefined ? 'data' : 'control', piece);
@@ -308,7 +300,7 @@ class OpenChannel implements Channel {
   }
 
   #read(bytes: Uint8Array): void {
-    const { header, body } = this.#layout.read(bytes, this.#limits.frameBytes + BATCH_SLACK);
+    const { header, body } = readFrame(bytes, this.#limits.frameBytes + BATCH_SLACK);
     if (header.generation !== this.#generation || header.frame <= this.#receivedFrames) return;
     if (header.frame !== this.#receivedFrames + 1)
       throw new LinkViolation(`Frame ${header.frame} came after frame ${this.#receivedFrames}.`);
@@ -348,7 +340,7 @@ class OpenChannel implements Channel {
 
   #checkSilence(): void {
     const now = this.#host.clock.now();
-    if (this.#isIdle()) for (const writer of Object.values(this.#writers)) writer.rest?.();
+    if (this.#isIdle()) for (const writer of Object.values(this.#writers)) writer.rest();
     const pingAfterMs = this.#isIdle() ? this.#limits.restAfterMs : this.#limits.pingAfterMs;
     if (now - this.#receivedAt < pingAfterMs) return this.#watchSilence(pingAfterMs - (now - this.#receivedAt));
     // Counted from the ping and not from the last frame, so that a pause of this process is not taken for the peer's silence.

@@ -12,7 +12,6 @@ import type { WelcomeFields } from './hello.ts';
 import { BEGINNING, type Lane } from './lane.ts';
 import { linkLimits, type LinkLimits } from './limits.ts';
 import type { SocketLike } from './socket.ts';
-import { VERSIONS, type VersionRange } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
@@ -54,8 +53,7 @@ export interface LinkClientEvents<In, Out = unknown> {
   readonly onSuspended?: (reason: string) => void;
   /**
    * The connection was refused. If `final`, the client is now closed. The reasons are `unauthenticated`, `superseded`, `unavailable`,
-   * `stale`, `wrong-server` (its key is not the pinned one), and `version: ...` with both ranges. The last is not final, because the server
-   * may be upgraded.
+   * `stale`, and `wrong-server` (its key is not the pinned one).
    */
   readonly onRefused?: (reason: string, final: boolean) => void;
   /** Messages that will not be sent again and that the server had not acknowledged: they may have arrived or not. */
@@ -80,20 +78,18 @@ export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out>, P
   /** Selects a message's lane (lane.ts). The default is `data`. */
   readonly lane?: (message: Out) => Lane;
   readonly limits?: Partial<LinkLimits>;
-  /** The supported protocol versions; tests and rolling upgrades narrow them. */
-  readonly versions?: VersionRange;
   /** Unpredictable bytes for nonces and the boot id; tests inject their own. */
   readonly entropy?: Entropy;
 }
 
 /** Starts connecting at once. */
 export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): LinkClient<Out> {
-  const { host, entropy = randomBytes, versions = VERSIONS } = options;
+  const { host, entropy = randomBytes } = options;
   const limits = linkLimits(options.limits);
   const bootId = freshId(entropy);
   let state: LinkState = 'connecting';
   /** The last session. Its id is null if it cannot be resumed. */
-  let session: { id: string | null; readonly version: number } | undefined;
+  let session: { id: string | null } | undefined;
   let closing: Promise<void> | undefined;
   const dialer = new Dialer(host, limits, attempt);
   const live = new LiveSocket();
@@ -121,16 +117,14 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     return createAttempt({
       host,
       limits,
-      versions,
       peer: options.peer,
       key: options.key,
       serverKey: options.serverKey,
       entropy,
       bootId,
       connect: options.connect,
-      state(version) {
-        // A session keeps its version. After an upgrade of the server there is nothing to resume anyway.
-        const known = version === session?.version ? session.id : null;
+      state() {
+        const known = session?.id ?? null;
         const position = known === null ? BEGINNING : conversation.position();
         return { sessionId: known, position, window: windowsOf(limits), payload: options.hello() };
       },
@@ -143,15 +137,15 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     });
   }
 
-  function onWelcome(socket: SocketLike, version: number, welcomeFields: WelcomeFields): Receiver {
+  function onWelcome(socket: SocketLike, welcomeFields: WelcomeFields): Receiver {
     dialer.welcomed();
     const { resumed, position, window, generation } = welcomeFields;
-    if (resumed && (welcomeFields.sessionId !== session?.id || !conversation.canResume(version, position))) {
+    if (resumed && (welcomeFields.sessionId !== session?.id || !conversation.canResume(position))) {
       return reject(socket, new LinkViolation('The server resumed a session that does not match ours.'));
     }
     const lost = !resumed && session !== undefined ? conversation.restart() : [];
-    const channel = conversation.attach(socket, { version, generation, position: resumed ? position : BEGINNING, window });
-    session = { id: welcomeFields.sessionId, version };
+    const channel = conversation.attach(socket, { generation, position: resumed ? position : BEGINNING, window });
+    session = { id: welcomeFields.sessionId };
     const receiver = live.opened(socket, channel);
     state = 'open';
     reportLost(lost);

@@ -9,7 +9,6 @@ import type { LinkLimits } from './limits.ts';
 import { messageSize } from './message-size.ts';
 import { Outbox } from './outbox.ts';
 import type { SocketLike } from './socket.ts';
-import { FIRST_VERSION } from './version.ts';
 
 /**
  * A session on either end: two lanes (independent message streams, lane.ts), each numbered in both directions, and one socket at a time.
@@ -23,8 +22,8 @@ export interface Conversation<Out> {
   unacknowledged(): number;
   /** How far the peer's messages have been received here. */
   position(): PerLane<LanePosition>;
-  /** Whether a peer at this position can resume the conversation in that version. */
-  canResume(version: number, position: PerLane<LanePosition>): boolean;
+  /** Whether a peer at this position can resume the conversation. */
+  canResume(position: PerLane<LanePosition>): boolean;
   /** Replaces the socket with an authenticated one, and sends everything after the peer's position again, in order. */
   attach(socket: SocketLike, terms: HandshakeResult): Channel;
   /** Marks the application as idle or not. An idle link is pinged rarely. */
@@ -37,13 +36,12 @@ export interface Conversation<Out> {
 
 /** What the handshake agreed on. */
 export interface HandshakeResult {
-  readonly version: number;
   /** The number of this connection. Frames with another number are ignored. */
   readonly generation: number;
   /** How far the peer has received our messages. */
   readonly position: PerLane<LanePosition>;
-  /** The peer's window; undefined means the same as ours. */
-  readonly window: PerLane<LaneWindow> | undefined;
+  /** The peer's window. */
+  readonly window: PerLane<LaneWindow>;
 }
 
 export interface ConversationOptions<In, Out> {
@@ -86,7 +84,6 @@ class TwoLaneConversation<In, Out> implements Conversation<Out>, ChannelPort {
   readonly lanes: PerLane<LaneState<Out>>;
   readonly #options: ConversationOptions<In, Out>;
   readonly #windows: PerLane<LaneWindow>;
-  #version: number | undefined;
   #channel: Channel | undefined;
   #resting = false;
   /** What the application's handler threw while there was no socket to end the session on. */
@@ -99,7 +96,7 @@ class TwoLaneConversation<In, Out> implements Conversation<Out>, ChannelPort {
   }
 
   send(message: Out): Admission {
-    const lane = this.lanes[this.#version === FIRST_VERSION ? 'data' : this.#options.lane(message)];
+    const lane = this.lanes[this.#options.lane(message)];
     if (!lane.outbox.offer(message, messageSize(message, this.#options.limits.messageBytes))) {
       lane.wasFull = true;
       return 'full';
@@ -116,24 +113,22 @@ class TwoLaneConversation<In, Out> implements Conversation<Out>, ChannelPort {
     return { control: this.lanes.control.inbox.position, data: this.lanes.data.inbox.position };
   }
 
-  canResume(version: number, { control, data }: PerLane<LanePosition>): boolean {
-    return version === this.#version && this.lanes.control.outbox.canResume(control) && this.lanes.data.outbox.canResume(data);
+  canResume({ control, data }: PerLane<LanePosition>): boolean {
+    return this.lanes.control.outbox.canResume(control) && this.lanes.data.outbox.canResume(data);
   }
 
-  attach(socket: SocketLike, { version, generation, position, window }: HandshakeResult): Channel {
+  attach(socket: SocketLike, { generation, position, window }: HandshakeResult): Channel {
     const { host, limits, onRoom } = this.#options;
     this.#channel?.abandon();
-    if (version === FIRST_VERSION && this.#version !== FIRST_VERSION) this.#joinLanes();
-    this.#version = version;
     let hasCapacity = false;
     for (const name of LANES) {
       const lane = this.lanes[name];
       const before = lane.outbox.size;
-      lane.outbox.resize(smaller(this.#windows[name], window?.[name]));
+      lane.outbox.resize(smaller(this.#windows[name], window[name]));
       lane.outbox.rewind(position[name]);
       if (hasCapacityAgain(lane, before)) hasCapacity = true;
     }
-    const next = createChannel({ host, limits, socket, version, generation, port: this });
+    const next = createChannel({ host, limits, socket, generation, port: this });
     this.#channel = next;
     if (this.#crash !== undefined) host.scheduler.microtask(() => next.fail('crashed', this.#crash?.error));
     else if (this.lanes.control.outbox.pending || this.lanes.data.outbox.pending) next.requestFlush();
@@ -221,15 +216,6 @@ class TwoLaneConversation<In, Out> implements Conversation<Out>, ChannelPort {
       },
     );
   }
-
-  /** Merges the lanes when the first welcome shows that the peer has only one. */
-  #joinLanes(): void {
-    const { control, data } = this.lanes;
-    const waiting = [...control.outbox.drain(), ...data.outbox.drain()];
-    for (const message of waiting) data.outbox.put(message, messageSize(message, this.#options.limits.messageBytes));
-    data.wasFull ||= control.wasFull;
-    control.wasFull = false;
-  }
 }
 
 function openLane<Out>(window: LaneWindow): LaneState<Out> {
@@ -243,7 +229,6 @@ function hasCapacityAgain(lane: LaneState<unknown>, before: number): boolean {
   return true;
 }
 
-function smaller(one: LaneWindow, other: LaneWindow | undefined): LaneWindow {
-  if (other === undefined) return one;
+function smaller(one: LaneWindow, other: LaneWindow): LaneWindow {
   return { bytes: Math.min(one.bytes, other.bytes), messages: Math.min(one.messages, other.messages) };
 }

@@ -1,23 +1,20 @@
 import { LANES, type Lane } from './lane.ts';
-import { FIRST_VERSION } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
  * A frame is one message of the socket: a fixed header, then the body. All numbers are unsigned and big-endian.
  *
- *     version 1:   kind 1 | generation 4 | frame 4 | first 6 | ack 6 | body
- *     version 2:   kind 1 | lane 1 | generation 4 | frame 4 | heard 4 | first 6 | control ack 6 | ack 6 | body
+ *     kind 1 | lane 1 | generation 4 | frame 4 | heard 4 | first 6 | control ack 6 | ack 6 | body
  *
- * - `lane`: 0 control, 1 data; 1 if the frame has no message. Version 1 has only the data lane.
+ * - `lane`: 0 control, 1 data; 1 if the frame has no message.
  * - `generation`: which connection of the peer this frame belongs to; frames of another one are ignored.
  * - `frame`: counts the frames of a connection from 1. The codec has state, so a repeated frame must not be decoded again.
  * - `heard`: the number of the last frame that the sender has received on this connection. It paces large bodies.
  * - `first`: the number of the first message in the body (`data` and `part`), else 0.
  * - `ack`: the sender of the frame has consumed everything up to this message of the lane. Every frame carries it.
  *
- * Kinds: `data` (a batch of messages; in version 1 also the last piece of a large one), `part` (a piece of a large message), `ack`, `ping`
- * (answered by `pong`), `pong`, `close` (the session is over; the body is the reason in UTF-8). Handshake frames (kinds from 16) have no
- * header but the kind; see handshake.ts.
+ * Kinds: `data` (a batch of messages), `part` (a piece of a large message), `ack`, `ping` (answered by `pong`), `pong`, `close` (the
+ * session is over; the body is the reason in UTF-8). Handshake frames (kinds from 16) have no header but the kind; see handshake.ts.
  */
 export const KIND = { data: 1, part: 2, ack: 3, ping: 4, pong: 5, close: 6 } as const;
 export type FrameKind = (typeof KIND)[keyof typeof KIND];
@@ -36,103 +33,58 @@ export interface Header {
 const LAST_KIND = KIND.close;
 const FIRST_HANDSHAKE_KIND = 16;
 
-/** How frames are laid out in one version of the wire. */
-export interface FrameLayout {
-  readonly headerBytes: number;
-  /** `allocate` gives the bytes to write into: exactly as many as it is asked for. */
-  write(header: Header, body: Uint8Array, allocate?: (bytes: number) => Buffer): Buffer;
-  /** The frame's header and body (a view). Throws `LinkViolation` for anything that is no frame of at most `maxBody` bytes of body. */
-  read(data: Uint8Array, maxBody: number): { header: Header; body: Uint8Array };
-}
-
-const V1_HEADER_BYTES = 21;
-const V2_HEADER_BYTES = 32;
-export const MAX_HEADER_BYTES = V2_HEADER_BYTES;
-
+export const HEADER_BYTES = 32;
 export const NO_BODY = new Uint8Array(0);
 
 const allocateBuffer = (bytes: number): Buffer => Buffer.allocUnsafe(bytes);
 
-const LAYOUT_V1: FrameLayout = {
-  headerBytes: V1_HEADER_BYTES,
-  write(header, body, allocate = allocateBuffer) {
-    const frame = allocate(V1_HEADER_BYTES + body.length);
-    frame[0] = header.kind;
-    write32(frame, 1, header.generation);
-    write32(frame, 5, header.frame);
-    write48(frame, 9, header.first);
-    write48(frame, 15, header.ack);
-    frame.set(body, V1_HEADER_BYTES);
-    return frame;
-  },
-  read(data, maxBody) {
-    const kind = kindOf(data, V1_HEADER_BYTES, maxBody);
-    const header: Header = {
-      kind,
-      lane: 'data',
-      generation: read32(data, 1),
-      frame: read32(data, 5),
-      heard: 0,
-      first: read48(data, 9),
-      controlAck: 0,
-      ack: read48(data, 15),
-    };
-    return { header, body: bodyOf(data, V1_HEADER_BYTES) };
-  },
-};
+/** `allocate` gives the bytes to write into: exactly as many as it is asked for. */
+export function writeFrame(header: Header, body: Uint8Array, allocate = allocateBuffer): Buffer {
+  const frame = allocate(HEADER_BYTES + body.length);
+  frame[0] = header.kind;
+  frame[1] = header.lane === 'control' ? 0 : 1;
+  write32(frame, 2, header.generation);
+  write32(frame, 6, header.frame);
+  write32(frame, 10, header.heard);
+  write48(frame, 14, header.first);
+  write48(frame, 20, header.controlAck);
+  write48(frame, 26, header.ack);
+  frame.set(body, HEADER_BYTES);
+  return frame;
+}
 
-const LAYOUT_V2: FrameLayout = {
-  headerBytes: V2_HEADER_BYTES,
-  write(header, body, allocate = allocateBuffer) {
-    const frame = allocate(V2_HEADER_BYTES + body.length);
-    frame[0] = header.kind;
-    frame[1] = header.lane === 'control' ? 0 : 1;
-    write32(frame, 2, header.generation);
-    write32(frame, 6, header.frame);
-    write32(frame, 10, header.heard);
-    write48(frame, 14, header.first);
-    write48(frame, 20, header.controlAck);
-    write48(frame, 26, header.ack);
-    frame.set(body, V2_HEADER_BYTES);
-    return frame;
-  },
-  read(data, maxBody) {
-    const kind = kindOf(data, V2_HEADER_BYTES, maxBody);
-    const lane = LANES[read8(data, 1)];
-    if (lane === undefined) throw new LinkViolation(`There is no lane ${read8(data, 1)}.`);
-    const header: Header = {
-      kind,
-      lane,
-      generation: read32(data, 2),
-      frame: read32(data, 6),
-      heard: read32(data, 10),
-      first: read48(data, 14),
-      controlAck: read48(data, 20),
-      ack: read48(data, 26),
-    };
-    return { header, body: bodyOf(data, V2_HEADER_BYTES) };
-  },
-};
-
-/** The layout of that version of the wire. */
-export function frameLayout(version: number): FrameLayout {
-  return version === FIRST_VERSION ? LAYOUT_V1 : LAYOUT_V2;
+/** The frame's header and body (a view). Throws `LinkViolation` for anything that is no frame of at most `maxBody` bytes of body. */
+export function readFrame(data: Uint8Array, maxBody: number): { header: Header; body: Uint8Array } {
+  const kind = kindOf(data, maxBody);
+  const lane = LANES[read8(data, 1)];
+  if (lane === undefined) throw new LinkViolation(`There is no lane ${read8(data, 1)}.`);
+  const header: Header = {
+    kind,
+    lane,
+    generation: read32(data, 2),
+    frame: read32(data, 6),
+    heard: read32(data, 10),
+    first: read48(data, 14),
+    controlAck: read48(data, 20),
+    ack: read48(data, 26),
+  };
+  return { header, body: bodyOf(data) };
 }
 
 /** Throws for a frame that is too short or too long. */
-function kindOf(data: Uint8Array, headerBytes: number, maxBody: number): FrameKind {
-  if (data.length < headerBytes) throw new LinkViolation(`A frame of ${data.length} bytes is too short.`);
-  if (data.length > headerBytes + maxBody)
-    throw new LinkViolation(`A frame of ${data.length} bytes is over the limit of ${headerBytes + maxBody}.`);
+function kindOf(data: Uint8Array, maxBody: number): FrameKind {
+  if (data.length < HEADER_BYTES) throw new LinkViolation(`A frame of ${data.length} bytes is too short.`);
+  if (data.length > HEADER_BYTES + maxBody)
+    throw new LinkViolation(`A frame of ${data.length} bytes is over the limit of ${HEADER_BYTES + maxBody}.`);
   const kind = read8(data, 0);
   if (!isKind(kind)) throw new LinkViolation(`There is no frame of kind ${kind}.`);
   return kind;
 }
 
 /** Half of all frames have no body. */
-function bodyOf(data: Uint8Array, headerBytes: number): Uint8Array {
-  if (data.length === headerBytes) return NO_BODY;
-  return Buffer.from(data.buffer, data.byteOffset + headerBytes, data.length - headerBytes);
+function bodyOf(data: Uint8Array): Uint8Array {
+  if (data.length === HEADER_BYTES) return NO_BODY;
+  return Buffer.from(data.buffer, data.byteOffset + HEADER_BYTES, data.length - HEADER_BYTES);
 }
 
 // Buffer's own methods validate their arguments for each field, which costs more than the rest of a small frame.

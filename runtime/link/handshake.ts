@@ -9,18 +9,22 @@ import { LinkViolation } from './violation.ts';
 /**
  * The handshake: both sides prove their Ed25519 key before any message flows.
  *
- *     server -> client   challenge { protocol, serverKey, nonce }             the nonce encodes its versions: version.ts
- *     client -> server   hello, in the highest version that both support      legacy/handshake-v1.ts, handshake-v2.ts
- *     server -> client   welcome, in the same version   or   refused { reason, signature }
+ *     server -> client   challenge { protocol, serverKey, nonce }
+ *     client -> server   hello (hello.ts)
+ *     server -> client   welcome (hello.ts)   or   refused { reason, signature }
  *
  * The hello's signature covers its content, the server's nonce and key, and the client's own key, so it cannot be replayed. The server's
  * signature covers its reply, its nonce and the hello's exact bytes (which contain the client's nonce), so that cannot be replayed either.
  * Each kind of signature has its own domain, so that none can be passed off as another or as a vote.
  *
- * The handshake proves identity and freshness. It encrypts nothing and does not protect later frames; TLS does that. Challenge and refusal
- * are the same in every version, so that peers without a common version still understand them.
+ * The handshake proves identity and freshness. It encrypts nothing and does not protect later frames; TLS does that.
+ *
+ * The bytes of the handshake and of the frames (frame.ts) are frozen, because an agent of any release must connect to get its update.
+ * That includes the constant protocol numbers. What changes between releases is named by the level in the hello's payload.
  */
 const NONCE_BYTES = 32;
+/** The end of every challenge's nonce. */
+const NONCE_MARK = Buffer.from('CGLINK\x01\x02');
 /**
  * The maximum number of values in a handshake object, twice what the largest needs. Anyone can send one, and a decoded value costs far more
  * than its byte.
@@ -28,19 +32,11 @@ const NONCE_BYTES = 32;
 const MAX_FIELDS = 64;
 /** The maximum length of an error about a frame. It quotes an unauthenticated client, and is logged. */
 const MAX_ERROR_LENGTH = 200;
-export const Protocol = z.number().int().min(0).max(0xffff);
 export const Bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array, 'expected bytes');
 export const Nonce = Bytes.refine((bytes) => bytes.length === NONCE_BYTES, `expected ${NONCE_BYTES} bytes`);
 export const Signature = Bytes.refine((bytes) => bytes.length === 64, 'expected 64 bytes');
-export const SessionId = z.string().regex(/^[0-9a-f]{32}$/);
-/** 48 bits, as in the frame's header. */
-export const Seq = z
-  .number()
-  .int()
-  .min(0)
-  .max(2 ** 48 - 1);
 
-const Challenge = z.strictObject({ protocol: Protocol, serverKey: z.string().regex(/^[0-9a-f]{64}$/), nonce: Nonce });
+const Challenge = z.strictObject({ protocol: z.literal(1), serverKey: z.string().regex(/^[0-9a-f]{64}$/), nonce: Nonce });
 /** `unauthenticated` gives no reason, so an unknown peer, a revoked peer and a bad signature are indistinguishable to the client. */
 const Refused = z.strictObject({ reason: z.string().min(1).max(64), signature: Signature });
 
@@ -48,13 +44,17 @@ export type Challenge = z.infer<typeof Challenge>;
 export type Refused = z.infer<typeof Refused>;
 
 /** The reasons in a server's refusal. */
-export type RefusalReason = 'unauthenticated' | `version: ${string}` | 'unavailable' | 'stale';
+export type RefusalReason = 'unauthenticated' | 'unavailable' | 'stale';
 
 /** Returns that many unpredictable bytes. */
 export type Entropy = (count: number) => Uint8Array;
 
 export function freshNonce(entropy: Entropy): Uint8Array {
   return entropy(NONCE_BYTES);
+}
+
+export function freshChallenge(serverKey: string, entropy: Entropy): Challenge {
+  return { protocol: 1, serverKey, nonce: Buffer.concat([freshNonce(entropy).subarray(0, -NONCE_MARK.length), NONCE_MARK]) };
 }
 
 export function freshId(entropy: Entropy): string {
@@ -73,7 +73,7 @@ export function readPayload(bytes: Uint8Array): unknown {
 
 // Frames: the kind, then one MessagePack object. Readers throw LinkViolation.
 
-export const HANDSHAKE = { challenge: 16, hello: 17, welcome: 18, refused: 19, hello2: 20, welcome2: 21 } as const;
+export const HANDSHAKE = { challenge: 16, refused: 19, hello: 20, welcome: 21 } as const;
 
 export const writeChallenge = (challenge: Challenge): Uint8Array => writeHandshake(HANDSHAKE.challenge, challenge);
 export const writeRefused = (refused: Refused): Uint8Array => writeHandshake(HANDSHAKE.refused, refused);

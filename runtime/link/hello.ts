@@ -1,103 +1,102 @@
+import { z } from 'zod';
+
 import type { KeyPair } from '#runtime/identity/keys.ts';
-import { HANDSHAKE, type ChallengeAndHello, type Challenge } from './handshake.ts';
-import * as v1 from './legacy/handshake-v1.ts';
-import * as v2 from './handshake-v2.ts';
-import { START, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
-import { FIRST_VERSION, VERSIONS, type VersionRange } from './version.ts';
+import { verify } from '#runtime/identity/verify.ts';
+import { createCodec } from './codec.ts';
+import {
+  Bytes,
+  HANDSHAKE,
+  Nonce,
+  readFields,
+  readHandshake,
+  Signature,
+  transcript,
+  writeHandshake,
+  type ChallengeAndHello,
+  type Challenge,
+} from './handshake.ts';
 import { LinkViolation } from './violation.ts';
 
-/** The contents of a hello, independent of the protocol version. */
-export interface HelloFields {
-  /** The version that the client chose, in which this hello is written. */
-  readonly version: number;
-  readonly versions: VersionRange;
-  readonly peer: string;
-  /** Changes with each start of the client's process. */
-  readonly bootId: string;
-  readonly sessionId: string | null;
-  /** For the control and the data stream: how far the other end's messages have been received. */
-  readonly position: PerLane<LanePosition>;
-  /** Undefined in a version without this field; both ends then use the same limits. */
-  readonly window: PerLane<LaneWindow> | undefined;
+/**
+ * Hello and welcome of the handshake:
+ *
+ *     hello { body, signature }     body: protocol, versions, peer, bootId, sessionId, position, window, nonce, payload
+ *     welcome { body, signature }   body: sessionId, generation, resumed, position, window
+ *
+ * The signature covers the encoded body. For both lanes, `position` says how far the other end's messages have been received, and `window`
+ * how much this end accepts beyond what it has consumed.
+ */
+const SessionId = z.string().regex(/^[0-9a-f]{32}$/);
+/** 48 bits, as in the frame's header. */
+const Seq = z
+  .number()
+  .int()
+  .min(0)
+  .max(2 ** 48 - 1);
+const Position = z
+  .strictObject({ seen: Seq, consumed: Seq, partial: z.number().int().min(0).max(0xffff_ffff) })
+  .refine(({ seen, consumed }) => consumed <= seen, 'more messages are consumed than were received');
+const Window = z.strictObject({ bytes: z.number().int().min(1), messages: z.number().int().min(1) });
+const Positions = z.strictObject({ control: Position, data: Position });
+const Windows = z.strictObject({ control: Window, data: Window });
+
+const HelloBody = z.strictObject({
+  protocol: z.literal(2),
+  versions: z.strictObject({ min: z.number(), max: z.number() }),
+  peer: z.string().min(1).max(200),
+  /** Changes with each start of the client's process, because a session lives in that process's memory. */
+  bootId: z.string().min(1).max(64),
+  sessionId: SessionId.nullable(),
+  position: Positions,
+  window: Windows,
+  nonce: Nonce,
   /** The application's payload, encoded. */
-  readonly payload: Uint8Array;
+  payload: Bytes,
+});
+const WelcomeBody = z.strictObject({
+  sessionId: SessionId,
+  generation: z.number().int().min(1).max(0xffff_ffff),
+  resumed: z.boolean(),
+  position: Positions,
+  window: Windows,
+});
+export type HelloFields = Omit<z.infer<typeof HelloBody>, 'protocol' | 'versions'>;
+export type WelcomeFields = z.infer<typeof WelcomeBody>;
+
+const Signed = z.strictObject({ body: Bytes, signature: Signature });
+
+export function writeHello(hello: HelloFields, challenge: Challenge, key: KeyPair): Uint8Array {
+  const { sessionId, peer, bootId, payload, position, window, nonce } = hello;
+  const versions = { min: 1, max: 2 };
+  const body = createCodec().encode({ sessionId, versions, peer, bootId, payload, protocol: 2, position, window, nonce });
+  return writeHandshake(HANDSHAKE.hello, { body, signature: key.sign(helloTranscript(body, challenge, key.publicKey)) });
 }
 
-/** The contents of a welcome, independent of the protocol version. */
-export interface WelcomeFields {
-  readonly sessionId: string;
-  readonly generation: number;
-  readonly resumed: boolean;
-  readonly position: PerLane<LanePosition>;
-  readonly window: PerLane<LaneWindow> | undefined;
+/** Throws `LinkViolation`. The hello is untrusted until `provedBy` has returned true for the peer's key. */
+export function readHello(frame: Uint8Array): { hello: HelloFields; provedBy: (publicKey: string, challenge: Challenge) => boolean } {
+  const { body, signature } = readHandshake(HANDSHAKE.hello, Signed, frame);
+  return {
+    hello: readFields(HelloBody, body),
+    provedBy: (publicKey, challenge) => verify(signature, helloTranscript(body, challenge, publicKey), publicKey),
+  };
 }
 
-/** Parses a hello, and returns a function that checks its signature against the peer's key. Throws `LinkViolation`. */
-export function decodeHello(frame: Uint8Array): {
-  fields: HelloFields;
-  provedBy: (publicKey: string, challenge: Challenge) => boolean;
-} {
-  if (frame[0] === HANDSHAKE.hello) {
-    const hello = v1.readHello(frame);
-    const { protocol, peer, bootId, sessionId, payload } = hello;
-    if (protocol > FIRST_VERSION && protocol <= VERSIONS.max)
-      throw new LinkViolation(`A hello of version ${protocol} has the format of version 1.`);
-    return {
-      fields: {
-        version: protocol,
-        versions: { min: protocol, max: protocol },
-        peer,
-        bootId,
-        sessionId,
-        position: oneLane(hello.lastSeqSeen),
-        window: undefined,
-        payload,
-      },
-      provedBy: (publicKey, challenge) => v1.verifyHello(hello, challenge, publicKey),
-    };
-  }
-  const { hello, provedBy } = v2.readHello(frame);
-  if (hello.protocol <= FIRST_VERSION) throw new LinkViolation('A hello of version 1 has the format of a later version.');
-  return { fields: { ...hello, version: hello.protocol }, provedBy };
+export function writeWelcome(welcome: WelcomeFields, asked: ChallengeAndHello, key: KeyPair): Uint8Array {
+  const body = createCodec().encode(welcome);
+  return writeHandshake(HANDSHAKE.welcome, { body, signature: key.sign(welcomeTranscript(body, asked)) });
 }
 
-/** Encodes a hello in the version that it names. `window` is required from version 2 on. */
-export function encodeHello(
-  { version, window, position, ...rest }: HelloFields,
-  nonce: Uint8Array,
-  challenge: Challenge,
-  key: KeyPair,
-): Uint8Array {
-  if (version === FIRST_VERSION || window === undefined) {
-    const { peer, bootId, sessionId, payload } = rest;
-    const hello = { protocol: FIRST_VERSION, peer, bootId, sessionId, lastSeqSeen: position.data.seen, nonce, payload };
-    return v1.writeHello(v1.signHello(hello, challenge, key));
-  }
-  return v2.writeHello({ ...rest, protocol: version, position, window, nonce }, challenge, key);
+/** Throws `LinkViolation`, also when the pinned key did not sign it. */
+export function readWelcome(frame: Uint8Array, asked: ChallengeAndHello, serverKey: string): WelcomeFields {
+  const { body, signature } = readHandshake(HANDSHAKE.welcome, Signed, frame);
+  if (!verify(signature, welcomeTranscript(body, asked), serverKey)) throw new LinkViolation('The welcome is not signed by the server.');
+  return readFields(WelcomeBody, body);
 }
 
-/** Parses the reply to our hello. Throws `LinkViolation`, also if the pinned key did not sign it. */
-export function decodeWelcome(version: number, frame: Uint8Array, asked: ChallengeAndHello, serverKey: string): WelcomeFields {
-  if (version !== FIRST_VERSION) return v2.readWelcome(frame, asked, serverKey);
-  const welcome = v1.readWelcome(frame);
-  if (!v1.verifyWelcome(welcome, asked, serverKey)) throw new LinkViolation('The welcome is not signed by the server.');
-  const { sessionId, generation, resumed, lastSeqSeen } = welcome;
-  return { sessionId, generation, resumed, position: oneLane(lastSeqSeen), window: undefined };
+function helloTranscript(body: Uint8Array, challenge: Challenge, publicKey: string): Uint8Array {
+  return transcript('corpgrid.link.hello.v2', [challenge.protocol, challenge.serverKey, challenge.nonce, publicKey, body]);
 }
 
-/** Encodes a welcome in the version of the hello. `window` is required from version 2 on. */
-export function encodeWelcome(
-  version: number,
-  { window, position, ...rest }: WelcomeFields,
-  asked: ChallengeAndHello,
-  key: KeyPair,
-): Uint8Array {
-  if (version === FIRST_VERSION || window === undefined)
-    return v1.writeWelcome(v1.signWelcome({ ...rest, lastSeqSeen: position.data.seen }, asked, key));
-  return v2.writeWelcome({ ...rest, position, window }, asked, key);
-}
-
-/** Version 1 has only the data lane, and treats delivered messages as consumed. */
-function oneLane(seen: number): PerLane<LanePosition> {
-  return { control: START, data: { seen, consumed: seen, partial: 0 } };
+function welcomeTranscript(body: Uint8Array, { challenge, helloFrame }: ChallengeAndHello): Uint8Array {
+  return transcript('corpgrid.link.welcome.v2', [challenge.protocol, challenge.serverKey, challenge.nonce, helloFrame, body]);
 }

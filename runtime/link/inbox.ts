@@ -56,15 +56,11 @@ export class Inbox {
     return Math.min(count, this.#last + 1 - first);
   }
 
-  /**
-   * Throws `LinkViolation` if these messages would exceed `windows` times the receive window. An empty window accepts one message of any
-   * size.
-   */
-  admit(messages: number, bytes: number, windows = 1): void {
+  /** Throws `LinkViolation` if these messages would exceed the receive window. An empty window accepts one message of any size. */
+  admit(messages: number, bytes: number): void {
     const held = this.#unconsumed.length - this.#head;
     if (held + messages <= 1) return;
-    const maxMessages = windows * this.#window.messages;
-    const maxBytes = windows * this.#window.bytes;
+    const { messages: maxMessages, bytes: maxBytes } = this.#window;
     if (held + messages > maxMessages) throw new LinkViolation(`More than ${maxMessages} messages are not consumed.`);
     if (this.#heldBytes + bytes > maxBytes + SLACK_BYTES) throw new LinkViolation(`More than ${maxBytes} bytes are not consumed.`);
   }

@@ -82,8 +82,7 @@ export const DEFAULT_LIMITS: LinkLimits = {
   closeTimeoutMs: 1_000,
 };
 
-/** The minimum size of a part of a message, so that a peer cannot make the receiver accumulate tiny buffers. */
-export const MIN_PART_BYTES = 1024;
+const MIN_FRAME_BYTES = 1024;
 
 /** The defaults with the given overrides. Throws `GridError('BAD_CONFIGURATION')` with the field's name for an invalid value. */
 export function linkLimits(changes: Partial<LinkLimits> = {}): LinkLimits {
@@ -93,7 +92,7 @@ export function linkLimits(changes: Partial<LinkLimits> = {}): LinkLimits {
   }
   if (limits.deadAfterMs <= limits.pingAfterMs)
     throw bad('deadAfterMs', 'it must be longer than pingAfterMs, or no ping could be answered');
-  if (limits.frameBytes < MIN_PART_BYTES) throw bad('frameBytes', `it must be at least ${MIN_PART_BYTES}`);
+  if (limits.frameBytes < MIN_FRAME_BYTES) throw bad('frameBytes', `it must be at least ${MIN_FRAME_BYTES}`);
   if (limits.flightBytes < limits.frameBytes) throw bad('flightBytes', 'it must hold at least one frame');
   if (limits.backoffMaxMs < limits.backoffMinMs) throw bad('backoffMaxMs', 'it must not be shorter than backoffMinMs');
   return limits;

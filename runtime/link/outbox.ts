@@ -79,14 +79,9 @@ export class Outbox<T> {
   /** Queues a message of about `bytes` encoded bytes, or returns false if the window is full. An empty window accepts any size. */
   offer(message: T, bytes: number): boolean {
     if (this.size > 0 && (this.size >= this.#windowMessages || this.#bytes + bytes > this.#windowBytes)) return false;
-    this.put(message, bytes);
-    return true;
-  }
-
-  /** Queues a message regardless of the window, because it was accepted elsewhere before. */
-  put(message: T, bytes: number): void {
     this.#entries.push({ message, bytes });
     this.#bytes += bytes;
+    return true;
   }
 
   /** The next messages for the current connection: at least one, then as many as fit; undefined when nothing waits. */

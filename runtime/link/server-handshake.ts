@@ -3,20 +3,18 @@ import { messageOf } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 
 import {
-  freshNonce,
+  freshChallenge,
   readPayload,
   signRefused,
   writeChallenge,
   writeRefused,
   type ChallengeAndHello,
-  type Challenge,
   type Entropy,
   type RefusalReason,
 } from './handshake.ts';
-import { decodeHello, type HelloFields } from './hello.ts';
+import { readHello, type HelloFields } from './hello.ts';
 import type { LinkLimits } from './limits.ts';
 import { CLOSE, type SocketLike } from './socket.ts';
-import { commonVersion, markNonce, noCommonVersion, type VersionRange } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
@@ -48,7 +46,6 @@ export interface Receiver {
 
 export interface ServerHandshakeOptions {
   readonly host: Host;
-  readonly versions: VersionRange;
   readonly limits: LinkLimits;
   readonly key: KeyPair;
   readonly entropy: Entropy;
@@ -75,12 +72,8 @@ export interface ServerHandshake extends Receiver {
 const DUMMY_PUBLIC_KEY = 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a';
 
 export function createServerHandshake(options: ServerHandshakeOptions): ServerHandshake {
-  const { host, limits, key, entropy, socket, versions } = options;
-  const challenge: Challenge = {
-    protocol: versions.min,
-    serverKey: key.publicKey,
-    nonce: markNonce(freshNonce(entropy), versions),
-  };
+  const { host, limits, key, entropy, socket } = options;
+  const challenge = freshChallenge(key.publicKey, entropy);
   const since = host.clock.now();
   let state: 'challenged' | 'asking' | 'over' = 'challenged';
   let peer: string | undefined;
@@ -114,23 +107,16 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
       if (data.length > limits.helloBytes)
         throw new LinkViolation(`A hello of ${data.length} bytes is over the limit of ${limits.helloBytes}.`);
       const helloFrame = Uint8Array.from(data);
-      const { fields, provedBy } = decodeHello(helloFrame);
-      peer = fields.peer;
+      const { hello, provedBy } = readHello(helloFrame);
+      peer = hello.peer;
       const asked = { challenge, helloFrame };
-      void authenticateHello(fields, asked, (publicKey) => provedBy(publicKey, challenge));
+      void authenticateHello(hello, asked, (publicKey) => provedBy(publicKey, challenge));
     } catch (error) {
       fail(messageOf(error), CLOSE.violation);
     }
   }
 
   async function authenticateHello(fields: HelloFields, asked: ChallengeAndHello, provedBy: (publicKey: string) => boolean): Promise<void> {
-    const { version } = fields;
-    if (version < versions.min || version > versions.max) {
-      const reason = noCommonVersion(versions, fields.versions);
-      return refuse(reason, asked, reason);
-    }
-    if (version !== commonVersion(versions, fields.versions))
-      return fail('it chose an older protocol version than it supports', CLOSE.violation);
     const generation = options.nextGeneration();
     let answer: Authentication;
     try {

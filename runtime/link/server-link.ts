@@ -164,8 +164,8 @@ class Session<In, Out> implements ServerSession<In, Out>, LinkSession<In, Out> {
     return this.#conversation.position();
   }
 
-  canResume({ sessionId, bootId, version, position }: HelloFields): boolean {
-    return sessionId === this.id && bootId === this.#options.bootId && this.#conversation.canResume(version, position);
+  canResume({ sessionId, bootId, position }: HelloFields): boolean {
+    return sessionId === this.id && bootId === this.#options.bootId && this.#conversation.canResume(position);
   }
 
   attach(socket: SocketLike, terms: HandshakeResult): Channel {

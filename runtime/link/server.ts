@@ -13,12 +13,11 @@ import {
   type Receiver,
 } from './server-handshake.ts';
 import { freshId, type Entropy } from './handshake.ts';
-import { encodeWelcome, type HelloFields } from './hello.ts';
+import { writeWelcome, type HelloFields } from './hello.ts';
 import { BEGINNING, type Lane } from './lane.ts';
 import { linkLimits, type LinkLimits } from './limits.ts';
 import { createSession, type LinkSession, type ServerSession } from './server-link.ts';
 import { CLOSE, type SocketLike } from './socket.ts';
-import { VERSIONS, type VersionRange } from './version.ts';
 
 /**
  * The side that listens, for agents and for other coordinators.
@@ -53,14 +52,12 @@ export interface LinkServerOptions<In, Out> {
   /** A socket did not become a session. `peer` is unverified, and only for the log. */
   readonly onRefused?: (peer: string | undefined, why: string) => void;
   readonly limits?: Partial<LinkLimits>;
-  /** The supported protocol versions; tests and rolling upgrades narrow them. */
-  readonly versions?: VersionRange;
   /** Unpredictable bytes for nonces and session ids; tests inject their own. */
   readonly entropy?: Entropy;
 }
 
 export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): LinkServer {
-  const { host, key, decode, onSession, entropy = randomBytes, versions = VERSIONS, lane = (): Lane => 'data' } = options;
+  const { host, key, decode, onSession, entropy = randomBytes, lane = (): Lane => 'data' } = options;
   const limits = linkLimits(options.limits);
   const onFault = options.onFault ?? ((): void => undefined);
   const onRefused = options.onRefused ?? ((): void => undefined);
@@ -89,7 +86,6 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     const handshake = createServerHandshake({
       host,
       limits,
-      versions,
       key,
       entropy,
       socket,
@@ -129,7 +125,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
 
   function admit(authenticated: AuthenticatedPeer, socket: SocketLike): Receiver | undefined {
     const { fields, asked } = authenticated;
-    const { peer, version, position, window } = fields;
+    const { peer, position, window } = fields;
     const existing = sessions.get(peer);
     if (existing !== undefined && authenticated.generation < existing.generation) {
       sendRefusal(socket, 'stale', asked, key);
@@ -140,8 +136,8 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     const session = resumed ? existing : open(fields);
     const { generation } = authenticated;
     const welcomeFields = { sessionId: session.facade.id, generation, resumed, position: session.position(), window: windowsOf(limits) };
-    socket.send(encodeWelcome(version, welcomeFields, asked, key));
-    const channel = session.attach(socket, { version, generation, position: resumed ? position : BEGINNING, window });
+    socket.send(writeWelcome(welcomeFields, asked, key));
+    const channel = session.attach(socket, { generation, position: resumed ? position : BEGINNING, window });
     if (resumed) session.resumed(authenticated.payload);
     else announce(session, authenticated.payload);
     return channel;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { HANDSHAKE } from '#runtime/link/handshake.ts';
-import { readHello } from '#runtime/link/handshake-v2.ts';
+import { readHello } from '#runtime/link/hello.ts';
 import type { Lane } from '#runtime/link/lane.ts';
 import type { LinkLimits } from '#runtime/link/limits.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
@@ -106,7 +106,7 @@ function damaged(notes: readonly Note[], sent: readonly Note[]): number[] {
 /** Hellos that asked for the rest of a message. */
 function askedInTheMiddle(pair: LinkPair): number {
   return pair.wires.filter(({ sent }) => {
-    const hello = sent.find(({ data }) => data[0] === HANDSHAKE.hello2);
+    const hello = sent.find(({ data }) => data[0] === HANDSHAKE.hello);
     if (hello === undefined) return false;
     const { control, data } = readHello(hello.data).hello.position;
     return control.partial > 0 || data.partial > 0;

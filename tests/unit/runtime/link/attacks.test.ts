@@ -3,8 +3,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import type { Channel, ChannelEnd } from '#runtime/link/channel.ts';
 import { createCodec, type Codec } from '#runtime/link/codec.ts';
-import { createConversation, type Conversation } from '#runtime/link/conversation.ts';
-import { frameLayout, KIND, type FrameKind, type Header } from '#runtime/link/frame.ts';
+import { createConversation, windowsOf, type Conversation } from '#runtime/link/conversation.ts';
+import { KIND, writeFrame, type FrameKind, type Header } from '#runtime/link/frame.ts';
 import { BEGINNING, type LanePosition } from '#runtime/link/lane.ts';
 import { openLargeMessage } from '#runtime/link/large-message.ts';
 import { DEFAULT_LIMITS, linkLimits, type LinkLimits } from '#runtime/link/limits.ts';
@@ -33,13 +33,12 @@ interface VictimOptions {
   /** The owner never consumes a message by itself. */
   readonly stuck?: boolean;
   readonly position?: LanePosition;
-  readonly version?: number;
   readonly before?: (conversation: Conversation<unknown>) => void;
 }
 
 let victims: Victim[] = [];
 
-function victim({ limits, stuck = false, position, version = 2, before }: VictimOptions = {}): Victim {
+function victim({ limits, stuck = false, position, before }: VictimOptions = {}): Victim {
   const host = virtualHost(1);
   const downs: ChannelEnd[] = [];
   const received: unknown[] = [];
@@ -70,7 +69,11 @@ function victim({ limits, stuck = false, position, version = 2, before }: Victim
         return made.buffered;
       },
     },
-    { version, generation: 1, position: position === undefined ? BEGINNING : { ...BEGINNING, data: position }, window: undefined },
+    {
+      generation: 1,
+      position: position === undefined ? BEGINNING : { ...BEGINNING, data: position },
+      window: windowsOf(linkLimits(limits)),
+    },
   );
   const made: Victim = {
     host,
@@ -85,7 +88,7 @@ function victim({ limits, stuck = false, position, version = 2, before }: Victim
     say(kind, header, body = new Uint8Array(0)) {
       frames += 1;
       const blank = { lane: 'data', generation: 1, heard: 0, first: 0, controlAck: 0, ack: 0 } as const;
-      channel.receive(frameLayout(version).write({ ...blank, kind, frame: frames, ...header }, body));
+      channel.receive(writeFrame({ ...blank, kind, frame: frames, ...header }, body));
     },
   };
   victims.push(made);
@@ -226,12 +229,6 @@ describe('a hostile peer that exceeds its credit', () => {
       v.say(KIND.data, { first }, v.codec.encode(Array.from({ length: 100 }, (_, i) => i)));
     expect(verdict(v)).toContain('More than 500 messages are not consumed');
     expect(v.received).toHaveLength(500);
-  });
-
-  it('costs at most a few windows when it uses version 1', () => {
-    const v = victim({ stuck: true, version: 1 });
-    for (let first = 1; v.downs.length === 0 && first < 1_000; first++) v.say(KIND.data, { first }, v.codec.encode(['x'.repeat(60_000)]));
-    expect(verdict(v)).toContain(`More than ${4 * DEFAULT_LIMITS.windowBytes} bytes are not consumed`);
   });
 
   it('cannot announce a large message on top of what is not consumed', async () => {

@@ -2,8 +2,10 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createCodec } from '#runtime/link/codec.ts';
+import { windowsOf } from '#runtime/link/conversation.ts';
 import { HANDSHAKE, writeChallenge, type Challenge } from '#runtime/link/handshake.ts';
-import { readHello, signWelcome, writeWelcome, type UnsignedWelcome } from '#runtime/link/legacy/handshake-v1.ts';
+import { readHello, writeWelcome } from '#runtime/link/hello.ts';
+import { BEGINNING } from '#runtime/link/lane.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { type LinkPair, openPair as openPairUnchecked, type PairOptions, seededEntropy } from '#tests/support/link-pair.ts';
 import { createWire } from '#tests/support/link-wire.ts';
@@ -13,7 +15,7 @@ const peerKey = generateKeyPair(seededEntropy(2));
 const otherKey = generateKeyPair(seededEntropy(3));
 const nonce = (fill: number): Uint8Array => new Uint8Array(32).fill(fill);
 const challenge: Challenge = { protocol: 1, serverKey: serverKey.publicKey, nonce: nonce(1) };
-const welcome: UnsignedWelcome = { sessionId: 'cd'.repeat(16), generation: 3, lastSeqSeen: 9, resumed: true };
+const welcome = { sessionId: 'cd'.repeat(16), generation: 3, position: BEGINNING, window: windowsOf(DEFAULT_LIMITS) };
 
 let pairs: LinkPair[] = [];
 
@@ -51,7 +53,7 @@ describe('the handshake of the client', () => {
     await pair.host.advance(3_000);
     expect(new Set(pair.events)).toEqual(new Set(['unreachable']));
     for (const wire of pair.wires)
-      expect(wire.sent.filter((frame) => frame.from === 'client' && frame.data[0] !== HANDSHAKE.hello2)).toEqual([]);
+      expect(wire.sent.filter((frame) => frame.from === 'client' && frame.data[0] !== HANDSHAKE.hello)).toEqual([]);
   });
 
   it('ignores a refusal that the server did not sign', async () => {
@@ -73,7 +75,7 @@ describe('the handshake of the client', () => {
     const pair = await openPair({
       wire: {
         tamper: (data, from) => {
-          if (from !== 'server' || data[0] !== HANDSHAKE.welcome2) return data;
+          if (from !== 'server' || data[0] !== HANDSHAKE.welcome) return data;
           recorded ??= data;
           return recorded;
         },
@@ -184,11 +186,12 @@ describe('the handshake of the client', () => {
       connect({ host }) {
         const wire = createWire({ host });
         wire.server.onMessage((helloFrame) => {
-          hellos.push(readHello(helloFrame).sessionId);
-          const answer = { ...welcome, lastSeqSeen: 0, resumed: hellos.length % 2 === 0 };
+          hellos.push(readHello(helloFrame).hello.sessionId);
+          const answer = { ...welcome, resumed: hellos.length % 2 === 0 };
           // Right session, but it claims to have delivered what was never sent.
-          const claim = hellos.length === 2 ? { ...answer, lastSeqSeen: 5 } : { ...answer, sessionId: `${hellos.length}`.repeat(32) };
-          wire.server.send(writeWelcome(signWelcome(claim, { challenge, helloFrame }, serverKey)));
+          const position = { ...BEGINNING, data: { seen: 5, consumed: 5, partial: 0 } };
+          const claim = hellos.length === 2 ? { ...answer, position } : { ...answer, sessionId: `${hellos.length}`.repeat(32) };
+          wire.server.send(writeWelcome(claim, { challenge, helloFrame }, serverKey));
           host.scheduler.after(20, () => wire.cut());
         });
         wire.server.send(writeChallenge(challenge));

@@ -36,11 +36,4 @@ describe('a sender that found the window full is notified when it opens', () => 
     expect(pair.events).toEqual(['open', 'suspended disconnected', 'resumed']);
     expect([backlog.size, numbers(pair.session().received)]).toEqual([0, [1, 2, 3, 4, 5]]);
   });
-
-  it('also when the full lane was merged with the other, for a server of version 1', async () => {
-    const pair = open({ limits: { windowMessages: 3 }, client: { lane: () => 'control' }, server: { versions: { min: 1, max: 1 } } });
-    expect(notes(1, 4).map((note) => pair.client.send(note))).toEqual(['accepted', 'accepted', 'accepted', 'full']);
-    await pair.host.advance(1_000);
-    expect(pair.events).toEqual(['open', 'room']);
-  });
 });

@@ -3,10 +3,10 @@ import * as fc from 'fast-check';
 
 import { createChannel, type Channel, type ChannelEnd } from '#runtime/link/channel.ts';
 import { createCodec } from '#runtime/link/codec.ts';
-import { frameLayout, KIND, type FrameKind, type Header } from '#runtime/link/frame.ts';
+import { KIND, readFrame, writeFrame, type FrameKind, type Header } from '#runtime/link/frame.ts';
 import { Inbox } from '#runtime/link/inbox.ts';
 import type { Lane } from '#runtime/link/lane.ts';
-import { DEFAULT_LIMITS, linkLimits, type LinkLimits } from '#runtime/link/limits.ts';
+import { linkLimits, type LinkLimits } from '#runtime/link/limits.ts';
 import { Outbox } from '#runtime/link/outbox.ts';
 import { LinkViolation } from '#runtime/link/violation.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
@@ -33,7 +33,7 @@ interface Bench {
 
 let benches: Bench[] = [];
 
-function setUp(changes: Partial<LinkLimits> = {}, version = 1): Bench {
+function setUp(changes: Partial<LinkLimits> = {}): Bench {
   const limits = linkLimits(changes);
   const window = { bytes: limits.windowBytes, messages: limits.windowMessages };
   const lane = () => ({ outbox: new Outbox<unknown>(window), inbox: new Inbox(window) });
@@ -60,7 +60,6 @@ function setUp(changes: Partial<LinkLimits> = {}, version = 1): Bench {
     },
     limits,
     socket: wire.server,
-    version,
     generation: 4,
     port: {
       lanes,
@@ -90,7 +89,7 @@ function setUp(changes: Partial<LinkLimits> = {}, version = 1): Bench {
     downs,
     unread,
     pauseProcess: (ms) => void (jumped += ms),
-    replies: () => wire.sent.filter((frame) => frame.from === 'server').map((frame) => frameLayout(version).read(frame.data, MIB).header),
+    replies: () => wire.sent.filter((frame) => frame.from === 'server').map((frame) => readFrame(frame.data, MIB).header),
   };
   benches.push(bench);
   return bench;
@@ -107,10 +106,7 @@ afterEach(async () => {
 });
 
 function frame(number: number, kind: FrameKind, header: Partial<Header> = {}, body: Uint8Array = new Uint8Array(0)): Uint8Array {
-  return frameLayout(1).write(
-    { kind, lane: 'data', generation: 4, frame: number, heard: 0, first: 0, controlAck: 0, ack: 0, ...header },
-    body,
-  );
+  return writeFrame({ kind, lane: 'data', generation: 4, frame: number, heard: 0, first: 0, controlAck: 0, ack: 0, ...header }, body);
 }
 
 const batch = (...messages: unknown[]): Uint8Array => createCodec().encode(messages);
@@ -152,35 +148,8 @@ describe('a channel', () => {
 
   it('ignores late frames of the handshake', () => {
     const { channel, downs } = setUp();
-    for (const kind of [16, 17, 18, 19]) channel.receive(Uint8Array.of(kind, 1, 2));
+    for (const kind of [16, 19, 20, 21]) channel.receive(Uint8Array.of(kind, 1, 2));
     expect(downs).toEqual([]);
-  });
-
-  it('reassembles parts, message after message, and bounds each', () => {
-    const { channel, arrived, downs } = setUp({ messageBytes: MIB });
-    const body = batch(new Uint8Array(900_000));
-    let number = 0;
-    for (let message = 1; message <= 3; message++) {
-      for (let at = 0; at < body.length; at += DEFAULT_LIMITS.frameBytes) {
-        number += 1;
-        const piece = body.subarray(at, at + DEFAULT_LIMITS.frameBytes);
-        channel.receive(frame(number, at + piece.length < body.length ? KIND.part : KIND.data, { first: message }, piece));
-      }
-    }
-    expect(arrived.map(({ first }) => first)).toEqual([1, 2, 3]);
-    for (let i = 0; i < 16; i++) channel.receive(frame(++number, KIND.part, { first: 4 }, new Uint8Array(DEFAULT_LIMITS.frameBytes)));
-    expect(downs).toEqual([]);
-    channel.receive(frame(++number, KIND.data, { first: 4 }, new Uint8Array(DEFAULT_LIMITS.frameBytes)));
-    expect(reasons(downs)).toEqual([`LinkViolation: A message has more than ${MIB} bytes.`]);
-  });
-
-  it('refuses endless parts and tiny ones', () => {
-    const endless = setUp({ messageBytes: MIB });
-    for (let i = 1; i <= 40; i++) endless.channel.receive(frame(i, KIND.part, {}, new Uint8Array(DEFAULT_LIMITS.frameBytes)));
-    expect(reasons(endless.downs)).toEqual([`LinkViolation: A message has more than ${MIB} bytes.`]);
-    const tiny = setUp();
-    tiny.channel.receive(frame(1, KIND.part, {}, new Uint8Array(1)));
-    expect(reasons(tiny.downs)).toEqual(['LinkViolation: A part of 1 bytes is too small.']);
   });
 
   it('fails on a body that is not a list of messages, and on impossible acknowledgements', () => {
@@ -229,7 +198,7 @@ describe('a channel', () => {
 
 describe('a few messages', () => {
   const received = (frameNumber: number): Uint8Array =>
-    frameLayout(2).write(
+    writeFrame(
       { kind: KIND.ack, lane: 'data', generation: 4, frame: frameNumber, heard: frameNumber, first: 0, controlAck: 0, ack: 0 },
       new Uint8Array(0),
     );
@@ -237,7 +206,7 @@ describe('a few messages', () => {
   const firsts = (replies: readonly Header[]): number[] => replies.filter(({ kind }) => kind === KIND.data).map(({ first }) => first);
 
   it('share a frame while the previous one is in transit, and are sent as soon as it is confirmed', async () => {
-    const { channel, host, replies, send } = setUp({}, 2);
+    const { channel, host, replies, send } = setUp();
     send('a');
     await host.settle();
     for (const message of ['b', 'c']) {
@@ -255,7 +224,7 @@ describe('a few messages', () => {
   });
 
   it('wait only briefly, and not at all after an old frame or when they are many', async () => {
-    const { host, replies, send } = setUp({ gatherMs: 1, gatherMessages: 3 }, 2);
+    const { host, replies, send } = setUp({ gatherMs: 1, gatherMessages: 3 });
     send('a');
     await host.settle();
     send('b');
@@ -278,7 +247,7 @@ describe('urgent messages', () => {
   ])(
     'wait for the next iteration of the event loop unless they are many: of %d, the frames sent before it are %d',
     async (count, frames) => {
-      const { host, replies, send } = setUp({ promptMessages: 3 }, 2);
+      const { host, replies, send } = setUp({ promptMessages: 3 });
       const left: number[] = [];
       host.scheduler.yieldThen(() => void left.push(replies().length));
       for (let n = 0; n < count; n++) send('a', 'control');

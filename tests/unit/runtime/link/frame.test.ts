@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { frameLayout, isHandshakeFrame, KIND, type Header } from '#runtime/link/frame.ts';
+import { HEADER_BYTES, isHandshakeFrame, KIND, readFrame, writeFrame } from '#runtime/link/frame.ts';
 import { LANES } from '#runtime/link/lane.ts';
 import { LinkViolation } from '#runtime/link/violation.ts';
 
@@ -18,17 +18,13 @@ const header = fc.record({
   controlAck: u48,
   ack: u48,
 });
-/** Version 1 has none of the other fields. */
-const inVersion = (version: number, full: Header): Header => (version === 1 ? { ...full, lane: 'data', heard: 0, controlAck: 0 } : full);
 
-describe.each([1, 2])('frames of version %i', (version) => {
-  const layout = frameLayout(version);
-
+describe('frames', () => {
   it('round-trip', () => {
     fc.assert(
       fc.property(header, fc.uint8Array({ maxLength: 200 }), (full, body) => {
-        const read = layout.read(layout.write(full, body), 200);
-        expect(read.header).toEqual(inVersion(version, full));
+        const read = readFrame(writeFrame(full, body), 200);
+        expect(read.header).toEqual(full);
         expect(Uint8Array.from(read.body)).toEqual(body);
       }),
       { seed: 1 },
@@ -37,21 +33,18 @@ describe.each([1, 2])('frames of version %i', (version) => {
 
   it('are refused when they are too short, too long, or of no known kind or lane', () => {
     const blank = { kind: KIND.data, lane: 'data', generation: 1, frame: 1, heard: 0, first: 1, controlAck: 0, ack: 0 } as const;
-    const frame = layout.write(blank, new Uint8Array(10));
-    for (let length = 0; length < layout.headerBytes; length++)
-      expect(() => layout.read(frame.subarray(0, length), 100)).toThrow(LinkViolation);
-    expect(() => layout.read(frame, 9)).toThrow('over the limit');
+    const frame = writeFrame(blank, new Uint8Array(10));
+    for (let length = 0; length < HEADER_BYTES; length++) expect(() => readFrame(frame.subarray(0, length), 100)).toThrow(LinkViolation);
+    expect(() => readFrame(frame, 9)).toThrow('over the limit');
     for (const kind of [0, 7, 15, 255]) {
       frame[0] = kind;
-      expect(() => layout.read(frame, 100)).toThrow(`kind ${kind}`);
+      expect(() => readFrame(frame, 100)).toThrow(`kind ${kind}`);
     }
     frame[0] = KIND.data;
     frame[1] = 2;
-    if (version > 1) expect(() => layout.read(frame, 100)).toThrow('no lane 2');
+    expect(() => readFrame(frame, 100)).toThrow('no lane 2');
   });
-});
 
-describe('frames', () => {
   it('of the handshake are recognised', () => {
     expect([1, 6, 15, 16, 19].map((kind) => isHandshakeFrame(Uint8Array.of(kind)))).toEqual([false, false, false, true, true]);
     expect(isHandshakeFrame(new Uint8Array(0))).toBe(false);

@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { frameLayout, KIND } from '#runtime/link/frame.ts';
+import { KIND, readFrame } from '#runtime/link/frame.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { type LinkPair, openPair } from '#tests/support/link-pair.ts';
 
@@ -16,7 +16,7 @@ async function resting(): Promise<LinkPair> {
 
 function pingsOf(pair: LinkPair): number {
   const frames = pair.wire().sent.filter(({ data }) => (data[0] ?? 0) < 16);
-  return frames.filter(({ data }) => frameLayout(2).read(data, 1 << 20).header.kind === KIND.ping).length;
+  return frames.filter(({ data }) => readFrame(data, 1 << 20).header.kind === KIND.ping).length;
 }
 
 it('delivers messages of other shapes after an idle link has freed its encoder', async () => {

@@ -4,11 +4,12 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createCodec } from '#runtime/link/codec.ts';
 import { HANDSHAKE, readRefused, verifyRefused, writeHandshake, writePayload } from '#runtime/link/handshake.ts';
-import { readHello, readWelcome, verifyWelcome, type UnsignedHello } from '#runtime/link/legacy/handshake-v1.ts';
+import { readHello, type HelloFields } from '#runtime/link/hello.ts';
+import { BEGINNING } from '#runtime/link/lane.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { LinkViolation } from '#runtime/link/violation.ts';
 import { type LinkPair, openPair as openPairUnchecked, type PairOptions, seededEntropy } from '#tests/support/link-pair.ts';
-import { connectRawClient } from '#tests/support/raw-link-client.ts';
+import { connectRawClient, withBodyOf } from '#tests/support/raw-link-client.ts';
 
 const otherKey = generateKeyPair(seededEntropy(3));
 
@@ -35,11 +36,8 @@ describe('the handshake of the server', () => {
   it('accepts a peer that proves the enrolled key, and proves its own', async () => {
     const pair = await openServer();
     const client = await connectRawClient(pair);
-    const frame = client.hello();
-    await client.send(frame);
-    const answer = readWelcome(client.heard[1] ?? new Uint8Array(0));
-    expect(answer).toMatchObject({ generation: 1, lastSeqSeen: 0, resumed: false });
-    expect(verifyWelcome(answer, { challenge: client.challenge, helloFrame: frame }, pair.serverKey.publicKey)).toBe(true);
+    await client.send(client.hello());
+    expect(client.welcome()).toMatchObject({ generation: 1, position: BEGINNING, resumed: false });
     expect(pair.session().hellos).toEqual([{ who: 'stranger' }]);
   });
 
@@ -49,11 +47,7 @@ describe('the handshake of the server', () => {
     const attempts: ((client: Awaited<ReturnType<typeof connectRawClient>>) => Uint8Array)[] = [
       (client) => client.hello({ peer: 'nobody' }),
       (client) => client.hello({}, otherKey),
-      (client) => {
-        const frame = client.hello();
-        const { signature, ...fields } = readHello(frame);
-        return Buffer.concat([Uint8Array.of(17), createCodec().encode({ ...fields, lastSeqSeen: 1, signature })]);
-      },
+      (client) => withBodyOf(client.hello({ bootId: 'changed' }), client.hello()),
     ];
     for (const attempt of attempts) {
       const client = await connectRawClient(pair);
@@ -99,15 +93,12 @@ describe('the handshake of the server', () => {
     }
   });
 
-  it('reports an unsupported version and a failed lookup', async () => {
+  it('reports a failed lookup', async () => {
     const pair = await openServer({ server: { authenticate: () => Promise.reject(new Error('the database is offline')) } });
-    const modern = await connectRawClient(pair);
-    await modern.send(modern.hello({ protocol: 7 }));
-    expect(readRefused(modern.heard[1] ?? new Uint8Array(0)).reason).toBe('version: the server speaks 1 to 2, the client 7');
     const unlucky = await connectRawClient(pair);
     await unlucky.send(unlucky.hello());
     expect(readRefused(unlucky.heard[1] ?? new Uint8Array(0)).reason).toBe('unavailable');
-    expect(pair.refusals[1]).toContain('the database is offline');
+    expect(pair.refusals[0]).toContain('the database is offline');
   });
 
   it('times out after 5 s', async () => {
@@ -124,10 +115,10 @@ describe('the handshake of the server', () => {
     const pair = await openServer();
     const hellos = [
       new Uint8Array(0),
-      Uint8Array.of(17),
+      Uint8Array.of(HANDSHAKE.hello),
       Uint8Array.of(1, 2, 3),
-      Buffer.alloc(DEFAULT_LIMITS.helloBytes + 1, 17),
-      Buffer.concat([Uint8Array.of(17), createCodec().encode({ peer: 'agent' })]),
+      Buffer.alloc(DEFAULT_LIMITS.helloBytes + 1, HANDSHAKE.hello),
+      Buffer.concat([Uint8Array.of(HANDSHAKE.hello), createCodec().encode({ peer: 'agent' })]),
     ];
     for (const bytes of hellos) {
       const client = await connectRawClient(pair);
@@ -151,8 +142,8 @@ describe('the handshake of the server', () => {
     const swollen = createCodec().encode(Array.from({ length: 100_000 }, () => ({})));
     for (const [bytes, why] of [
       [Buffer.concat([Uint8Array.of(HANDSHAKE.hello), swollen]), 'more than 64 values'],
-      [writeHandshake(HANDSHAKE.hello2, { body: swollen, signature: new Uint8Array(64) }), 'more than 64 values'],
-      [writeHandshake(HANDSHAKE.hello2, fields), 'is malformed'],
+      [writeHandshake(HANDSHAKE.hello, { body: swollen, signature: new Uint8Array(64) }), 'more than 64 values'],
+      [writeHandshake(HANDSHAKE.hello, fields), 'is malformed'],
     ] as const) {
       const client = await connectRawClient(pair);
       await client.send(bytes);
@@ -198,9 +189,8 @@ describe('the handshake of the server', () => {
       if (pair.sessions.length === entered) continue;
       // Another encoding of the same fields. The reply covers the exact bytes, so the real client would refuse it.
       entered += 1;
-      expect(readHello(Buffer.from(bytes))).toEqual(readHello(signed));
-      const answer = readWelcome(client.heard[1] ?? new Uint8Array(0));
-      expect(verifyWelcome(answer, { challenge: client.challenge, helloFrame: signed }, pair.serverKey.publicKey)).toBe(false);
+      expect(readHello(Buffer.from(bytes)).hello).toEqual(readHello(signed).hello);
+      expect(() => client.welcome(signed)).toThrow('not signed');
     }
     expect(length).toBeGreaterThan(200);
     expect(entered).toBeLessThan(10);
@@ -242,7 +232,7 @@ describe('the handshake of the server', () => {
     await quick.send(quick.hello());
     gates[1]?.();
     await pair.host.advance(5);
-    expect(readWelcome(quick.heard[1] ?? new Uint8Array(0)).generation).toBe(2);
+    expect(quick.welcome().generation).toBe(2);
     gates[0]?.();
     await pair.host.advance(5);
     expect(readRefused(slow.heard[1] ?? new Uint8Array(0)).reason).toBe('stale');
@@ -273,20 +263,20 @@ describe('the handshake of the server', () => {
     const pair = await openServer();
     const first = await connectRawClient(pair);
     await first.send(first.hello());
-    const { sessionId } = readWelcome(first.heard[1] ?? new Uint8Array(0));
+    const { sessionId } = first.welcome();
     first.wire.cut();
     await pair.host.advance(10);
-    const resume = async (changes: Partial<UnsignedHello>): Promise<boolean> => {
+    const resume = async (changes: Partial<HelloFields>): Promise<boolean> => {
       const client = await connectRawClient(pair);
       await client.send(client.hello({ sessionId, ...changes }));
-      const answer = readWelcome(client.heard[1] ?? new Uint8Array(0));
+      const answer = client.welcome();
       client.wire.cut();
       await pair.host.advance(10);
       return answer.resumed;
     };
     expect(await resume({})).toBe(true);
     expect(await resume({})).toBe(true);
-    expect(await resume({ lastSeqSeen: 1 })).toBe(false);
+    expect(await resume({ position: { ...BEGINNING, data: { seen: 1, consumed: 1, partial: 0 } } })).toBe(false);
     expect(pair.sessions).toHaveLength(2);
     expect(await resume({})).toBe(false);
     const [, , third] = pair.sessions;

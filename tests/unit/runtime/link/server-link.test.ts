@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { HANDSHAKE } from '#runtime/link/handshake.ts';
-import { frameLayout, KIND, type Header } from '#runtime/link/frame.ts';
+import { KIND, readFrame, type Header } from '#runtime/link/frame.ts';
 import { LinkViolation } from '#runtime/link/violation.ts';
 import { type LinkPair, type Note, notes, numbers, openPair as openPairUnchecked, type PairOptions } from '#tests/support/link-pair.ts';
 import type { Wire } from '#tests/support/link-wire.ts';
@@ -22,7 +22,7 @@ afterEach(async () => {
   pairs = [];
 });
 
-const headerOf = (data: Uint8Array): Header => frameLayout(2).read(data, 1 << 20).header;
+const headerOf = (data: Uint8Array): Header => readFrame(data, 1 << 20).header;
 
 function kindsFrom(wire: Wire, from: 'client' | 'server'): number[] {
   return wire.sent.flatMap((frame) => (frame.from === from && (frame.data[0] ?? 0) < 16 ? [headerOf(frame.data).kind] : []));
@@ -242,7 +242,7 @@ describe('a lost socket', () => {
     const pair = await openPair({
       wire: {
         tamper(data, from) {
-          if (from === 'server' && data[0] === HANDSHAKE.welcome2 && first) {
+          if (from === 'server' && data[0] === HANDSHAKE.welcome && first) {
             first = false;
             pairs[0]?.wire().freeze();
           }
