@@ -1,6 +1,6 @@
 import { remediesText } from './explain-pending.ts';
 import { poolLack } from './explain-pools.ts';
-import type { ExplainedWait } from './read-why.ts';
+import { type ExplainedWait, lacksDevice } from './read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
@@ -109,8 +109,7 @@ export interface WaitFacts extends ExplainedWait {
 /** Condenses the explanation of `--why` into one line for lists. */
 export function describeWait(facts: WaitFacts): JobWait {
   const { why, blocks } = facts;
-  // `hold` is a cause other than the devices, such as a full disk. `eligible` counts the devices that could take the shard.
-  if (why.hold !== 'none' || why.eligible > 0) return { status: 'waiting', reason: why.hold, text: why.text };
+  if (!lacksDevice(why)) return { status: 'waiting', reason: why.hold, text: why.text };
   const busy = why.reasons.find(({ reason }) => BUSY_REASONS.has(reason));
   const remedies = remediesText(blocks);
   if (busy !== undefined) return { status: 'waiting', reason: busy.reason, text: `the suitable devices ${busy.text}${remedies}` };

@@ -56,3 +56,8 @@ export async function readWhy(
   const text = mayBeLimited ? await quotaHold(store, id, clock.wall()) : null;
   return { why: text === null ? why : { ...why, hold: 'quota', text }, blocks, barred, rules };
 }
+
+/** Nothing holds the job itself back, such as a quota or a full disk, and no device could take its shard now. */
+export function lacksDevice({ hold, eligible }: WhyPending): boolean {
+  return hold === 'none' && eligible === 0;
+}

@@ -3,7 +3,7 @@ import type { Audience } from '#actors/feed/feed.actor.ts';
 import { withDiskHold } from './explain-job.ts';
 import { type JobOutline, outlineOf } from './job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
-import { readWhy } from './read-why.ts';
+import { lacksDevice, readWhy } from './read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -193,7 +193,7 @@ export class WaitMonitor {
     const why = withDiskHold(facts.why, await diskFull());
     const all = { ...facts, why, demand, devices };
     const wait = describeWait(all);
-    if (why.hold !== 'none' || why.eligible > 0) return wait;
+    if (!lacksDevice(why)) return wait;
     return this.#args.withComingMachines?.(wait, outline.id, all) ?? wait;
   }
 
@@ -233,7 +233,7 @@ export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annot
       const isBuilding = build !== undefined && hash === undefined;
       const wait = why.hold === 'none' || isBuilding ? monitor.waitOf(isBuilding ? build : id) : undefined;
       if (wait?.reason === 'starting' && why.eligible === 0) return { ...why, text: wait.text };
-      const isQueued = index === null && why.hold === 'none' && why.pending > 0 && why.eligible === 0 && why.reasons.some(isBusy);
+      const isQueued = index === null && lacksDevice(why) && why.pending > 0 && why.reasons.some(isBusy);
       const queue = (isQueued ? await monitor.placeOf(id) : wait)?.queue;
       if (queue !== undefined) return { ...why, queue };
       if (wait?.status !== 'unplaceable' || why.eligible > 0) return why;

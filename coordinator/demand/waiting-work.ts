@@ -1,6 +1,6 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { type JobOutline, outlineOf } from '#actors/waits/job-outline.ts';
-import { readWhy, type WhySources } from '#actors/waits/read-why.ts';
+import { lacksDevice, readWhy, type WhySources } from '#actors/waits/read-why.ts';
 import type { ModelsRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { type Demand, demandOf } from '#actors/placement/demand.ts';
 import { type FleetNode, suitsGpu } from '#actors/placement/fleet-node.ts';
@@ -123,7 +123,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       const key = ready > 0 && !lacksInputs(outline) ? kind : id;
       if (!lacksMachine.has(key)) {
         const { why } = await readWhy(sources, { job: outline, index: null, counts: { ...counts, leased: 0 }, devices: [] });
-        lacksMachine.set(key, why.hold === 'none' && why.eligible === 0 && (counts.pending > 0 || why.shard !== null));
+        lacksMachine.set(key, lacksDevice(why) && (counts.pending > 0 || why.shard !== null));
       }
       if (lacksMachine.get(key) === false) continue;
       quotas.take(id, count);

@@ -5,7 +5,7 @@ import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
 import { personOf, type Shares } from './shares.ts';
 
-/** How placement treats interactive sessions (decision 0105). What a machine decides alone is in agent/sessions/policy/. */
+/** How placement treats interactive sessions (decision 0105). What a machine decides alone is in agent/sessions/session-policy.ts. */
 
 /** Whether the job is a session whose owner has none running. */
 export function isFirstSession(shares: Shares, job: PlaceableJob): boolean {
