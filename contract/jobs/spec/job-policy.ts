@@ -1,3 +1,4 @@
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { isSession, RETURN_MS } from '../../exec/session.ts';
 
 /** How the grid treats a job because it is a session or a model server. It is derived from the spec, and never stored. */
@@ -65,7 +66,7 @@ const POLICIES = {
   serverBuild: { ...ORDINARY, servesModel: true },
 } satisfies Record<string, JobPolicy>;
 
-/** Returns a shared row, so a call allocates nothing. store/postgres/claims/hold-quotas.ts repeats `servesModel` in SQL. */
+/** Returns a shared row, so a call allocates nothing. The SQL in store/postgres/ repeats `servesModel`, `savesWork` and `returnMs`. */
 export function policyOf(spec: Readonly<Partial<Record<'publish' | 'server' | 'forServer', unknown>>>): JobPolicy {
   if (spec.server !== undefined) return POLICIES.server;
   if (spec.forServer === true) return POLICIES.serverBuild;

@@ -92,3 +92,16 @@ it('restricts the URLs in the list of a merge to each device that gets it', asyn
     expect([readers.length, ...new Set(readers)]).toEqual([SHARDS, `${device}.job`]);
   }
 });
+
+it.each([
+  ['an ordinary job', {}, []],
+  ['a session', { publish: [8888] }, ['isAttended', 'growsMemory']],
+  ['a model server', { server: { order: {} } }, ['leavesAtOnce', 'servesModel', 'growsMemory']],
+  ['the build of a model server', { forServer: true }, ['servesModel']],
+  ['a job that takes calls', { open: { calls: {} } }, ['leavesAtOnce']],
+])('the command of %s states its policy', async (_name, fields, expected) => {
+  const spec = { ...JobSpec.parse({ version: 1, name: 'a', run: 'true', shards: { count: 1 } }), ...fields };
+  const job = { id: '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90', partition: 0, spec } as JobRow;
+  const command = await attemptSpecOf(job, { index: 0, fence: { epoch: 1, seq: 1 } }, [], { objects: memoryObjects() });
+  expect(['leavesAtOnce', 'isAttended', 'servesModel', 'growsMemory'].filter((name) => command[name] === true)).toEqual(expected);
+});
