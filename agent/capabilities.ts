@@ -1,24 +1,11 @@
 import { hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, takesImages } from '#agent/models/offered-model.ts';
-import { CHUNKS } from '#contract/agent/peer-link.ts';
 import { STAGES } from '#contract/agent/stage-link.ts';
 import { DRAFTS } from '#contract/inference/drafts.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
-import { Capabilities, GPU_GRANTS, QUEUES } from '#contract/agent/agent-link.ts';
-import {
-  ATTEMPT_REPORTS,
-  FAILED_FILES,
-  FAILURE_CODES,
-  RESOURCE_SAMPLES,
-  SHARD_WARNINGS,
-  VOTE_REPORTS,
-} from '#contract/agent/attempt-report.ts';
-import { WORKER_LEASES } from '#contract/agent/lease-link.ts';
-import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
-import { ERASURE } from '#contract/agent/erasure-link.ts';
-import { EXEC } from '#contract/exec/exec.ts';
+import { Capabilities } from '#contract/agent/agent-link.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -29,11 +16,6 @@ import {
   PROMPT_REPORTS,
 } from '#contract/inference/generation.ts';
 import { SEARCH_TASKS } from '#contract/inference/model-task.ts';
-import { CMD_QUOTES } from '#contract/jobs/cmd-line.ts';
-import { FILE_TIMES } from '#contract/jobs/file-times.ts';
-import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
-import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import { WORKERS } from '#contract/jobs/worker.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { LEVEL } from '#contract/level.ts';
@@ -49,10 +31,6 @@ import { validBytes, validGpu } from '#agent/telemetry/valid-readings.ts';
  */
 const FROZEN_FEATURES: readonly string[] = [
   'generation-2',
-  'batches',
-  'checkpoints',
-  'drain',
-  'gives-way',
   'receipts',
   'receipts-2',
   'text-audits',
@@ -63,8 +41,6 @@ const FROZEN_FEATURES: readonly string[] = [
   'many-stops',
   'included-stops',
   'control-tokens',
-  'stop-epochs',
-  'recall',
   'added-biases',
   'tenant-caches',
   'repetition-penalty',
@@ -81,24 +57,6 @@ const FROZEN_FEATURES: readonly string[] = [
   EARLY_ENDS,
   DRAFTS,
   IMAGES,
-  INPUT_LISTS,
-  ATTEMPT_REPORTS,
-  FAILURE_CODES,
-  FAILED_FILES,
-  VOTE_REPORTS,
-  QUEUES,
-  ERASURE,
-  PROCESS_TREE,
-  LONG_COMMANDS,
-  CMD_QUOTES,
-  FILE_TIMES,
-  SHARD_WARNINGS,
-  RESOURCE_SAMPLES,
-  WORKERS,
-  WORKER_LEASES,
-  GPU_GRANTS,
-  MACHINE_LIMITS,
-  CHUNKS,
 ];
 
 interface Options extends Pick<Capabilities, 'gpus' | 'site' | 'sandbox' | 'ownSandbox' | 'withoutCommands' | 'access' | 'installation'> {
@@ -127,8 +85,6 @@ export function readCapabilities(options: Options): Capabilities {
   const cores = Math.min(allocatedCores(), Capabilities.shape.cores.maxValue ?? Infinity);
   const slots = options.slots ?? cores;
   const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;
-  // With the weaker sandbox `own`, `process` is not listed. Only a coordinator that knows who may use that sandbox adds it again.
-  const kinds = options.kinds.filter((kind) => kind !== 'process' || ownSandbox === undefined);
   const hasOwnModels = options.models.length > 0 || options.hasUpstreams === true;
   const parsed = Capabilities.safeParse({
     agentVersion: options.version,
@@ -139,7 +95,7 @@ export function readCapabilities(options: Options): Capabilities {
     cores,
     memoryBytes: validBytes(Math.min(usableMemoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity)),
     slots,
-    kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || hasOwnModels ? ['inference'] : [])],
+    kinds: [...(slots > 0 ? options.kinds : []), ...(options.takesModels || hasOwnModels ? ['inference'] : [])],
     gpus: options.gpus.map(validGpu),
     models: options.models.map((model) => ({
       name: model.name,
@@ -158,7 +114,6 @@ export function readCapabilities(options: Options): Capabilities {
       ...FROZEN_FEATURES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),
       ...(options.runsStages === true ? [STAGES] : []),
-      ...(process.platform === 'linux' ? [EXEC] : []),
       ...(options.driverFeatures ?? []),
     ],
     site: options.site,

@@ -1,5 +1,4 @@
-import { TUNNELS } from '#contract/agent/protocol-level.ts';
-import { EXEC, EXEC_WAIT_MS, type ExecAnswer, type ExecOrder } from '#contract/exec/exec.ts';
+import { EXEC_WAIT_MS, type ExecAnswer, type ExecOrder } from '#contract/exec/exec.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 
 import type { InferenceParts } from './models/device-inference.ts';
@@ -19,9 +18,8 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
   }
 
   function ask(order: ExecOrder, reply: Pick<Reply<ExecAnswer>, 'resolve'>): void {
-    if (!status.features.has(EXEC)) return reply.resolve({ refusal: args.hello.capabilities.os === 'linux' ? 'too-old' : 'not-linux' });
+    if (args.hello.capabilities.os !== 'linux') return reply.resolve({ refusal: 'not-linux' });
     if (status.gate.ownSandbox !== undefined) return reply.resolve({ refusal: 'own-sandbox' });
-    if ('ports' in order && !status.features.has(TUNNELS)) return reply.resolve({ refusal: 'too-old' });
     if (pending.size >= MAX_PENDING_REQUESTS) return reply.resolve({ refusal: 'busy' });
     // With the epoch, a late answer from an earlier session of the device matches no request of this one.
     const request = `${args.session.sessionEpoch}.${(requests += 1)}`;
@@ -33,7 +31,7 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
   /** An exec session that publishes ports has one tunnel, and ends with it. The session also ends if a second client attaches. */
   function attach(session: string, client: TunnelRef): void {
     const close = (): void => ask({ session, step: { action: 'close' } }, { resolve: () => undefined });
-    if (tunnels.has(session) || !status.features.has(TUNNELS)) return close();
+    if (tunnels.has(session)) return close();
     tunnels.set(session, client);
     context.watch(client, () => {
       tunnels.delete(session);

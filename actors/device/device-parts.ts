@@ -1,6 +1,4 @@
-import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { platformOf } from '#contract/environments/built-environment.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
 import { DeviceAttempts } from './attempts/device-attempts.ts';
@@ -30,14 +28,14 @@ export function createParts(context: Context<typeof DeviceProtocol>, args: Devic
   const { link, hello } = args;
   const { sessionEpoch } = args.session;
   const status = new DeviceStatus(context, args);
-  const { features, condition } = status;
+  const { condition } = status;
   const { id: device, publicKey, principal } = status.row;
   const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.isDisconnected });
   const erasures = new DeviceErasures({
     send: downlink.send,
     now: () => context.clock.now(),
     confirm: (ids) => void args.devices.erased({ device, ids }),
-    order: (scope) => void (features.has(ERASURE) && args.devices.mustErase({ device, scope })),
+    order: (scope) => void args.devices.mustErase({ device, scope }),
   });
   const inference = new DeviceInference({ context, args, status, downlink, erasures });
   const peers = new DevicePeers({ context, args, status, downlink, erasures });
@@ -46,13 +44,11 @@ export function createParts(context: Context<typeof DeviceProtocol>, args: Devic
     self: context.self,
     sessionEpoch,
     hello,
-    features,
     voter: {
       device,
       deviceName: status.row.name,
       publicKey,
       principal,
-      hasProcessTree: features.has(PROCESS_TREE),
       platform: platformOf(hello.capabilities),
     },
     gate: () => status.gate,
@@ -63,7 +59,7 @@ export function createParts(context: Context<typeof DeviceProtocol>, args: Devic
     jobs: args.jobs,
     placement: args.placement,
     send(message) {
-      if ((message.type === 'run' || message.type === 'runs') && message.terms !== undefined) erasures.holds(message.terms.scope);
+      if (message.type === 'run' || message.type === 'runs') erasures.holds(message.terms.scope);
       downlink.send(message);
     },
     after: (ms, run) => context.after(ms, run),

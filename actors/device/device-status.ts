@@ -1,4 +1,3 @@
-import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -33,8 +32,8 @@ export class DeviceStatus {
     this.#gate = new DeviceGate(this.#row, assignment.rules, capabilities.ownSandbox);
     this.features = featuresOf(capabilities);
     this.slots = capabilities.kinds.some((kind) => kind !== 'inference') ? capabilities.slots : 0;
-    this.limits = new PoolLimits(this.features.has(MACHINE_LIMITS), vitals, this.#gate.membership, this.features);
-    this.draining = new Draining(this.features, this.mustDrain);
+    this.limits = new PoolLimits(vitals, this.#gate.membership);
+    this.draining = new Draining(this.mustDrain);
     this.condition = new Condition(this.limits.vitals(clock.wall()), this.draining, () => clock.now());
   }
 

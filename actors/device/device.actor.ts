@@ -3,7 +3,6 @@ import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { sharedHandlers } from '#runtime/actor/shared-handlers.ts';
-import { LONG_SUSPENSIONS, SESSION_POLICY } from '#contract/agent/protocol-level.ts';
 import { CLOSED_BY_PEER } from '#runtime/link/server-link.ts';
 import { isTemporary } from '#store/principal.ts';
 
@@ -66,7 +65,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   onRecord({ context, args, attempts }, leased) {
     for (const stray of attempts.strays(leased)) void takeBack(args.services, stray, context.clock.wall());
   },
-  run: ({ status, attempts }, commands) => attempts.run(commands.map((one) => status.limits.restrict(one))),
+  run: ({ attempts }, commands) => attempts.run(commands),
   erase({ erasures, attempts }, orders) {
     // Send batched run commands first: after the erasure, they would bring the data back.
     attempts.flush();
@@ -80,9 +79,9 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
     if (order.restarts) attempts.excuseRelease(order.fence);
     downlink.send({ type: 'endSession', ...order });
   },
-  timeLimit({ status, attempts, downlink }, order) {
+  timeLimit({ attempts, downlink }, order) {
     attempts.flush();
-    if (status.features.has(SESSION_POLICY)) downlink.send({ type: 'timeLimit', ...order });
+    downlink.send({ type: 'timeLimit', ...order });
   },
   stopAttempt: ({ attempts }, order) => attempts.stop(order),
   exec: ({ context, execs }, order) => context.answerLater((reply) => execs.ask(order, reply)),
@@ -176,7 +175,7 @@ function open(parts: DeviceParts): void {
   downlink.send(draining.set(draining.on, args.graceSeconds));
   for (const generation of hello.generations ?? []) downlink.send({ type: 'reattach', generation });
   attempts.recall(session.attempts.map(({ fence }) => fence));
-  if (args.pools.hasChanges || status.features.has(LONG_SUSPENSIONS)) attempts.stopUnleased();
+  attempts.stopUnleased();
   // The device may have left a pool while it was disconnected.
   if (args.pools.hasChanges) evictAdopted(parts, () => {});
 }

@@ -37,8 +37,8 @@ export interface LoadOrder extends ModelNeed {
 
 export interface StopOrder {
   readonly partition: number;
-  /** The sender's epoch. Coordinators from before the first release omit it. */
-  readonly epoch?: number;
+  /** The sender's epoch. */
+  readonly epoch: number;
   readonly fence: Fence;
   readonly reason: 'cancelled' | 'superseded' | 'paused';
   /** The agent misbehaved, which counts against the device. */
@@ -60,7 +60,7 @@ export const DeviceProtocol = protocol('device', {
   leased: tell<readonly GrantedLease[]>(),
   /** From placement: takes back these queued attempts, unless they have started. */
   reclaim: tell<readonly Fence[]>(),
-  /** From placement, for an agent with the feature `displacements`. The attempts of the same jobs that have not started are taken back. */
+  /** From placement. The attempts of the same jobs that have not started are taken back. */
   displace: tell<DisplaceOrder>(),
   /** From placement: the claims of shards in the session's ledger may have changed. */
   claimsChanged: tell(),

@@ -1,7 +1,7 @@
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
-import { ERASURE, MAX_ERASE_ORDERS } from '#contract/agent/erasure-link.ts';
+import { MAX_ERASE_ORDERS } from '#contract/agent/erasure-link.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 
 import type { DeviceArgs } from './device-args.ts';
@@ -45,7 +45,7 @@ export const devicesActor = defineActor({
   async start(context, args: DevicesArgs) {
     const { services, feed } = args;
     /** The newest session of each device, by its epoch. */
-    const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link']; erases: boolean }>();
+    const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link'] }>();
     const records = sessionRecords(context, services, feed);
     const drains = new DrainOrders();
     const pools = new PoolWatch(services, async (assignmentOf) => {
@@ -77,11 +77,11 @@ export const devicesActor = defineActor({
     context.every(RETIRE_MS, () => records.retireSilent());
     context.every(LEASE_SCAN_MS, strayLeaseScan(context, services, live));
     context.every(ERASURE_POLL_MS, () => {
-      const devices = [...live].flatMap(([device, { erases }]) => (erases ? [device] : []));
+      const devices = [...live.keys()];
       if (devices.length === 0) return;
       context.pipe(services.store.openErasures(devices, MAX_ERASE_ORDERS), (result) => {
         if (!result.ok) return services.log.warn({ error: result.error }, 'erasures could not be read');
-        for (const [device, orders] of result.value) if (live.get(device)?.erases === true) live.get(device)?.ref.erase(orders);
+        for (const [device, orders] of result.value) live.get(device)?.ref.erase(orders);
       });
     });
 
@@ -104,7 +104,7 @@ export const devicesActor = defineActor({
             restart: 'temporary',
             args: { ...args, session: result.value, link, hello, graceSeconds, assignment, ...shared },
           });
-          live.set(device.id, { ref, sessionEpoch, link, erases: hello.capabilities.features?.includes(ERASURE) === true });
+          live.set(device.id, { ref, sessionEpoch, link });
           session.attach(listenerOf(ref, link));
           context.watch(ref, () => {
             link.close('the session ended');

@@ -1,19 +1,14 @@
 import { MAX_GRACE_SECONDS, type ToAgent } from '#contract/agent/agent-link.ts';
 
-/** The feature of agents that release their work within a grace period and report when they are drained. */
-const DRAIN = 'drain';
-
 /** The default grace period of a drained machine, in seconds. */
 export const GRACE_SECONDS = 120;
 
 /** The drain state of one session. */
 export class Draining {
-  readonly #agentReportsDrained: boolean;
   #on: boolean;
   #answered = false;
 
-  constructor(features: ReadonlySet<string>, on: boolean) {
-    this.#agentReportsDrained = features.has(DRAIN);
+  constructor(on: boolean) {
     this.#on = on;
   }
 
@@ -26,19 +21,16 @@ export class Draining {
     this.#answered = this.#on;
   }
 
-  /**
-   * Starts or ends the drain, and returns the order for the agent. An agent from before the first release only logs the order, and gets no
-   * new work. Without a grace period every agent does that.
-   */
+  /** Starts or ends the drain, and returns the order for the agent. Without a grace period, the agent only logs it and gets no new work. */
   set(on: boolean, graceSeconds: number | undefined): ToAgent {
     this.#on = on;
     this.#answered = graceSeconds === undefined;
-    return { type: 'drain', on, ...(on && this.#agentReportsDrained && graceSeconds !== undefined ? { graceSeconds } : {}) };
+    return { type: 'drain', on, ...(on && graceSeconds !== undefined ? { graceSeconds } : {}) };
   }
 
   /** Whether the drain is complete. `left` is the number of attempts and completions that the coordinator still counts. */
   isDrained(left: number): boolean {
-    return this.#on && left === 0 && (this.#answered || !this.#agentReportsDrained);
+    return this.#on && left === 0 && this.#answered;
   }
 }
 

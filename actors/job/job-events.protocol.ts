@@ -23,13 +23,10 @@ export interface PlacedLease {
 export interface IncomingVote {
   readonly message: VoteMessage;
   readonly device: string;
-  /** A coordinator up to data format 3 omits it. */
-  readonly deviceName?: string;
+  readonly deviceName: string;
   readonly publicKey: string;
   readonly principal: string;
   readonly trusted: boolean;
-  /** The voter's agent runs programs in the process-tree sandbox. */
-  readonly hasProcessTree?: boolean;
   readonly platform?: string;
   readonly from: DeviceRef;
   /** The vote may have been sent before without a reply, so a stored duplicate is not a replay. */
@@ -49,8 +46,6 @@ export interface OutputOffer {
   readonly output: ObjectRef;
   readonly device: string;
   readonly from: DeviceRef;
-  /** The agent can upload in chunks. Coordinators up to data format 3 omit it. */
-  readonly takesChunks?: boolean;
   /** Present if the agent wants to upload a batch: the further outputs in it. */
   readonly others?: readonly { readonly fence: Fence; readonly shard: number; readonly output: ObjectRef }[] | undefined;
 }
@@ -64,8 +59,6 @@ export interface FailedFilesEvent {
   readonly job: string;
   readonly from: DeviceRef;
   readonly message: FailedFilesOffer;
-  /** As in `OutputOffer`. */
-  readonly takesChunks?: boolean;
 }
 
 /** A message of a leased worker. Its session has checked that the device holds the fence, and adds the other fields. */
@@ -84,7 +77,7 @@ export interface AttemptEvent {
   readonly fence: Fence;
   readonly event: 'suspect' | 'expired' | 'failed' | 'released';
   readonly reason: string;
-  /** What a current agent has reported besides the reason. */
+  /** What the agent has reported besides the reason. */
   readonly failure?: ShardFailure | undefined;
   /** The object whose download had the wrong hash, if that made the attempt fail. */
   readonly damagedObject?: string | undefined;
@@ -95,7 +88,7 @@ export interface AttemptEvent {
   readonly nextLimitMiB?: number | undefined;
   /** If the event reports a silent device: the epoch of the silent session. */
   readonly sessionEpoch?: number;
-  /** The device, if its agent has reported the end. Coordinators up to version 0.2.0 omit it. */
+  /** The device, if its agent has reported the end. */
   readonly device?: string;
   /** Set by the JobActor: the device, if it may be at fault for this failure. */
   readonly doubtedOn?: string | undefined;

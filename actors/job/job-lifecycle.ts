@@ -12,7 +12,6 @@ import { shardFailure } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';
 import { createJobSealing } from './job-sealing.ts';
 import { createJobStart, needsPreparation } from './job-start.ts';
-import { canSetFileTimes } from './usable-file-times.ts';
 import type { FailedShard } from './job.protocol.ts';
 import { CONTROLS, type Control, isFinal } from './job.state.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
@@ -58,8 +57,6 @@ export class JobLifecycle {
       epoch,
       signal: stopped.signal,
       onBuildCreated: (build) => args.created(build),
-      canSetTimes: (spec) =>
-        canSetFileTimes({ store: services.store, placement: args.placement, at: context.clock.wall() }, spec, job.row.tenant),
       beforeStart: () => trust.update(job.row.spec),
       onChecked: () => {
         results.announce(quorum);

@@ -90,7 +90,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
 
   return {
     ...createOpenJobService(services, jobs, clock),
-    ...createSubmissionService(services, jobs, placement, clock),
+    ...createSubmissionService(services, jobs, clock),
     ...createResultService(services, clock),
     ...createDeletionService(store, feed, clock),
     files: async (id, tenant) => readJobFiles(objects, (await requireJob(store, id, tenant)).spec),

@@ -27,8 +27,6 @@ export interface JobStartOptions {
   readonly signal: AbortSignal;
   /** Wakes the actor of a build job that this one has created. */
   readonly onBuildCreated: (build: string) => void;
-  /** Whether the files that the job receives can have their modification times. */
-  readonly canSetTimes: (spec: JobSpec) => Promise<boolean>;
   /** Awaited when the spec is final, before the job runs. */
   readonly beforeStart: () => Promise<void>;
   /** Called after every check, which may have started or failed the job. */
@@ -56,7 +54,6 @@ export function createJobStart({
   signal,
   onBuildCreated,
   beforeStart,
-  canSetTimes,
   onChecked,
 }: JobStartOptions): () => void {
   let state: 'idle' | 'checking' | 'check again' = 'idle';
@@ -100,7 +97,7 @@ export function createJobStart({
     }
     const onProgress = (text: string): void => job.showProgress('queued', text);
     try {
-      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress, canSetTimes });
+      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress });
       if (reception.type === 'broken') return void (await job.move(['queued'], 'failed', reception.reason));
       if (!(await replaceSpec(reception.spec))) return await reload();
     } finally {

@@ -1,4 +1,3 @@
-import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { checkBuckets } from '#actors/services/buckets/bucket-access.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { checkParts } from '#actors/services/ownership/check-parts.ts';
@@ -6,7 +5,6 @@ import { type ClaimingTenant, requireObjects } from '#actors/services/ownership/
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
-import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { outlivesFailure, SKIPPED } from '#contract/jobs/needs.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
@@ -27,6 +25,7 @@ import { NOTE } from '#contract/jobs/job-notes.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
+import { isVerified } from '#contract/jobs/spec/trust.ts';
 import { checkUses, loweredPriorityText } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
@@ -42,13 +41,11 @@ import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { withJoinedTimes } from './sources/source-times.ts';
 import { TableRows } from './attempts/table-rows.ts';
-import { withExactCores } from './legacy/exact-cores.ts';
-import { withUsableFileTimes } from './usable-file-times.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
 import { reportUpload } from './upload/report-upload.ts';
 import { retryError, uploadAtSubmission } from './upload/upload-rules.ts';
-import { WITHOUT_WORKSPACE, withWorkspace } from './sessions/continue-session.ts';
+import { withWorkspace } from './sessions/continue-session.ts';
 import { requireSessionOwner } from './sessions/private-session.ts';
 
 const digestsOf = (targets: JobRow['notify'] = []): string => targets.map(({ on, digest }) => on + digest).join();
@@ -155,11 +152,21 @@ export async function admitSpec(
   return checked;
 }
 
+/** With `cache`, a result must not depend on the times of files. Call it before the spec is stored, because votes sign the times. */
+function withUsableFileTimes(spec: JobSpec): JobSpec {
+  const { fileTimes: _fileTimes, ...without } = spec;
+  return spec.cache === true ? without : spec;
+}
+
+/** Records how a job's programs run, because a stored job may have run in another way. */
+function withProcessRules({ exactCores: _earlier, ...spec }: JobSpec): JobSpec {
+  return { ...spec, regularInputs: true, ...(isVerified(spec) && { exactCores: true }) };
+}
+
 /** The part of the JobService that checks and creates jobs. */
 export function createSubmissionService(
   services: Services,
   jobs: JobRoutes,
-  placement: GridPlacement,
   clock: Clock,
 ): Pick<JobService, 'submit' | 'reportUpload' | 'retry' | 'repair' | 'environment'> {
   const { store } = services;
@@ -178,12 +185,8 @@ export function createSubmissionService(
     const checked = await withWorkspace(services, admitted, { id, owner: { tenant, name: by.name }, retried }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
-    const withFileTimes =
-      inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
-    const spec: JobSpec =
-      withFileTimes.kind === 'process'
-        ? await withExactCores(store, { ...withFileTimes, regularInputs: true }, clock.wall())
-        : withFileTimes;
+    const timed = inherited === undefined ? withUsableFileTimes(checked) : checked;
+    const spec = timed.kind === 'process' ? withProcessRules(timed) : timed;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey =
@@ -211,10 +214,7 @@ export function createSubmissionService(
     if (!created && (!isMadeFrom(job.spec, spec) || digestsOf(job.notify) !== digestsOf(notify))) {
       throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
-    const warning =
-      [decided, isSession(spec) && job.spec.workspace === undefined && WITHOUT_WORKSPACE, created && loweredPriorityText(job)]
-        .filter(Boolean)
-        .join('\n') || undefined;
+    const warning = [decided, created && loweredPriorityText(job)].filter(Boolean).join('\n') || undefined;
     if (created && warning !== undefined) await store.noteWarning(id, warning);
     if (!isFinal(job.state)) jobs.created(id);
     const provisional = inherited?.length ?? 0;
@@ -233,7 +233,7 @@ export function createSubmissionService(
   ): Promise<JobSummary> {
     const { tenant } = row;
     const wanted = withChanges({ ...(await specForRerun(store, row)), tenant, ...(repaired && { repairOf: row.id }) }, changes);
-    const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
+    const usable = withUsableFileTimes(wanted);
     // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
     const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
     if (changes.table !== undefined || hasOtherTimes)

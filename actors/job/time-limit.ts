@@ -1,4 +1,3 @@
-import { featuresOfLevel, SESSION_POLICY } from '#contract/agent/protocol-level.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
@@ -13,22 +12,12 @@ export function withChangedTimeLimit({ spec, timeLimitSeconds }: JobRow): JobSpe
 }
 
 /** @throws GridError CONFLICT if the job's time limit cannot be changed, or if the new limit would end the job at once */
-export async function checkTimeLimit(
-  store: Pick<Store, 'attemptsOf' | 'findDevice'>,
-  job: JobRow,
-  seconds: number,
-  at: number,
-): Promise<void> {
+export async function checkTimeLimit(store: Pick<Store, 'attemptsOf'>, job: JobRow, seconds: number, at: number): Promise<void> {
   if (!policyOf(job.spec).mayChangeTimeLimit) {
     const fix = `when the job has ended, \`corpgrid retry ${job.id} --failed --time DURATION\` repeats the shards that needed longer`;
     throw new GridError('CONFLICT', 'only the time limit of a session can be changed', { fix });
   }
   for (const attempt of (await store.attemptsOf(job.id, 0)).filter(({ state }) => state === 'leased')) {
-    const device = await store.findDevice(attempt.device);
-    if (!featuresOfLevel(device?.capabilities?.level).includes(SESSION_POLICY)) {
-      const fix = 'start a new session with a longer time limit, and ask an admin to update the agent';
-      throw new GridError('CONFLICT', 'the agent of the session’s machine is too old to change a time limit', { fix });
-    }
     const ranSeconds = (at - attempt.leasedAt - suspendedUntil(attempt, at)) / 1_000;
     if (seconds > ranSeconds) continue;
     const fix = 'the limit counts from the session’s start, so give a longer time, or cancel the session to end it now';

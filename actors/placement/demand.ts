@@ -5,16 +5,14 @@ import { archOf, type BuiltEnvironment } from '#contract/environments/built-envi
 import { firstDriverOf } from '#contract/environments/cuda-version.ts';
 import { imageOf } from '#contract/environments/environment-request.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
-import { hasCmdQuotes } from '#contract/jobs/cmd-line.ts';
-import { inputSizesOf, needsChunks } from '#contract/data/job-sizes.ts';
+import { inputSizesOf } from '#contract/data/job-sizes.ts';
 import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { type JobPolicy, policyOf } from '#contract/jobs/spec/job-policy.ts';
-import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
 import { isVerified, classByOf, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { captureIn } from '#contract/environments/capture.ts';
-import { isLongCommand } from '#contract/jobs/process-fields.ts';
 import { environmentsOf, needsLinux, systemsOf } from '#contract/jobs/job-systems.ts';
-import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
+import { languagesOf } from '#contract/jobs/kernels/gpu-kernel.ts';
+import type { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import {
   Constraints,
@@ -53,13 +51,6 @@ export interface Demand {
   readonly cachedMiB?: number;
   /** The size of the largest input that belongs to a single shard. */
   readonly inputMiB?: number;
-  /** An input is too large for agents up to data format 3. If a client appends the shards, this is set when such a shard is refused. */
-  needsChunks?: boolean;
-  /**
-   * The operating systems on which agents of version 0.1.0 would get the job's inputs wrong. A system is added at the first lease to such
-   * an agent.
-   */
-  needsRegularInputs?: Set<string>;
   readonly gpus: number;
   readonly gpuChoice: GpuChoice;
   readonly uses?: Resources['uses'];
@@ -77,15 +68,9 @@ export interface Demand {
   readonly attempts: number;
   readonly isVerified?: boolean;
   readonly needsDistinctOwners: boolean;
-  readonly needsProcessTree: boolean;
-  readonly isLongCommand: boolean;
-  readonly hasCmdQuotes?: boolean;
-  readonly hasFileTimes?: boolean;
   readonly hasWorker?: boolean;
   readonly server?: JobSpec['server'];
-  readonly hasWorkspace?: boolean;
   readonly isCaptured?: boolean;
-  readonly hasOuterOutputs?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
   readonly followsWorker?: boolean;
   /** An attempt of the job may keep its worker to serve further calls. */
@@ -98,11 +83,10 @@ export interface Demand {
   readonly isBuild: boolean;
   /** The job builds an environment, and may do so on a different platform. */
   readonly isCrossBuild: boolean;
-  readonly hasPipOverrides: boolean;
   readonly access?: AccessNeeds | undefined;
   readonly callsModels?: boolean;
-  /** Null unless the job is a kernel. */
-  readonly kernel: KernelNeeds | null;
+  /** For a kernel job: a machine needs one of these. */
+  readonly kernelLanguages?: readonly KernelLanguage[] | undefined;
   readonly continuesOnFailure: boolean;
   /** The job has `maxParallel`, so the end of one attempt may let another one start. */
   readonly hasParallelLimit: boolean;
@@ -148,7 +132,6 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     diskMiB: resources.diskMiB ?? 0,
     cachedMiB: shared / MIB,
     inputMiB: Math.floor(own / MIB),
-    needsChunks: needsChunks(spec),
     gpus: resources.gpu?.count ?? 0,
     gpuChoice: gpuChoiceOf(spec),
     uses: resources.uses,
@@ -161,26 +144,19 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     attempts: quorumOf(spec),
     isVerified: isVerified(spec),
     needsDistinctOwners: needsDistinctOwners(spec),
-    needsProcessTree: needsProcessTree(spec),
-    isLongCommand: isLongCommand(spec.run),
-    hasCmdQuotes: hasCmdQuotes(spec.run),
-    hasFileTimes: (spec.fileTimes ?? spec.received?.times) !== undefined,
     hasWorker: spec.worker !== undefined,
     ...(spec.server && { server: spec.server }),
-    ...(spec.workspace && { hasWorkspace: true }),
     ...(capture && { isCaptured: true }),
-    ...(capture?.hasOuterOutputs && { hasOuterOutputs: true }),
     ...(spec.deployment !== undefined && { followsWorker: true }),
     ...(spec.open?.calls !== undefined && { takesCalls: true }),
     environments: environmentsOf(spec),
     systemsIfAny:
       isLinuxByDefault && !policy.needsExec ? (systemsOf({ ...spec, builtEnvironment: undefined, constraints: OTHER_SYSTEMS }) ?? []) : [],
-    hasPipOverrides: spec.build?.request.pipOverrides !== undefined,
     isBuild: spec.build !== undefined,
     isCrossBuild: spec.build !== undefined && imageOf(spec.build.request) === undefined && spec.constraints?.arch === undefined,
     access: accessNeedsOf(spec, tenant),
     callsModels: spec.network?.grid === true,
-    kernel: kernelNeedsOf(spec),
+    kernelLanguages: spec.kernel && languagesOf(spec.kernel),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
     mayQueue:

@@ -15,35 +15,18 @@ import {
   takenCores,
 } from '#actors/services/scheduling/machine-ledger.ts';
 import type { AccessOffer } from '#contract/agent/access-order.ts';
-import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { type GpuTraits, gpuTraitsOf, isChosenGpu } from '#contract/agent/gpu-choice.ts';
 import { type Ceilings, ceilingsOf } from '#contract/agent/machine-limits.ts';
-import { CHUNKS } from '#contract/agent/peer-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf, platformOf } from '#contract/environments/built-environment.ts';
-import { CROSS_BUILDS, ENVIRONMENT_BUILDS, PIP_OVERRIDES } from '#contract/environments/environment-request.ts';
-import { FILE_TIMES } from '#contract/jobs/file-times.ts';
-import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernels/kernel-needs.ts';
+import { CROSS_BUILDS, ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
+import { kernelLanguagesOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernels/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
-import { CMD_QUOTES } from '#contract/jobs/cmd-line.ts';
-import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import { WORKERS } from '#contract/jobs/worker.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
-import {
-  CAPTURES,
-  CHECKED_CAPTURES,
-  DISPLACEMENTS,
-  featuresOfLevel,
-  REGULAR_INPUTS,
-  SESSIONS,
-  SHARED_MEMORY_LIMIT,
-  WORKSPACES,
-  MODEL_SERVERS,
-} from '#contract/agent/protocol-level.ts';
-import { SERVER_MODELS } from '#contract/inference/inference-features.ts';
 
 import { rankOf, type Demand, claimantOf } from './demand.ts';
 
@@ -84,30 +67,12 @@ export interface FleetNode {
   readonly platform: string;
   /** The agent can build environments for other platforms. */
   readonly buildsAcross: boolean;
-  readonly hasProcessTree: boolean;
-  readonly takesLongCommands: boolean;
-  readonly setsFileTimes: boolean;
-  readonly passesCmdQuotes?: boolean;
-  readonly runsWorkers: boolean;
-  readonly sharesMemory?: boolean;
-  /** The agent can suspend an attempt so that other work gets its slot. */
-  readonly displaces: boolean;
-  readonly runsCaptures?: boolean;
-  readonly collectsOuterOutputs?: boolean;
-  readonly runsServers?: boolean;
-  readonly choosesServerModels?: boolean;
-  readonly runsSessions?: boolean;
-  readonly savesWorkspaces?: boolean;
-  readonly hasQueues: boolean;
-  readonly takesChunks: boolean;
-  readonly hasRegularInputs?: boolean;
   /** The layouts of environments that the agent can mount. */
   readonly layouts: readonly EnvironmentLayout[];
   /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
   readonly canBuild: boolean;
-  readonly takesPipOverrides: boolean;
   isBuilder: boolean;
-  readonly kernels: KernelSupport;
+  readonly kernelLanguages: readonly KernelLanguage[];
   readonly access: AccessOffer | undefined;
   trusted: boolean;
   membership: Membership;
@@ -163,7 +128,7 @@ export function fleetNode({
   trusted = false,
   membership = UNPOOLED,
 }: NodeOptions): FleetNode {
-  const kernels = kernelSupportOf(c.features);
+  const kernelLanguages = kernelLanguagesOf(c.features);
   const node: FleetNode = {
     device,
     os: c.os,
@@ -171,27 +136,10 @@ export function fleetNode({
     platform: platformOf(c),
     buildsAcross: c.features?.includes(CROSS_BUILDS) === true,
     kinds: c.kinds,
-    hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
-    takesLongCommands: c.features?.includes(LONG_COMMANDS) === true,
-    passesCmdQuotes: c.features?.includes(CMD_QUOTES) === true,
-    setsFileTimes: c.features?.includes(FILE_TIMES) === true,
-    runsWorkers: c.features?.includes(WORKERS) === true,
-    hasQueues: c.features?.includes(QUEUES) === true,
-    takesChunks: c.features?.includes(CHUNKS) === true,
-    hasRegularInputs: featuresOfLevel(c.level).includes(REGULAR_INPUTS),
-    sharesMemory: featuresOfLevel(c.level).includes(SHARED_MEMORY_LIMIT),
-    displaces: featuresOfLevel(c.level).includes(DISPLACEMENTS),
-    runsServers: featuresOfLevel(c.level).includes(MODEL_SERVERS),
-    choosesServerModels: featuresOfLevel(c.level).includes(SERVER_MODELS),
-    runsSessions: featuresOfLevel(c.level).includes(SESSIONS),
-    savesWorkspaces: featuresOfLevel(c.level).includes(WORKSPACES),
-    runsCaptures: featuresOfLevel(c.level).includes(CAPTURES),
-    collectsOuterOutputs: featuresOfLevel(c.level).includes(CHECKED_CAPTURES),
     layouts: layoutsOf(c.features),
-    takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
     isBuilder,
-    kernels,
+    kernelLanguages,
     access: c.access,
     trusted,
     membership,
@@ -213,9 +161,8 @@ export function fleetNode({
     gpus: c.gpus.map((gpu, index) => ({
       backend: gpu.backend,
       driver: (gpu.backend === 'cuda' && Number.parseInt(gpu.driver ?? '')) || undefined,
-      // Agents up to version 0.2.0 also offer a card without a driver, which has no size.
-      traits: gpuTraitsOf(gpu.memoryBytes === 0 && (c.level ?? 0) < 2 ? { ...gpu, withheld: true } : gpu),
-      languages: kernels.languages.filter((language) => runsOn(language, gpu)),
+      traits: gpuTraitsOf(gpu),
+      languages: kernelLanguages.filter((language) => runsOn(language, gpu)),
       totalMiB: Math.floor(gpu.memoryBytes / MIB),
       use: useOf(ledger, index),
     })),
@@ -246,13 +193,12 @@ export function readVitals(node: FleetNode, vitals: Vitals): void {
 export const CORES_TOLERANCE = 1e-6;
 
 export function freeCores(node: FleetNode, demand?: Demand): number {
-  return Math.min(node.cores, node.ceilings.cores) - takenCores(node.ledger, demand && sideOn(node, demand));
+  return Math.min(node.cores, node.ceilings.cores) - takenCores(node.ledger, demand && sideOf(demand));
 }
 
-/** Agents up to version 0.3.0 count shared cores twice against their user's limit, so they have no callers. */
-function sideOn(node: FleetNode, { policy, callsModels }: Demand): CallSide | undefined {
+function sideOf({ policy, callsModels }: Demand): CallSide | undefined {
   if (policy.servesModel) return 'server';
-  return callsModels === true && node.runsServers === true ? 'caller' : undefined;
+  return callsModels === true ? 'caller' : undefined;
 }
 
 /** Beside displaced attempts, an attempt without a given memory limit may start with this fraction of its usual memory. */
@@ -260,7 +206,7 @@ const MIN_RESERVED_FRACTION = 0.75;
 
 /** The memory that an attempt reserves here. It shrinks beside displaced attempts, so that what they keep forces no further suspension. */
 export function reservedOn(node: FleetNode, { measured, memoryMiB }: Demand): number {
-  if (node.sharesMemory !== true || measured === undefined) return memoryMiB;
+  if (measured === undefined) return memoryMiB;
   const { reservedMiB, peaksMiB } = measured;
   if (!node.hasDisplaced || peaksMiB.length > 0) return reservedMiB;
   return Math.min(reservedMiB, Math.max(freeMemoryMiB(node), Math.ceil(MIN_RESERVED_FRACTION * reservedMiB)));
@@ -284,9 +230,9 @@ export function isIdle({ totalMiB, use }: NodeGpu): boolean {
 }
 
 /** Whether the GPU is of a kind that the job can use. */
-export function suitsGpu({ backend, kernel, gpuChoice }: Demand, gpu: NodeGpu): boolean {
+export function suitsGpu({ backend, kernelLanguages, gpuChoice }: Demand, gpu: NodeGpu): boolean {
   if (!isChosenGpu(gpuChoice, gpu.traits) || (backend !== null && backend !== gpu.backend)) return false;
-  return kernel === null || kernel.languages.some((language) => gpu.languages.includes(language));
+  return kernelLanguages?.some((language) => gpu.languages.includes(language)) ?? true;
 }
 
 export function hasDriverFor({ minDriver }: Demand, { driver = Infinity }: NodeGpu): boolean {
@@ -324,7 +270,7 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
   }
   const { cores, diskMiB, inputMiB = 0 } = demand;
   const server = demand.server && { serves: demand.server.order.model };
-  const side = sideOn(node, demand);
+  const side = sideOf(demand);
   return addClaim(node.ledger, { cores, side, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken, ...server });
 }
 

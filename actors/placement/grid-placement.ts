@@ -67,7 +67,6 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     ledgers: async (device) => (await ask((placement) => placement.ledgers(device, FORWARDED_ASK))).flat(),
     completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, FORWARDED_ASK), 'all')).flat(),
     attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, FORWARDED_ASK))),
-    ableDevices: async (job) => (await ask((placement) => placement.ableDevices(job, FORWARDED_ASK))).reduce((sum, count) => sum + count),
     suitableDevices: async (job) => (await ask((placement) => placement.suitableDevices(job, FORWARDED_ASK))).flat(),
     memoryOffers: async (job) => (await ask((placement) => placement.memoryOffers(job, FORWARDED_ASK), 'all')).flat(),
     jobUsage: async () => sumUsage((await ask((placement) => placement.jobUsage(undefined, FORWARDED_ASK))).flatMap((jobs) => [...jobs])),

@@ -5,7 +5,6 @@ import { modelBarOf } from '#contract/agent/model-bars.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { holdsInputs, inputsBlock } from '#contract/data/job-sizes.ts';
 import { permits } from '#contract/inference/model-settings.ts';
-import { kernelBlock } from '#contract/jobs/kernels/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
@@ -47,23 +46,10 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
   if (!node.kinds.includes(demand.kind)) return 'kind';
   if (ownSandboxBar(node.ownSandbox, node.membership, demand.scope) !== null) return 'sandbox';
   if (demand.isBuild && !node.isBuilder) return 'builder';
-  if (demand.isBuild && !node.canBuild) return 'agentVersion';
-  if (demand.isCrossBuild && !node.buildsAcross) return 'agentVersion';
-  if (demand.hasPipOverrides && !node.takesPipOverrides) return 'agentVersion';
-  if (demand.needsProcessTree && !node.hasProcessTree) return 'agentVersion';
-  if (demand.isLongCommand && !node.takesLongCommands) return 'agentVersion';
-  if (demand.hasFileTimes === true && !node.setsFileTimes) return 'agentVersion';
-  if (demand.hasWorker === true && !node.runsWorkers) return 'agentVersion';
-  if (demand.policy.needsExec && node.runsSessions !== true) return 'agentVersion';
-  if (demand.hasWorkspace === true && node.savesWorkspaces !== true) return 'agentVersion';
-  if (demand.isCaptured === true && node.runsCaptures !== true) return 'agentVersion';
-  if (demand.hasOuterOutputs === true && node.collectsOuterOutputs !== true) return 'agentVersion';
-  if (demand.needsChunks === true && !node.takesChunks) return 'agentVersion';
-  if (demand.needsRegularInputs?.has(node.os) === true && node.hasRegularInputs !== true) return 'agentVersion';
-  const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);
-  if (kernelReason !== null) return kernelReason;
+  if (demand.isBuild && !node.canBuild) return 'kind';
+  if (demand.isCrossBuild && !node.buildsAcross) return 'os';
+  if (demand.kernelLanguages?.some((language) => node.kernelLanguages.includes(language)) === false) return 'kind';
   if (c.os !== undefined && !c.os.includes(node.os)) return 'os';
-  if (demand.hasCmdQuotes === true && node.os === 'win32' && node.passesCmdQuotes !== true) return 'agentVersion';
   if (c.arch !== undefined && !c.arch.includes(node.arch)) return 'arch';
   if (demand.isCaptured === true && !node.layouts.includes('root')) return 'environment';
   if (demand.environments.length > 0) {
@@ -111,7 +97,6 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
 /** A model server must also be where its model and its requests may be. */
 function serverBlock(node: FleetNode, { order, purpose }: NonNullable<Demand['server']>): DeviceReason | null {
   const { scope, limits, device, avoided = [] } = purpose;
-  if (node.runsServers !== true || (order.serverModel !== undefined && node.choosesServerModels !== true)) return 'agentVersion';
   if (avoided.includes(node.device)) return 'excluded';
   if (!node.kinds.includes('inference')) return 'kind';
   if (scope !== undefined && !mayHave(node.membership, scope)) return 'pool';

@@ -308,7 +308,7 @@ export class LeaseTable {
   #joinQueue(lease: LeaseEntry, job: PlaceableJob): void {
     const { node } = lease;
     if (job.demand.takesCalls === true) addTo(this.workerLeases, job, lease);
-    if (!node.hasQueues || !job.demand.mayQueue) return;
+    if (!job.demand.mayQueue) return;
     const ofJob = this.queues.get(job.job) ?? new Map<string, DeviceQueue>();
     lease.queue = ofJob.get(node.device) ?? new DeviceQueue(node, job, this.#now);
     this.queues.set(job.job, ofJob.set(node.device, lease.queue));

@@ -70,12 +70,9 @@ export const placementActor = defineActor({
         loop.claim();
       },
       stopped: ({ device, fence }) => loop.confirmEnd(device, fence),
-      refused({ job, index, need }) {
+      refused({ job, index, space }) {
         const demand = placement.jobs.get(job)?.demand;
-        if (demand === undefined) return;
-        if ('space' in need) placement.failed.addLarge(job, index, { ...demand, ...need.space });
-        else if ('chunks' in need) demand.needsChunks = true;
-        else (demand.needsRegularInputs ??= new Set()).add(need.regularInputsOn);
+        if (demand !== undefined) placement.failed.addLarge(job, index, { ...demand, ...space });
       },
       measured: ({ job, peaksMiB }) => placement.measured(job, peaksMiB),
       condition({ vitals, ...beat }) {

@@ -31,9 +31,6 @@ export interface SessionOf {
  */
 export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'none';
 
-/** What a shard's inputs need and a device lacks: disk space, or a feature of newer agents, possibly only on one system. */
-export type InputNeed = { readonly space: InputSpace } | { readonly chunks: true } | { readonly regularInputsOn: string };
-
 /** The machines that a job avoids because of their failures. It replaces the job's earlier exclusion. */
 export interface Exclusion {
   readonly job: string;
@@ -64,7 +61,7 @@ export interface Blocks {
   readonly eligible: number;
   readonly connected: readonly string[];
   readonly overQuota: boolean;
-  /** Attempts per job, without displaced ones, on the suitable devices that are busy. A coordinator of data format 1 omits it. */
+  /** Attempts per job, without displaced ones, on the suitable devices that are busy. */
   readonly holders?: ReadonlyMap<string, number>;
   /** Descriptions of the loaded models whose memory would let a shard start. */
   readonly models?: readonly string[];
@@ -127,7 +124,7 @@ export const PlacementProtocol = protocol('placement', {
   /** The agent confirms the end of an attempt that held counted resources. */
   stopped: tell<{ device: string; fence: Fence }>(),
   /** A device cannot take the inputs of this shard. Sent before its attempt is freed. */
-  refused: tell<{ job: string; index: number; need: InputNeed }>(),
+  refused: tell<{ job: string; index: number; space: InputSpace }>(),
   /** The peak memory of attempts of a job that adapts its memory. Sent before their slots are refilled. */
   measured: tell<{ job: string; peaksMiB: readonly number[] }>(),
   /** Reports that an attempt's memory use has changed by a tenth, or that the attempt has stored a checkpoint. */
@@ -170,17 +167,12 @@ export const PlacementProtocol = protocol('placement', {
   pauses: ask<string, readonly BackoffPause[]>(),
   /** Ends the device's pauses for this app. */
   pardoned: tell<{ device: string; app: string }>(),
-  /**
-   * The capacity and reservations of the connected devices. A device's id limits the list to it; coordinators of data format 1 ignore the
-   * id.
-   */
+  /** The capacity and reservations of the connected devices. A device's id limits the list to it. */
   ledgers: ask<string | undefined, readonly DeviceLedger[]>(),
   /** The ledgers of all connected devices. Unlike `ledgers`, it fails if a coordinator does not reply. */
   completeLedgers: ask<void, readonly DeviceLedger[]>(),
   /** The number of attempts that the connected devices hold, for each running job. */
   attemptCounts: ask<void, ReadonlyMap<string, number>>(),
-  /** The number of connected devices that may run such a job now, whether or not they have room. */
-  ableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, number>(),
   /** The ids of the connected devices that may run such a job, and would have room if they ran nothing else. */
   suitableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, string[]>(),
   /** Null if this coordinator is not placing the job. */
@@ -209,7 +201,6 @@ export type GridPlacement = Pick<
   | 'ledgers'
   | 'completeLedgers'
   | 'attemptCounts'
-  | 'ableDevices'
   | 'memoryOffers'
   | 'blocks'
 >;

@@ -10,16 +10,7 @@ import { nodeLedger } from './node-ledger.ts';
 import type { PlacementProtocol } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
-type Question =
-  | 'memoryOffers'
-  | 'jobUsage'
-  | 'pauses'
-  | 'ledgers'
-  | 'completeLedgers'
-  | 'attemptCounts'
-  | 'ableDevices'
-  | 'suitableDevices'
-  | 'blocks';
+type Question = 'memoryOffers' | 'jobUsage' | 'pauses' | 'ledgers' | 'completeLedgers' | 'attemptCounts' | 'suitableDevices' | 'blocks';
 
 /** The handlers of the messages that only read placement's state. */
 export function questions(placement: PlacementState, wall: () => number): Pick<Handlers<typeof PlacementProtocol>, Question> {
@@ -33,7 +24,6 @@ export function questions(placement: PlacementState, wall: () => number): Pick<H
       const held = placement.held.countByJob();
       return new Map(Array.from(placement.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
     },
-    ableDevices: ({ spec, tenant }) => ableNodes(placement, demandOf(spec, tenant), wall()).length,
     suitableDevices({ spec, tenant }) {
       const demand = demandOf(spec, tenant);
       return ableNodes(placement, demand, wall()).flatMap((node) => (hasRoomAlone(node, demand) ? node.device : []));

@@ -140,9 +140,9 @@ export class Ballots {
     const member = this.#trust.memberOf(device);
     const compared = this.#comparator === null ? {} : { compared: { fence, sha256: output.sha256, value } };
     const alike = machineClass === undefined ? {} : { machineClass };
-    const sandbox = this.#trust.sandboxOf(device);
+    const platform = this.#trust.platformOf(device);
     return {
-      ...(sandbox && { sandbox }),
+      ...(platform && { platform }),
       device,
       principal: member?.principal ?? device,
       core: member?.trusted ?? false,

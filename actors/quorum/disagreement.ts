@@ -2,7 +2,7 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 
 import type { OpenShards } from './open-shards.ts';
-import { type BallotVote, type AcceptanceRule, type ShardBallot, USUAL_PLATFORM } from './quorum.state.ts';
+import type { AcceptanceRule, ShardBallot } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
 
 /** This many different results suggest a non-deterministic program rather than faulty devices. */
@@ -15,16 +15,16 @@ const ABSENCE_MS = 60_000;
 /** The size of the largest set of comparable votes in which no two agree; 0 if some do. */
 function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number {
   if (votes.length < 2 || new Set(votes.map(({ group }) => group)).size < votes.length) return 0;
-  const bySandbox = Map.groupBy(votes, ({ sandbox }: BallotVote) => sandbox);
-  const count = Math.max(...Array.from(bySandbox.values(), ({ length }) => length));
+  const byPlatform = Map.groupBy(votes, ({ platform }) => platform);
+  const count = Math.max(...Array.from(byPlatform.values(), ({ length }) => length));
   return count < 2 ? 0 : count;
 }
 
 /** The most different results among comparable votes, of which some may agree. */
 function distinctResults({ votes }: Pick<ShardBallot, 'votes'>): number {
   if (votes.length < 2) return votes.length;
-  const bySandbox = Map.groupBy(votes, ({ sandbox }: BallotVote) => sandbox);
-  return Math.max(...Array.from(bySandbox.values(), (alike) => new Set(alike.map(({ group }) => group)).size));
+  const byPlatform = Map.groupBy(votes, ({ platform }) => platform);
+  return Math.max(...Array.from(byPlatform.values(), (alike) => new Set(alike.map(({ group }) => group)).size));
 }
 
 function explanation(devices: number, results: number): string {
@@ -37,7 +37,7 @@ function explanation(devices: number, results: number): string {
 /** The platforms of the votes, unless all votes agree. */
 function differingPlatforms({ votes }: Pick<ShardBallot, 'votes'>): string[] {
   if (votes.every(({ group }) => group === votes[0]?.group)) return [];
-  return [...new Set(votes.map(({ sandbox }) => sandbox?.split(' ')[1] ?? USUAL_PLATFORM))].sort();
+  return [...new Set(votes.flatMap(({ platform }) => platform ?? []))].sort();
 }
 
 function platformExplanation(platforms: readonly string[]): string {

@@ -15,7 +15,7 @@ export function createOfferHandler({ context, job, ballots, outputs }: QuorumSco
   }
 
   function permitOne(offer: OutputOffer): void {
-    context.pipe(outputs.permitUpload(offer.output, offer.takesChunks === true), (result) => {
+    context.pipe(outputs.permitUpload(offer.output), (result) => {
       if (!result.ok) throw result.error;
       const { hasRoom, ...permit } = result.value;
       if (hasRoom === 'never') return room.refuse(offer);

@@ -36,7 +36,7 @@ export interface Outputs {
   /** Measures and reads the outputs that these votes do not contain. */
   measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<MeasuredOutputs>;
   /** Returns an upload URL, unless a device has already uploaded the same output for this tenant and these pools. */
-  permitUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
+  permitUpload(output: ObjectRef): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
   /** Returns the URL for one batch of those outputs that are `missing`. Null if the store has no room for them. */
   permitBatch(outputs: readonly ObjectRef[]): Promise<{ put: SignedRequest; missing: readonly ObjectRef[] } | null>;
 }
@@ -106,15 +106,15 @@ export function createOutputs(
       if ((await objects.hasRoom?.(totalSize(missing)).catch(() => true)) === false) return null;
       return { missing, put: { method: 'PUT', url: batchUploadUrl(key, scope, missing, now()), headers } };
     },
-    async permitUpload(output, takesChunks) {
+    async permitUpload(output) {
       if ((await lookUp([output], claimUploads)).size > 0) return { hasRoom: true };
       // The upload itself reports a store that cannot be read.
       const hasRoom = await objects.hasRoom?.(output.size).catch(() => true);
       if (hasRoom === false && output.size > ((await objects.capacity?.()) ?? Infinity)) return { hasRoom: 'never' };
-      const isWhole = takesChunks && output.size > MAX_BATCH_BYTES && output.size <= MAX_WHOLE_BYTES;
+      const isWhole = output.size > MAX_BATCH_BYTES && output.size <= MAX_WHOLE_BYTES;
       const put: SignedRequest = isWhole
         ? { method: 'PUT', url: outputUploadUrl(key, scope, output, now()), headers }
-        : await presignUpload({ objects, key }, scope, output, takesChunks, now());
+        : await presignUpload({ objects, key }, scope, output, now());
       return { put, hasRoom: hasRoom ?? true };
     },
   };

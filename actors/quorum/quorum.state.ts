@@ -27,16 +27,11 @@ export interface BallotVote {
   readonly output: ObjectRef;
   /** The machine's class, for a job that compares only votes of one class. */
   readonly machineClass?: string;
-  /** The sandbox in which a program ran. A program can behave differently in another, so such votes never count against each other. */
-  readonly sandbox?: SandboxVersion | undefined;
+  /** Where a program ran. Line endings, paths and rounding differ between platforms, so such votes never count against each other. */
+  readonly platform?: string | undefined;
   /** The output as the comparator reads it. Absent for a job without a comparator. */
   readonly compared?: ComparedVote;
 }
-
-export type SandboxVersion = `${'single-process' | 'process-tree'}${'' | ` ${string}`}`;
-
-/** Any other platform is part of a `SandboxVersion`, because line endings, paths and rounding differ between platforms. */
-export const USUAL_PLATFORM = 'linux-x64';
 
 export interface ShardBallot {
   readonly votes: BallotVote[];
@@ -120,9 +115,9 @@ function judgeByCount(ballot: ShardBallot, votes: number): BallotVerdict {
 
 function judgeByBelief(ballot: ShardBallot, maxError: number, fleet: DeviceKnowledge): BallotVerdict {
   const whole = weigh(ballot, maxError, fleet);
-  if (whole.decision === 'accept' || ballot.votes.every(({ sandbox }) => sandbox === ballot.votes[0]?.sandbox)) return whole;
-  for (const version of [...new Set(ballot.votes.flatMap(({ sandbox }) => sandbox ?? []))].sort()) {
-    const part = weigh({ ...ballot, votes: ballot.votes.filter(({ sandbox }) => sandbox === version) }, maxError, fleet);
+  if (whole.decision === 'accept' || ballot.votes.every(({ platform }) => platform === ballot.votes[0]?.platform)) return whole;
+  for (const platform of [...new Set(ballot.votes.flatMap((vote) => vote.platform ?? []))].sort()) {
+    const part = weigh({ ...ballot, votes: ballot.votes.filter((vote) => vote.platform === platform) }, maxError, fleet);
     if (part.decision === 'accept') return part;
   }
   return whole;

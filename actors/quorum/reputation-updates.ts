@@ -26,14 +26,14 @@ const NO_UPDATES: readonly ReputationUpdate[] = [];
 export function reputationUpdatesOf(ballot: ShardBallot, verdict: BallotVerdict, machines: Machines): readonly ReputationUpdate[] {
   const { leading } = verdict;
   if (verdict.decision !== 'accept' || leading === null) return NO_UPDATES;
-  // A vote from another machine class or sandbox than the deciding one is not comparable.
-  const isAlike = ({ machineClass, sandbox, group }: BallotVote): boolean =>
+  // A vote from another machine class or platform than the deciding one is not comparable.
+  const isAlike = ({ machineClass, platform, group }: BallotVote): boolean =>
     ballot.votes.some(
       (vote) =>
         vote.group === leading.group &&
         vote.core === (verdict.by === 'core') &&
         vote.machineClass === machineClass &&
-        (vote.sandbox === sandbox || vote.group === group),
+        (vote.platform === platform || vote.group === group),
     );
   const others = ballot.votes.filter((vote) => !vote.core && machines.counts(vote.device) && isAlike(vote));
   if (verdict.by === 'core') return others.length === 0 ? NO_UPDATES : updatesAfterTrustedVote(ballot, leading, others, machines);

@@ -1,5 +1,4 @@
 import { platformOf } from '#contract/environments/built-environment.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -33,7 +32,6 @@ export class Roster {
   /** Reads the devices again if the cache is stale. */
   readonly refresh: () => Promise<void>;
   readonly #members = new Map<string, RosterDevice>();
-  readonly #processTrees = new Map<string, boolean>();
   readonly #platforms = new Map<string, string>();
   /** Retired devices whose votes may still be counted. */
   readonly #retired = new Map<string, RosterDevice & { usedAt: number }>();
@@ -56,7 +54,7 @@ export class Roster {
       for (const member of missing.values()) if (isTemporary(member.principal)) this.#keep({ ...member, retired: true });
       for (const { id, usedAt } of this.#retired.values())
         if (clock.now() - usedAt >= RETIRED_TTL_MS && !this.#members.has(id))
-          for (const map of [this.#retired, this.#processTrees, this.#platforms]) map.delete(id);
+          for (const map of [this.#retired, this.#platforms]) map.delete(id);
       this.changed();
     });
   }
@@ -82,7 +80,6 @@ export class Roster {
       this.#retired.set(id, { id, principal, trusted, state: 'absent', capabilities: null, usedAt: this.#clock.now() });
     } else this.#members.set(id, row);
     if (capabilities === null) return;
-    this.#processTrees.set(id, capabilities.features?.includes(PROCESS_TREE) === true);
     this.#platforms.set(id, platformOf(capabilities));
   }
 
@@ -103,18 +100,12 @@ export class Roster {
     this.#version += 1;
   }
 
-  /** Whether a device's agent has the process-tree sandbox; undefined if that is unknown. */
-  hasProcessTree(device: string): boolean | undefined {
-    return this.#processTrees.get(device);
-  }
-
   platformOf(device: string): string | undefined {
     return this.#platforms.get(device);
   }
 
-  recordVoter(voter: Pick<RosterDevice, 'id' | 'principal' | 'trusted'>, hasProcessTree: boolean | undefined, platform?: string): void {
+  recordVoter(voter: Pick<RosterDevice, 'id' | 'principal' | 'trusted'>, platform?: string): void {
     if (platform !== undefined) this.#platforms.set(voter.id, platform);
-    if (hasProcessTree !== undefined) this.#processTrees.set(voter.id, hasProcessTree);
     if (this.#members.has(voter.id)) return;
     this.#members.set(voter.id, { ...voter, state: 'present', capabilities: null });
     this.changed();

@@ -2,7 +2,8 @@ import { accessBlock, type AccessNeeds } from '#contract/agent/access-order.ts';
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
 import type { JobSystems } from '#contract/jobs/job-systems.ts';
-import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernels/kernel-needs.ts';
+import { kernelLanguagesOf } from '#contract/jobs/kernels/kernel-needs.ts';
+import type { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
@@ -15,7 +16,7 @@ import type { ReputationRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { isTemporary } from '#store/principal.ts';
 
-import { type DeviceKnowledge, type SandboxVersion, USUAL_PLATFORM, type Voters } from './quorum.state.ts';
+import type { DeviceKnowledge, Voters } from './quorum.state.ts';
 import type { Machines } from './reputation-updates.ts';
 import { type RosterDevice, Roster, shared } from './roster.ts';
 
@@ -26,8 +27,7 @@ type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout'>;
 
 /** What a device needs to vote on a job. Devices that lack it are never waited for. */
 interface VoterNeeds {
-  readonly needsProcessTree?: boolean;
-  readonly kernel?: KernelNeeds | null;
+  readonly kernelLanguages?: readonly KernelLanguage[] | undefined;
   readonly systems?: JobSystems;
   readonly environments?: readonly EnvironmentNeeds[];
   readonly access?: AccessNeeds | undefined;
@@ -57,9 +57,9 @@ export interface AppTrust extends DeviceKnowledge, Machines {
   /** Null when the device is unknown. */
   memberOf(device: string): { readonly principal: string; readonly trusted: boolean } | null;
   /** A device has voted. The list of devices may not have it yet, or may predate an upgrade of its agent. */
-  recordVoter(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void;
-  /** Undefined unless the job runs a program and the device's sandbox is known. */
-  sandboxOf(device: string): SandboxVersion | undefined;
+  recordVoter(device: string, principal: string, trusted: boolean, platform?: string): void;
+  /** Undefined unless the job runs a program and the device's platform is known. */
+  platformOf(device: string): string | undefined;
   /** As `hasDeviceBesides`, of devices that are connected. */
   hasPresentDeviceBesides(voters: Voters): boolean;
   /** Makes these voters known to `memberOf`, even if they have retired. */
@@ -143,12 +143,8 @@ class Page implements AppTrust {
     return this.hasDeviceBesides(voters, isConnected);
   }
 
-  sandboxOf(device: string): SandboxVersion | undefined {
-    const hasTree = this.kind === 'process' ? this.#roster.hasProcessTree(device) : undefined;
-    if (hasTree === undefined) return undefined;
-    const version = hasTree ? 'process-tree' : 'single-process';
-    const platform = this.#roster.platformOf(device) ?? USUAL_PLATFORM;
-    return platform === USUAL_PLATFORM ? version : `${version} ${platform}`;
+  platformOf(device: string): string | undefined {
+    return this.kind === 'process' ? this.#roster.platformOf(device) : undefined;
   }
 
   hasTrustedBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
@@ -207,8 +203,8 @@ class Page implements AppTrust {
     return this.#roster.recall(votes.map(({ device }) => device));
   }
 
-  recordVoter(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void {
-    this.#roster.recordVoter({ id: device, principal, trusted }, hasProcessTree, platform);
+  recordVoter(device: string, principal: string, trusted: boolean, platform?: string): void {
+    this.#roster.recordVoter({ id: device, principal, trusted }, platform);
   }
 
   isRevoked(device: string): boolean {
@@ -237,15 +233,16 @@ class Page implements AppTrust {
   }
 
   #takesShards(member: RosterDevice): boolean {
-    const { id, state, capabilities, trusted, pools = [] } = member;
-    const { needsProcessTree = false, kernel = null, systems, environments = [], access, scope } = this.#needs;
+    const { state, capabilities, trusted, pools = [] } = member;
+    const { kernelLanguages, systems, environments = [], access, scope } = this.#needs;
     if (scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope)) return false;
     if (scope !== undefined && ownSandboxBar(capabilities?.ownSandbox, { pools, rules: this.#roster.rules }, scope) !== null) return false;
     if (capabilities !== null && access !== undefined && accessBlock(access, capabilities.access, trusted) !== null) return false;
     if (capabilities !== null && systems?.some((os) => os === capabilities.os) === false) return false;
     if (capabilities !== null && environments.length > 0 && !environments.some((each) => canMount(capabilities, each))) return false;
-    if (kernel !== null && capabilities !== null && kernelBlock(kernel, kernelSupportOf(capabilities.features)) !== null) return false;
-    return state !== 'revoked' && takesShards(capabilities, this.kind) && !(needsProcessTree && this.#roster.hasProcessTree(id) === false);
+    const offered = capabilities && kernelLanguagesOf(capabilities.features);
+    if (offered !== null && kernelLanguages?.some((language) => offered.includes(language)) === false) return false;
+    return state !== 'revoked' && takesShards(capabilities, this.kind);
   }
 
   /** While a trusted device is connected, disconnected machines are not counted, so that no shard waits for them. */
@@ -279,9 +276,9 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'poolRule
   return {
     refresh,
     async page(app, kind, needs = {}) {
-      const { needsProcessTree = false, kernel = null, systems, environments = [], access, scope } = needs;
+      const { kernelLanguages, systems, environments = [], access, scope } = needs;
       // The same module can be run by jobs that different devices can take.
-      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environments, access, scope]);
+      const key = JSON.stringify([app, kernelLanguages, systems, environments, access, scope]);
       const known = await pages.get(key);
       if (known !== undefined) {
         // Machines may have joined since the last job of this module.

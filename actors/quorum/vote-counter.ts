@@ -54,7 +54,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   function add(vote: PreparedVote, lease: KnownLease, at: number): PendingVote {
     const { message, device } = vote;
     const index = message.shard;
-    trust.recordVoter(device, vote.principal, vote.trusted, vote.hasProcessTree, vote.platform);
+    trust.recordVoter(device, vote.principal, vote.trusted, vote.platform);
     const ballot = ballots.of(index);
     const row = voteRowOf(scope, vote, { shardId: lease.shardId, refusal: null, at });
     ballots.add(ballot, row, scope.outputs.valueOf(vote));

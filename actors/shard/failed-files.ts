@@ -19,11 +19,11 @@ export function failedFilesPermits(
 ): (attempt: LiveAttempt, event: FailedFilesEvent, at: number) => Promise<void> {
   const { outputs, limits } = job.spec;
   const scope = jobScopeOf(job);
-  return async (attempt, { from, takesChunks = false, message: { fence, files } }, at) => {
+  return async (attempt, { from, message: { fence, files } }, at) => {
     const { sha256, size } = files;
     if (outputs === undefined || size > limits.outputMiB * MIB || (attempt.failedFiles ?? sha256) !== sha256) return;
     attempt.failedFiles = sha256;
     const isUploaded = (await claimUploads(services, scope, [files], at)).has(sha256);
-    from.uploadFailedFiles({ fence, files, ...(!isUploaded && { put: await presignUpload(services, scope, files, takesChunks, at) }) });
+    from.uploadFailedFiles({ fence, files, ...(!isUploaded && { put: await presignUpload(services, scope, files, at) }) });
   };
 }

@@ -67,7 +67,7 @@ export function createWorkspaceSaves(
       kept = named;
     }
     const missing = await Promise.all(
-      lacking.map(async (ref) => ({ sha256: ref.sha256, put: await presignUpload(services, scope, ref, true, at) })),
+      lacking.map(async (ref) => ({ sha256: ref.sha256, put: await presignUpload(services, scope, ref, at) })),
     );
     from.uploadCheckpoint({ fence, sha256: checkpoint.sha256, missing });
     await deleteReplaced([...abandoned, ...before], at);

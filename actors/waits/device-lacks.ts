@@ -44,11 +44,9 @@ const OWN_SANDBOX_FIXES: Readonly<Record<OwnSandboxBar, string>> = {
   tenant: 'an admin makes one with `corpgrid pools create POOL --tenants TENANT` and `corpgrid devices set DEVICE --pools POOL`',
 };
 
-function withoutKind({ slots, withoutCommands, sandbox }: Capabilities, kind: JobKind): string {
+function withoutKind({ slots, withoutCommands }: Capabilities, kind: JobKind): string {
   if (slots === 0) return 'accept no jobs: start the agent without `--slots 0`';
   if (kind === 'process' && withoutCommands !== undefined) return OBSTACLES[withoutCommands];
-  // Agents up to data format 3 send no obstacle.
-  if (kind === 'process' && sandbox === 'weak') return `have no sandbox for commands: ${ASK_DOCTOR}`;
   return `do not run ${kind === 'process' ? 'commands' : `${kind} jobs`}: allow \`${kind}\` in the agent’s \`--jobs\`; otherwise ${ASK_DOCTOR}`;
 }
 

@@ -31,7 +31,6 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   server: 'a model server is in use or kept loaded; an admin stops it with `corpgrid models unload`',
   callers: `${HELD_BY_CALLERS.cause}; ${HELD_BY_CALLERS.fix}`,
   pool: 'the machines’ pool forbids it; an admin allows it with `corpgrid pools set POOL --make-room on`',
-  agentVersion: 'the agents are too old to suspend shards for it; an admin can upgrade them',
 };
 
 interface KnownJob extends Pick<JobRow, 'id' | 'tenant' | 'submittedBy'> {

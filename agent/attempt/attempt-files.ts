@@ -54,7 +54,7 @@ export class AttemptFiles {
     this.isPiped = needsNoFiles(command);
     this.inputPath = path.join(this.folder, 'input');
     this.outputPath = this.isPiped ? `${this.folder}.output` : path.join(this.folder, 'output');
-    this.failedPath = command.failedFiles === true ? path.join(this.folder, 'failed') : undefined;
+    this.failedPath = command.process?.outputs && path.join(this.folder, 'failed');
     this.#hasFilesOnDisk = !this.isPiped;
     const { process, checkpoint, inputList } = command;
     this.serverFolder = `${this.folder}-server`;

@@ -69,7 +69,6 @@ function transfersOf(
     random: () => context.random(),
     work: command,
     otherInputs: args.otherInputs,
-    takesBlocks: command.outputBatches,
     peers: args.peerService?.downloads,
     pace: bulk?.pace(`the inputs of ${describeShard(command)}`, inputRule(command), command.fence),
   };
@@ -105,7 +104,7 @@ export const attemptActor = defineActor({
     const reporter = createAttemptReporter({
       fence,
       after: (ms, run) => context.after(ms, run),
-      send: (message, taken) => (command.reports === true ? owner.report(message, taken) : taken?.()),
+      send: (message, taken) => owner.report(message, taken),
       resultLogBytes: (command.process?.outputs ?? command.process?.worker) === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
       isMasked: command.process?.access !== undefined,
     });
@@ -122,7 +121,7 @@ export const attemptActor = defineActor({
       // Aborting costs more than a small attempt's other steps, and nothing listens after the end.
       if (!finished || isHashing || command.checkpoint !== undefined) abort.abort();
       mayStart.resolve();
-      if (report !== undefined && command.reports === true) owner.report(report.message);
+      if (report !== undefined) owner.report(report.message);
       const removal = files.remove();
       // A download or a process that is still ending may write to the folder meanwhile.
       endUse?.(() => Promise.allSettled([finishing, removal]).then(() => files.removeAll()));
@@ -166,12 +165,12 @@ export const attemptActor = defineActor({
         mayStart: mayStart.promise,
         now: () => context.clock.wall(),
         log: (stream, bytes) => reporter.log(stream, bytes),
-        warn: command.warnings && ((warning) => reporter.warn(warning)),
+        warn: (warning) => reporter.warn(warning),
         record: command.watch && ((record) => reporter.record(record)),
         started(process) {
           suspension.started(process);
           args.onStarted?.(process);
-          if (command.samples !== true || process.sample === undefined) return;
+          if (process.sample === undefined) return;
           // A build starts several commands in turn.
           sampling?.cancel();
           const measure = resourceMeter(process, () => context.clock.now());

@@ -22,7 +22,7 @@ import type {
 } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
-import { type Holdings, UNKNOWN_TERMS } from '#agent/erasure/holdings.ts';
+import type { Holdings } from '#agent/erasure/holdings.ts';
 import { sessionRestorer } from '#agent/sessions/restore-session.ts';
 import type { WorkspaceUpload } from '#agent/sessions/workspace/workspace-upload.ts';
 import { workerOwnerOf, type WorkerSeats } from './worker-seats.ts';
@@ -75,10 +75,10 @@ interface ExecutionContext extends Required<Pick<PreparedAttempt, 'buildCache' |
   readonly refuse: (from: Body, reason: string) => void;
 }
 
-/** Undefined if the attempt has no use for it, or if a coordinator up to data format 2 does not name the tenant. */
+/** Undefined if the attempt has no use for it. */
 export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () => number): BuildCache | undefined {
   const { job, terms, process } = args.command;
-  if (terms === undefined || (process?.build ?? process?.environment ?? process?.server) === undefined) return undefined;
+  if ((process?.build ?? process?.environment ?? process?.server) === undefined) return undefined;
   return openBuildCache({ folder: args.cacheFolder, now, layers: args.layers }, terms.scope, transfer, (name, cache) =>
     args.jobData?.holdings.addObject(job, terms, name, cache),
   );
@@ -98,10 +98,8 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
     const seat = args.seats?.take(command);
     try {
       if (seat?.vacated !== undefined) await seat.vacated;
-      const { exactCores, randomIds, reusesPacks } = command;
-      return await run(
-        process && { ...process, record: context.record, exactCores, randomIds, reusesPacks, worker: seat && workerIn(seat) },
-      );
+      const { exactCores, randomIds } = command;
+      return await run(process && { ...process, record: context.record, exactCores, randomIds, worker: seat && workerIn(seat) });
     } finally {
       seat?.leave();
     }
@@ -116,7 +114,7 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
       args.log.warn({ model, error: withoutJobData(error) }, 'the home folder of a model server was not kept');
     const holdings = args.jobData?.holdings;
     const id = holdings?.homeOf(sha256) ?? sha256;
-    const onKept = (name: string): void => holdings?.addObject(id, command.terms ?? UNKNOWN_TERMS, name, 'builds');
+    const onKept = (name: string): void => holdings?.addObject(id, command.terms, name, 'builds');
     const place = { id, folder: files.serverFolder, cache: buildCache, maxBytes: scratchMiBOf(limits) * MIB, onKept, onLost };
     // A server has no successful end.
     return withServerHome(place, (home) => runWhenStarted({ ...process, okExitCodes: [], server: { home, growth: args.user?.growth } }));

@@ -42,7 +42,7 @@ export function withServerHome<T>(args: HomeArgs, run: (home: string) => Promise
   async function keep(): Promise<void> {
     let bytes = 0;
     await walkFolder(home, (name, stats) => {
-      // After a rollback, version 0.3.0 could not remove a read-only folder from its cache.
+      // A read-only folder would make the removal from the cache harder.
       if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700)
         chmodSync(Buffer.concat([Buffer.from(`${home}/`), Buffer.from(name, 'latin1')]), 0o700);
       return (bytes += stats.blocks * 512) <= maxBytes;

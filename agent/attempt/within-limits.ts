@@ -10,13 +10,13 @@ export const OVER_LIMITS_REASON = 'it exceeds the limits that the user or the po
 /** Fractions of cores do not add up exactly. */
 const TOLERANCE = 1e-6;
 
-/** What the attempts have reserved together. A coordinator up to data format 2 sends no `about`. */
+/** What the attempts have reserved together. */
 export function reservedBy(commands: readonly AttemptSpec[]): Reserved {
   let cores = 0;
   let memoryMiB = 0;
-  for (const { about, process, limits } of commands) {
-    cores += about?.cores ?? process?.cores ?? 1;
-    memoryMiB += about?.memoryMiB ?? limits.memoryMiB;
+  for (const { about } of commands) {
+    cores += about.cores;
+    memoryMiB += about.memoryMiB;
   }
   return { cores, memoryMiB };
 }

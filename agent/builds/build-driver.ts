@@ -14,7 +14,6 @@ import {
   ENVIRONMENT_BUILDS,
   type EnvironmentRequest,
   imageOf,
-  PIP_OVERRIDES,
 } from '#contract/environments/environment-request.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { removeLargeTree } from '#runtime/os/remove-tree.ts';
@@ -33,7 +32,7 @@ import { packBuild } from './pack-build.ts';
 import { installPip } from './pip.ts';
 import { builderMachine, type BuilderMachine, SettingsError } from './sources/settings.ts';
 
-export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS];
+export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, CROSS_BUILDS];
 
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
 export function withBuilds(

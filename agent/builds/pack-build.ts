@@ -37,7 +37,7 @@ export async function packBuild(
   const cwd = path.join(folder, 'pack');
   const file = path.join(cwd, 'options.json');
   await mkdir(cwd);
-  const cache = request.process?.reusesPacks === true ? request.buildCache : undefined;
+  const cache = request.buildCache;
   const archives = path.join(folder, 'earlier');
   await writeFile(file, JSON.stringify({ ...options, earlier: cache && (await linkEarlierArchives(cache, archives)) }));
   const code = [MAIN, path.join(ROOT, 'package.json'), path.join(ROOT, 'runtime'), ...['zod', 'tar'].map(packagesAround)];

@@ -8,26 +8,25 @@ export type Speed = 'full' | 'slow' | 'waiting';
 /** @param isWatched whether the agent monitors the presence of the machine's user. The vitals do not show that during a pause. */
 export type SpeedRule = (vitals: Vitals, isWatched: boolean) => Speed;
 
-/** `through`: the conditions, such as a present user, that do not suspend the attempt. Version 0.1.0 does not send `longSuspensions`. */
-type Terms = Pick<AttemptSpec, 'through' | 'longSuspensions'>;
+/** `through`: the conditions, such as a present user, that do not suspend the attempt. */
+type Terms = Pick<AttemptSpec, 'through'>;
 
-/** Inputs wait while their attempt may not run. A coordinator of version 0.1.0 would not learn of a wait for an unmetered link. */
-export function inputRule({ through, longSuspensions }: Terms): SpeedRule {
-  return (vitals) => ((through && isWantedBack(vitals, through)) || (longSuspensions && isMeteredOut(vitals)) ? 'waiting' : 'full');
+/** Inputs wait while their attempt may not run, and for an unmetered link. */
+export function inputRule({ through }: Terms): SpeedRule {
+  return (vitals) => (isWantedBack(vitals, through) || isMeteredOut(vitals) ? 'waiting' : 'full');
 }
 
 /** What an attempt produces never waits. An attempt that is about to be released has little time for its last checkpoint. */
-export function outputRule({ through = [], longSuspensions }: Terms, isLeaving = (): boolean => false): SpeedRule {
+export function outputRule({ through }: Terms, isLeaving = (): boolean => false): SpeedRule {
   return (vitals, isWatched) => {
     const isPermitted = through.includes('owner') && !forbidsOwnerAny(vitals.limits) && vitals.paused === undefined;
-    // A coordinator of version 0.1.0 keeps giving work to a metered machine, and each slow result would time out.
-    const disturbs = (longSuspensions === true && isMeteredOut(vitals)) || (vitals.owner === 'present' && !isPermitted);
+    const disturbs = isMeteredOut(vitals) || (vitals.owner === 'present' && !isPermitted);
     return isWatched && disturbs && !isLeaving() ? 'slow' : 'full';
   };
 }
 
 /** The speed rule for uploads of results. A finished result is safe in the journal, so it can wait for the end of a pause. */
-export function resultRule(terms: Terms = { longSuspensions: true }): SpeedRule {
+export function resultRule(terms: Terms = { through: [] }): SpeedRule {
   const otherwise = outputRule(terms);
   return (vitals, isWatched) => (vitals.paused !== undefined && vitals.outsideHours !== true ? 'waiting' : otherwise(vitals, isWatched));
 }

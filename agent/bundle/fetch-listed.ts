@@ -54,7 +54,7 @@ export function peerUseOf({ sha256 }: Body, { work }: Transfer): ObjectUse | und
 }
 
 export function scopeOf({ work }: Transfer): Listed['scope'] {
-  return scopeText(work?.terms?.scope ?? UNKNOWN_SCOPE);
+  return scopeText(work?.terms.scope ?? UNKNOWN_SCOPE);
 }
 
 /** Null if the command names no list for the object, or that list is lost or damaged. */

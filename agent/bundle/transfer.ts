@@ -19,8 +19,6 @@ export interface Transfer extends Paced, Pick<RetryPolicy, 'after'> {
   readonly work?: Pick<AttemptSpec, 'job' | 'terms' | 'chunkLists'> | undefined;
   /** The inputs of the job's other attempts on this machine, which may share a request with this one's. */
   readonly otherInputs?: (() => readonly Body[]) | undefined;
-  /** The coordinator accepts compressed uploads. */
-  readonly takesBlocks?: boolean | undefined;
   readonly peers?: PeerDownloads | undefined;
 }
 

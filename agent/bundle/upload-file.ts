@@ -135,7 +135,7 @@ async function send(
   currentTry: Try,
 ): Promise<string> {
   const { method, url, body, headers = { 'content-type': 'application/octet-stream' } } = request;
-  const { pace, takesBlocks, gridUrl } = transfer;
+  const { pace, gridUrl } = transfer;
   async function exchange(init: NodeRequestInit): Promise<string> {
     const { signal } = currentTry;
     const response = await nodeRequest(new URL(url, gridUrl), { method, signal, ...init }).catch(rethrowAsFailedFetch(signal));
@@ -143,7 +143,7 @@ async function send(
     return response.text();
   }
   if (body === undefined) return exchange({});
-  const link = takesBlocks === true && url.startsWith('/') ? pace?.bulk.linkFor(pace, 'upload') : undefined;
+  const link = url.startsWith('/') ? pace?.bulk.linkFor(pace, 'upload') : undefined;
   const since = pace?.bulk.host.clock.now() ?? 0;
   const { reply, sentBytes } = await measuredUpload(link, body, (bytes, framing) =>
     exchange({ headers: { ...headers, ...framing }, body: piecesOf({ size: body.size, bytes }, currentTry, pace) }),

@@ -179,8 +179,6 @@ export interface PreparedProcess {
   readonly record?: ((record: WatchRecord) => void) | undefined;
   /** For a captured job: the command sees this machine's own files instead of captured ones. It needs `record`. */
   readonly trial?: Trial | undefined;
-  /** A build may write its archive in format 2. */
-  readonly reusesPacks?: boolean | undefined;
   /** The result is compared with those of other machines, so even `sched_getaffinity` must report the job's cores. */
   readonly exactCores?: boolean | undefined;
   /** See `TreeOptions.randomIds`. */

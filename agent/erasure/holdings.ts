@@ -97,7 +97,7 @@ export class Holdings {
 
   /** Call it before the attempt fetches anything. */
   use(command: AttemptSpec): EndUse {
-    const { job, terms = UNKNOWN_TERMS, module, process, chunkLists = [] } = command;
+    const { job, terms, module, process, chunkLists = [] } = command;
     const isListed = (body: ObjectRef): boolean => chunkLists.some(({ object }) => object === body.sha256);
     const bundles = [...(process?.bundles ?? []).map(({ body }) => body), ...objectsOfAttempt(command).own.filter(isListed)].map(entryOf);
     const entries = process?.argv === undefined ? [...bundles, `modules/${module.sha256}`] : [...bundles];
@@ -150,7 +150,7 @@ export class Holdings {
     return this.#beginUse([this.#recordEntries(job, terms, entries)], entries);
   }
 
-  #recordHome({ model, sha256 }: ServerOrder, { job, fence, terms = UNKNOWN_TERMS }: AttemptSpec): Holding {
+  #recordHome({ model, sha256 }: ServerOrder, { job, fence, terms }: AttemptSpec): Holding {
     const id = this.homeOf(sha256) ?? `home-${cacheKeyOf(job, JSON.stringify(fence))}`;
     const holding = this.#recordEntries(id, terms, []);
     holding.home = { model, sha256, job, scopes: holding.home?.scopes ?? [] };

@@ -7,7 +7,6 @@ import type { DisplaceOrder } from '#contract/agent/agent-link.ts';
 
 import type { MeasuredAttempt } from './memory-review.ts';
 import type { RunningShard } from './link.protocol.ts';
-import { reservedBy } from '#agent/attempt/within-limits.ts';
 
 /** What the agent's session knows about one of its attempts. */
 export interface SessionAttempt extends MeasuredAttempt {
@@ -43,8 +42,8 @@ export function describeAttempt({
   preemption,
   displacement,
 }: SessionAttempt): RunningShard {
-  const { job, shard, about: { name = null, tenant = null, submittedBy = null } = {} } = command;
+  const { job, shard, about } = command;
   const suspended = preemption?.isSuspended === true;
   const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null, ...(displacement && { displaced: true as const }) };
-  return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended, ...kept };
+  return { job, shard, ...about, startedAt, suspended, ...kept };
 }

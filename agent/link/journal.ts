@@ -13,7 +13,7 @@ import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
 import { syncFile } from '#runtime/os/durable-file.ts';
-import { readVoteFiles, removeVoteFiles } from './legacy/vote-files.ts';
+import { readVoteFiles, removeVoteFiles } from './read-vote-files.ts';
 import { type FoundVote, type LoggedVote, VoteLog } from './vote-log.ts';
 
 /**
@@ -90,17 +90,17 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
   const outputs = path.join(stateFolder, 'outputs');
   await mkdir(outputs, { recursive: true, mode: 0o700 });
   const { votes, found } = await VoteLog.open(path.join(stateFolder, 'votes.journal'), log);
-  const legacyVotes = await readVoteFiles(stateFolder, log, options.clock.wall());
-  const copied = legacyVotes.flatMap((one) => [
+  const fileVotes = await readVoteFiles(stateFolder, log, options.clock.wall());
+  const copied = fileVotes.flatMap((one) => [
     votes.add(one),
     ...(one.isAcknowledged ? [votes.mark(fenceText(one.vote.fence), 'acknowledged')] : []),
   ]);
-  function warnOfLegacyFiles(error: unknown): false {
+  function warnOfVoteFiles(error: unknown): false {
     log.warn({ error }, 'the vote files of an older release stay until the next start');
     return false;
   }
-  let hasLegacyFiles = legacyVotes.length > 0 && (await Promise.all(copied).then(() => true, warnOfLegacyFiles));
-  const legacyJobs = legacyVotes.map(({ vote }) => vote.job);
+  let hasVoteFiles = fileVotes.length > 0 && (await Promise.all(copied).then(() => true, warnOfVoteFiles));
+  const jobsInFiles = fileVotes.map(({ vote }) => vote.job);
   const journal = new DiskJournal(votes, outputs, log, {
     maxBytes: Math.max(MAX_BYTES, (await diskOf(outputs)).total / 2),
     maxVotes: MAX_VOTES,
@@ -108,13 +108,13 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
     ...options,
     // An update that never reaches the grid is rolled back, and an agent up to data format 2 then needs its files.
     async onSettled() {
-      if (!hasLegacyFiles) return;
-      hasLegacyFiles = false;
-      await removeVoteFiles(stateFolder).catch(warnOfLegacyFiles);
+      if (!hasVoteFiles) return;
+      hasVoteFiles = false;
+      await removeVoteFiles(stateFolder).catch(warnOfVoteFiles);
     },
-    onErased: async (jobs) => (legacyJobs.some((job) => jobs.has(job)) ? removeVoteFiles(stateFolder) : undefined),
+    onErased: async (jobs) => (jobsInFiles.some((job) => jobs.has(job)) ? removeVoteFiles(stateFolder) : undefined),
   });
-  await journal.restore([...found, ...legacyVotes]);
+  await journal.restore([...found, ...fileVotes]);
   return journal;
 }
 

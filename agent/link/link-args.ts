@@ -50,7 +50,7 @@ export interface SessionArgs {
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
   readonly layers?: LayerCache | undefined;
-  /** Absent if the capabilities lack the feature `erasure`. */
+  /** Absent in the simulation, which has no disk. */
   readonly jobData?: JobData | undefined;
   readonly peerService?: PeerService | undefined;
   readonly workFolder: string;
@@ -76,4 +76,4 @@ export interface SessionArgs {
   readonly onUpdate?: (order: Extract<ToAgent, { type: 'update' | 'restart' }>, report: (message: FromAgent) => void) => void;
 }
 
-export type UploadTerms = Pick<Transfer, 'signal' | 'pace' | 'takesBlocks'>;
+export type UploadTerms = Pick<Transfer, 'signal' | 'pace'>;

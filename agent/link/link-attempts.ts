@@ -6,13 +6,7 @@ import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { SessionPolicy } from '#agent/sessions/session-policy.ts';
 import { UserInput } from '#agent/sessions/user-input.ts';
 import { SandboxServer } from '#agent/models/sandbox-server.ts';
-import {
-  type AgentHello,
-  type CheckpointMessage,
-  type DisplaceOrder,
-  resultTimeoutMs,
-  type AttemptSpec,
-} from '#contract/agent/agent-link.ts';
+import type { AgentHello, CheckpointMessage, DisplaceOrder, AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
@@ -196,12 +190,10 @@ export class SessionAttempts {
     return { held: commands.map(({ fence }) => fence), ...facts, ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
   }
 
-  /** Why the command must be handed back; null if it is accepted. */
-  refusalOf({ through }: AttemptSpec): string | null {
+  /** Why commands must be handed back; null if they are accepted. */
+  refusal(): string | null {
     const { vitals } = this.#parts.heartbeat;
     if (this.#parts.drain.on) return 'the machine is draining and accepts no new work';
-    // `through` lists the conditions, such as a present user, that do not suspend the attempt. Without it, only a drain refuses it.
-    if (through === undefined) return null;
     if (vitals.paused !== undefined) return this.#pauseReason();
     return isDiskFull(vitals) ? 'disk full: its machine takes no jobs' : null;
   }
@@ -327,11 +319,9 @@ export class SessionAttempts {
     this.memory.reviewSuspended();
   }
 
-  /** The fence numbers of the suspended attempts that the coordinator is told of. @param delayed those whose inputs wait */
+  /** The fence numbers of the suspended attempts. @param delayed those whose inputs wait */
   suspended(delayed: ReadonlySet<number>): number[] {
-    const kept = this.started().filter(
-      ({ command, preemption }) => command.longSuspensions === true && (preemption?.isSuspended === true || delayed.has(command.fence.seq)),
-    );
+    const kept = this.started().filter(({ command, preemption }) => preemption?.isSuspended === true || delayed.has(command.fence.seq));
     return kept.map(({ command }) => command.fence.seq);
   }
 
@@ -390,7 +380,7 @@ export class SessionAttempts {
 
   #mayWork(command: AttemptSpec): boolean {
     const { isTooHot, vitals } = this.#parts.heartbeat;
-    return !isTooHot && !isWantedBack(vitals, command.through) && this.refusalOf(command) === null;
+    return !isTooHot && !isWantedBack(vitals, command.through) && this.refusal() === null;
   }
 
   #advanceQueue(job: string): void {
@@ -405,8 +395,6 @@ export class SessionAttempts {
     attempt.ref?.start();
     const ref = (attempt.ref ??= this.#spawn(attempt, false));
     const { command } = attempt;
-    // Without `through`, the coordinator does not allow preemption.
-    if (command.through === undefined) return;
     attempt.preemption = new Preemption({
       now: () => this.#context.clock.now(),
       after: (ms, then) => this.#context.after(ms, then),
@@ -418,8 +406,6 @@ export class SessionAttempts {
       resume: () => void ref.resume(),
       // The release of a session saves its workspace.
       leavesCheckpoint: command.checkpoint !== undefined && command.process?.session?.workspace === undefined,
-      checkpointNow: () => void ref.checkpointNow(),
-      resultTimeoutMs: command.longSuspensions === true ? undefined : resultTimeoutMs(command.limits, command.process?.worker),
       release: (reason) => {
         if (this.has(command.fence)) this.release(command, attempt.hasCheckpoint ? `${reason}; it left a checkpoint` : reason);
       },
@@ -490,7 +476,7 @@ export class SessionAttempts {
     // A drain need not wait for an attempt that can continue elsewhere.
     const mustRelease = order === 'released' || (order === 'suspended' && hasCheckpoint === true && this.#parts.drain.on);
     const willDeliverResult = isFinishing === true && (!this.isStopping || this.#args.isLastRun === true);
-    const isKeptDuringPause = (vitals.outsideHours === true || willDeliverResult) && command.longSuspensions === true;
+    const isKeptDuringPause = vitals.outsideHours === true || willDeliverResult;
     if (vitals.paused !== undefined && !isKeptDuringPause) preemption?.leave(this.#pauseReason());
     else if (cause !== null && mustRelease) preemption?.leave(RELEASE_REASONS.displaced, cause);
     else if (cause !== null && command.leavesAtOnce === true) preemption?.leave(RELEASE_REASONS[cause]);

@@ -55,7 +55,6 @@ export class SessionCommands {
       case 'run':
         return this.#run(message);
       case 'runs':
-        outbox.enableBatches();
         for (const command of commandsOf(message)) await this.#run(command);
         return;
       case 'reclaim':
@@ -75,7 +74,7 @@ export class SessionCommands {
       case 'stop':
         // A stop from a lower epoch may come from a deposed coordinator; the current one would send its own. A stop whose epoch cannot be
         // written to disk is still obeyed, because stopping is always safe.
-        if ((await this.#admitEpoch(message.partition, message.epoch ?? message.fence.epoch)) !== false) this.#stop(message.fence);
+        if ((await this.#admitEpoch(message.partition, message.epoch)) !== false) this.#stop(message.fence);
         return;
       case 'voteSettled':
         if (message.outcome === 'refused') this.#args.log.warn({ fence: fenceText(message.fence) }, 'the grid refused a vote');
@@ -134,7 +133,7 @@ export class SessionCommands {
     }
   }
 
-  /** Replies only in the same session of the link: a later coordinator has not asked, and may be too old to understand the reply. */
+  /** Replies only in the same session of the link, because a later coordinator has not asked. */
   async #exec({ request, order }: Extract<ToAgent, { type: 'exec' }>): Promise<void> {
     const { uplink, execs } = this.#parts;
     const session = uplink.sessionCount;
@@ -143,13 +142,11 @@ export class SessionCommands {
   }
 
   async #run(command: AttemptSpec): Promise<void> {
-    const { uplink, attempts, results } = this.#parts;
-    const { fence, partition, reports, codes, voteReports, anyUsage, outputBatches } = command;
-    uplink.accepts = { reports, codes, voteReports, anyUsage, outputBatches };
-    if (voteReports === true) results.outbox.enableBatches();
+    const { uplink, attempts } = this.#parts;
+    const { fence, partition } = command;
     if (attempts.has(fence)) return;
     if (this.#stoppedEarly.delete(fenceText(fence))) return command.confirmsStop && uplink.confirmStop(fence);
-    const refusal = attempts.refusalOf(command);
+    const refusal = attempts.refusal();
     if (refusal !== null) return attempts.release(command, refusal);
     const admitted = await this.#admitEpoch(partition, fence.epoch);
     if (admitted === null) return uplink.failed(command, CANNOT_WRITE);
@@ -175,8 +172,7 @@ export class SessionCommands {
     // Every session starts with the current drain state, so `on: false` is logged only after a drain.
     if (on) log.info({ graceSeconds }, 'the grid is draining this machine: it accepts no new work');
     else if (drain.on) log.info({}, 'this machine accepts work again');
-    // A coordinator from before the first release sends no grace and would not understand the replies. It only stops sending work, and
-    // waits.
+    // Without a grace period, the coordinator only stops sending work, and waits.
     if (on && graceSeconds !== undefined) drain.begin(graceSeconds * 1_000);
     else drain.end();
     attempts.conditionChanged();

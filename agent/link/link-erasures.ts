@@ -74,14 +74,14 @@ export class SessionErasures {
     if (jobData === undefined) return;
     const concerns = erasureMatcher(orders);
     for (const command of attempts.commands()) {
-      if (!concerns(command.job, command.terms?.scope ?? UNKNOWN_SCOPE)) continue;
+      if (!concerns(command.job, command.terms.scope)) continue;
       uplink.failed(command, ERASED);
       attempts.stop(command.fence);
     }
     const servers = jobData.retireHomes(orders);
     for (const command of attempts.commands())
       if (servers.has(command.process?.server?.sha256 ?? '')) attempts.release(command, SERVER_UNLOADED);
-    attempts.seats.end((command) => concerns(workerOwnerOf(command), command.terms?.scope ?? UNKNOWN_SCOPE));
+    attempts.seats.end((command) => concerns(workerOwnerOf(command), command.terms.scope));
     this.#args.peerService?.stopSeeds(concerns);
     const jobs = jobData.jobsOf(orders);
     // A vote that is being written must be in the journal before that is replaced.

@@ -7,7 +7,6 @@ import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
-import { withBasicUsage } from './legacy/basic-usage.ts';
 import { createOutbox, type ResultOutbox } from './outbox.ts';
 import type { SessionArgs, UploadTerms } from './link-args.ts';
 import type { SessionContext } from './link.protocol.ts';
@@ -45,16 +44,11 @@ export class SessionResults {
     this.#uplink = uplink;
     this.#onEnd = onEnd;
     for (const vote of journal.pending()) if (vote.report !== undefined) this.#reports.set(fenceText(vote.fence), reportIn(vote));
-    // Only a grid that accepts reports lets an agent put them into votes.
-    if (this.#reports.size > 0) uplink.accepts = { reports: true };
     this.outbox = createOutbox({
       journal,
       log,
       upload: (file, put, signal, vote) => upload(file, put, this.#termsOf([vote], signal), vote.output),
-      batches: {
-        areAccepted: () => uplink.accepts.outputBatches === true,
-        upload: (outputs, put, signal, votes) => uploadBatch(outputs, put, this.#termsOf(votes, signal)),
-      },
+      uploadBatch: (outputs, put, signal, votes) => uploadBatch(outputs, put, this.#termsOf(votes, signal)),
       now: () => context.clock.now(),
       after: (ms, run) => context.after(ms, run),
       pipe: (work, then) => context.pipe(work, then),
@@ -90,8 +84,7 @@ export class SessionResults {
     this.#unwritten.set(key, bare.fence);
     if (command?.isAttended === true) this.#interactive = [...this.#unsettledInteractive(), key];
     if (report !== undefined) this.#reports.set(key, report.message);
-    if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
-    const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;
+    const vote = report === undefined ? bare : withReport(bare, report);
     if (output !== undefined) this.#speedRules.set(vote, resultRule(command));
     const written = this.#write(vote, output);
     this.#writes.add(written);
@@ -180,14 +173,13 @@ export class SessionResults {
     const what = `the result of ${describeShard(first)}${votes.length > 1 ? ` and ${votes.length - 1} more` : ''}`;
     const fences = votes.map(({ fence }) => fence);
     const pace = this.#args.bulk?.pace(what, this.#speedRules.get(first) ?? resultRule(), fences);
-    return { signal, pace, takesBlocks: this.#uplink.accepts.outputBatches };
+    return { signal, pace };
   }
 
   #voteToSend({ report, ...vote }: VoteMessage): VoteMessage {
     const unsent = this.#reports.get(fenceText(vote.fence));
     if (unsent === undefined || report === undefined) return vote;
-    const { usage } = this.#uplink.accepts.anyUsage === true ? unsent : report;
-    return { ...vote, report: { ...report, usage, ...(unsent.record && { record: unsent.record }) } };
+    return { ...vote, report: { ...report, ...(unsent.record && { record: unsent.record }) } };
   }
 
   #reportLost(vote: VoteMessage, failure: AttemptFailure): void {
@@ -198,13 +190,13 @@ export class SessionResults {
   #reportAlone(key: string): void {
     const report = this.#reports.get(key);
     this.#reports.delete(key);
-    if (report !== undefined && this.#uplink.accepts.reports === true) this.#uplink.report(report);
+    if (report !== undefined) this.#uplink.report(report);
   }
 }
 
-/** The vote for the journal. Its report has no `record` and only the basic usage, so that version 0.2.0 can read it after a rollback. */
+/** The vote for the journal. Its report has no `record`, which is large and is added when the vote is sent. */
 function withReport(vote: VoteMessage, { message, stdoutIsOutput }: OnlyReport): VoteMessage {
-  const { type: _type, fence: _fence, record: _record, ...whole } = withBasicUsage(message);
+  const { type: _type, fence: _fence, record: _record, ...whole } = message;
   const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !stdoutIsOutput);
   return { ...vote, report: { ...whole, logs, ...(logs.length < whole.logs.length && { stdoutIsOutput: true }) } };
 }

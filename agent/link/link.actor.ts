@@ -136,7 +136,7 @@ export const sessionActor = defineActor({
           attempts.seats.end();
           for (const { ref, lease } of attempts.started()) {
             ref?.offerAgain();
-            // The coordinator of the new session may have data format 3 or lower, and then does not know the messages of a lease.
+            // The coordinator of the new session sends no calls for a lease that it has not opened.
             lease?.close();
           }
         }

@@ -13,13 +13,13 @@ export interface SessionReport {
   readonly unsettledVotes: number;
 }
 
-/** An attempt that has started. A coordinator up to data format 2 does not send the job's name, tenant and submitter. */
+/** An attempt that has started. */
 export interface RunningShard {
   readonly job: string;
-  readonly name: string | null;
+  readonly name: string;
   readonly shard: number;
-  readonly tenant: string | null;
-  readonly submittedBy: string | null;
+  readonly tenant: string;
+  readonly submittedBy: string;
   /** What the attempt has reserved. */
   readonly cores: number;
   readonly memoryMiB: number;

@@ -26,16 +26,12 @@ export interface OutboxOptions {
   readonly send: (message: FromAgent) => boolean;
   readonly isConnected: () => boolean;
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, vote: VoteMessage) => Promise<void>;
-  readonly batches?: {
-    /** Whether the coordinator takes small outputs in batches. */
-    readonly areAccepted: () => boolean;
-    readonly upload: (
-      outputs: readonly WaitingOutput[],
-      put: SignedRequest,
-      signal: AbortSignal,
-      votes: readonly VoteMessage[],
-    ) => Promise<void>;
-  };
+  readonly uploadBatch: (
+    outputs: readonly WaitingOutput[],
+    put: SignedRequest,
+    signal: AbortSignal,
+    votes: readonly VoteMessage[],
+  ) => Promise<void>;
   /** The form in which a vote of the journal is sent. */
   readonly outgoing?: (vote: VoteMessage) => VoteMessage;
   /** Called when the store has finally refused the vote's output, or its file is damaged. */
@@ -50,8 +46,6 @@ export interface ResultOutbox {
   added(vote: VoteMessage): void;
   /** A new session has started, so everything must be sent again. */
   restart(): void;
-  /** The coordinator has sent a batch of commands in this session, so it understands batches of votes. */
-  enableBatches(): void;
   /** The grid's permission to upload this vote's output; `put` is null if the store already has it. */
   upload(fence: Fence, put: SignedRequest | null): void;
   /** Like `upload`, for the outputs of these votes in one request. */
@@ -75,7 +69,7 @@ export interface ResultOutbox {
  * Only the journal survives a restart. Each output is then offered again, and the grid asks for no upload if it already has it.
  */
 export function createOutbox(options: OutboxOptions): ResultOutbox {
-  const { journal, log, now, after, pipe, send, isConnected, upload, batches, refused, outgoing = (vote) => vote } = options;
+  const { journal, log, now, after, pipe, send, isConnected, upload, refused, outgoing = (vote) => vote } = options;
   /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
   const sentAt = new Map<string, number>();
   const uploads = new Map<string, AbortController>();
@@ -87,7 +81,6 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   const unbatched = new Set<string>();
   /** How many votes of each incomplete batch are in the journal, by signature. */
   const arrived = new Map<string, number>();
-  let sendsBatches = false;
   let batchTimer: Timer | null = null;
   let recalling: Promise<unknown> | null = null;
 
@@ -104,9 +97,8 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     const due = journal.pending().filter(isDue);
     const awaitingUpload = due.filter(({ fence }) => needsUpload(fence));
     const votes = due.filter(({ fence }) => !needsUpload(fence)).map(outgoing);
-    const offers = offersOf(awaitingUpload, ({ fence }) => batches?.areAccepted() === true && !unbatched.has(fenceText(fence)));
-    const messages = sendsBatches ? inBatches(votes) : votes.map((vote) => ({ message: vote, fences: [vote.fence] }));
-    for (const { message, fences } of [...offers, ...messages]) {
+    const offers = offersOf(awaitingUpload, ({ fence }) => !unbatched.has(fenceText(fence)));
+    for (const { message, fences } of [...offers, ...inBatches(votes)]) {
       if (!send(message)) return;
       for (const fence of fences) sentAt.set(fenceText(fence), now());
     }
@@ -131,12 +123,12 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       .filter((key) => pending.has(key) && !uploads.has(key));
     if (put === null) return markStored(...keys);
     // The permission is for exactly these outputs, so the remaining ones need another.
-    if (keys.length < fences.length || batches === undefined) return proceed(keys);
+    if (keys.length < fences.length) return proceed(keys);
     const votes = keys.flatMap((key) => pending.get(key) ?? []);
     const outputs = votes.map(({ fence, output }) => ({ file: journal.outputOf(fence) ?? '', output }));
     const abort = new AbortController();
     for (const key of keys) uploads.set(key, abort);
-    pipe(batches.upload(outputs, put, abort.signal, votes), (result) => {
+    pipe(options.uploadBatch(outputs, put, abort.signal, votes), (result) => {
       if (abort.signal.aborted) return;
       const remaining = keys.filter((key) => uploads.get(key) === abort);
       for (const key of remaining) uploads.delete(key);
@@ -151,7 +143,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     send: sendDue,
     added(vote) {
       const { batch, signature } = vote;
-      if (!sendsBatches || batch === undefined) return sendDue();
+      if (batch === undefined) return sendDue();
       const count = (arrived.get(signature) ?? 0) + 1;
       arrived.set(signature, count);
       if (count === batch.size) {
@@ -164,11 +156,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
         if (isConnected()) sendDue();
       });
     },
-    restart() {
-      sendsBatches = false;
-      sentAt.clear();
-    },
-    enableBatches: () => void (sendsBatches = true),
+    restart: () => sentAt.clear(),
     upload(fence, put) {
       const key = fenceText(fence);
       const file = journal.outputOf(fence);

@@ -1,12 +1,8 @@
 import type { Timer } from '#runtime/actor/actor.ts';
 import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 
-/** How long an attempt of a coordinator of version 0.1.0 may be suspended: in total for the machine's user, and at a time for heat. */
-export const SHORT_SUSPENSION_MS = 120_000;
 /** The most time for a last checkpoint, with its handler and its upload. systemd and launchd kill a stopping agent after 60 s. */
 export const LAST_CHECKPOINT_MS = 50_000;
-/** A checkpoint is made this long before the grid's result timeout. */
-const CHECKPOINT_LEAD_MS = 30_000;
 
 /** Why an attempt is suspended: the machine is needed by its user or is on battery, it has to cool down, or the grid has ordered it. */
 type Cause = 'wanted' | 'hot' | 'displaced';
@@ -27,9 +23,6 @@ export interface PreemptionOptions {
   readonly resume: () => void;
   /** Whether the attempt makes a checkpoint when it is suspended. */
   readonly leavesCheckpoint: boolean;
-  readonly checkpointNow: () => void;
-  /** Only for a coordinator of version 0.1.0, which knows of no suspensions: its timeout for the result, in milliseconds from now. */
-  readonly resultTimeoutMs: number | undefined;
   /** Releases the attempt, so that its shard continues elsewhere. */
   readonly release: (reason: string) => void;
 }
@@ -42,14 +35,10 @@ export interface PreemptionOptions {
  *   running, suspended ──a pause, or its memory is needed──▶ leaving ──a last checkpoint has reached the grid──▶ released
  *   suspended ──its time is used up──▶ released
  *
- * The coordinator ends long suspensions; the agent's own bound covers a lost connection. A coordinator of version 0.1.0 leases the shard
- * again after its result timeout, so its attempts get only SHORT_SUSPENSION_MS, and make a checkpoint shortly before that timeout. Their
- * suspensions for heat do not add up, because a machine that its own work heats is suspended repeatedly and still finishes.
+ * The coordinator ends long suspensions; the agent's own bound covers a lost connection.
  */
 export class Preemption {
   readonly #options: PreemptionOptions;
-  readonly #finalCheckpointTimer: Timer | null;
-  #suspensionLeftMs = SHORT_SUSPENSION_MS;
   #ranMs = 0;
   /** Set once the checkpoint of this suspension needs no more time. */
   #saved: { readonly problem: string | undefined } | undefined;
@@ -59,10 +48,7 @@ export class Preemption {
 
   constructor(options: PreemptionOptions) {
     this.#options = options;
-    const { now, after, leavesCheckpoint, checkpointNow, resultTimeoutMs } = options;
-    this.#since = now();
-    this.#finalCheckpointTimer =
-      leavesCheckpoint && resultTimeoutMs !== undefined ? after(resultTimeoutMs - CHECKPOINT_LEAD_MS, checkpointNow) : null;
+    this.#since = options.now();
   }
 
   get isSuspended(): boolean {
@@ -92,18 +78,21 @@ export class Preemption {
 
   /** Suspends or resumes the attempt. @param cause null if it may run */
   update(cause: Cause | null): void {
-    const { now, after, suspend, resume, release, resultTimeoutMs } = this.#options;
+    const { now, after, suspend, resume, release } = this.#options;
     const before = this.#suspension;
     if (cause === (before?.cause ?? null)) return;
     before?.timer?.cancel();
-    if (before === null) this.#saved = undefined;
-    if (before === null) this.#ranMs += now() - this.#since;
-    if (before?.cause === 'wanted') this.#suspensionLeftMs = Math.max(0, this.#suspensionLeftMs - (now() - this.#since));
+    if (before === null) {
+      this.#saved = undefined;
+      this.#ranMs += now() - this.#since;
+    }
     this.#since = now();
-    const timeoutMs = resultTimeoutMs === undefined ? MAX_SUSPENSION_MS : cause === 'hot' ? SHORT_SUSPENSION_MS : this.#suspensionLeftMs;
     const wasUnhurried = this.isUnhurried;
     // A job may be paused for any time.
-    this.#suspension = cause && { cause, timer: cause === 'displaced' ? null : after(timeoutMs, () => release(RELEASE_REASONS[cause])) };
+    this.#suspension = cause && {
+      cause,
+      timer: cause === 'displaced' ? null : after(MAX_SUSPENSION_MS, () => release(RELEASE_REASONS[cause])),
+    };
     if (cause === null) resume();
     else if (before === null || wasUnhurried) suspend();
   }
@@ -123,9 +112,8 @@ export class Preemption {
     this.#suspension.releaseReason = reason;
   }
 
-  /** Cancels the timers when the attempt has ended. */
+  /** Cancels the timer when the attempt has ended. */
   end(): void {
-    this.#finalCheckpointTimer?.cancel();
     this.#suspension?.timer?.cancel();
   }
 }

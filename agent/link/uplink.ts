@@ -1,12 +1,10 @@
 import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import type { AgentHello, FromAgent, AttemptSpec } from '#contract/agent/agent-link.ts';
-import { withoutExplanation } from '#contract/agent/legacy/failure-texts.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient } from '#runtime/link/client.ts';
 
-import { withBasicUsage } from './legacy/basic-usage.ts';
 import type { SessionArgs } from './link-args.ts';
 import type { SessionContext } from './link.protocol.ts';
 
@@ -16,12 +14,10 @@ const MAX_REPEATED_STOPS = 64;
 
 export type AttemptName = Pick<AttemptSpec, 'fence' | 'job' | 'shard'>;
 
-/** The agent's end of the link. It passes the link's events to the session, and knows which fields the coordinator accepts. */
+/** The agent's end of the link. It passes the link's events to the session. */
 export class Uplink {
   isConnected = false;
   sessionCount = 0;
-  /** The optional fields that the coordinator accepts, according to its last `run` command. */
-  accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports' | 'anyUsage' | 'outputBatches'> = {};
   readonly link: LinkClient<FromAgent>;
   /** The latest confirmed stops. A new session repeats them once, because the old one may have lost them. */
   #stopped: Fence[] = [];
@@ -50,15 +46,12 @@ export class Uplink {
 
   /** Sends without the limit of `MAX_WAITING`, because nobody repeats a lost part of a completion or log. Callers limit their own rate. */
   readonly report = (message: FromAgent, taken?: () => void): void => {
-    const isRestricted = message.type === 'attemptReport' && this.accepts.anyUsage !== true;
-    this.#backlog.sendUnbounded(isRestricted ? withBasicUsage(message) : message, taken);
+    this.#backlog.sendUnbounded(message, taken);
   };
 
   failed({ fence, job, shard }: AttemptName, { reason, fault, facts, cause: given = { code: 'other' } }: AttemptFailure): void {
-    const { reports, codes } = this.accepts;
     const cause = { ...given, failure: { cause: given.code === 'stale-epoch' ? 'other' : given.code, message: reason, ...facts } } as const;
-    const text = codes ? reason : withoutExplanation(reason);
-    this.send({ type: 'attemptFailed', fence, job, shard, reason: text, ...(reports && fault && { fault }), ...(codes && { cause }) });
+    this.send({ type: 'attemptFailed', fence, job, shard, reason, ...(fault && { fault }), cause });
   }
 
   confirmStop(fence: Fence): void {
@@ -66,10 +59,9 @@ export class Uplink {
     this.report({ type: 'stopped', fence });
   }
 
-  /** A new session has started. Its coordinator may have data format 1 or 2, and then recognises the causes of failures by their texts. */
+  /** A new session has started. */
   restart(): void {
     this.sessionCount += 1;
-    this.accepts = { reports: this.accepts.reports };
     this.#backlog.clear();
     for (const fence of this.#stopped.splice(0)) this.report({ type: 'stopped', fence });
   }

@@ -181,7 +181,7 @@ export class PeerService {
     }
     const body = { sha256, size, get };
     const abort = new AbortController();
-    const work = 'job' in use ? { job: use.job, terms, chunkLists: [{ object: sha256, list, grant: use.grant }] } : undefined;
+    const work = 'job' in use && terms ? { job: use.job, terms, chunkLists: [{ object: sha256, list, grant: use.grant }] } : undefined;
     const transfer = { ...this.#options.transfer(), signal: abort.signal, work, peers: this.downloads };
     const endUse = work && terms && holdings.seed(work.job, terms, body);
     this.#seeds.set(order, abort);

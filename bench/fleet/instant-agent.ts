@@ -111,7 +111,6 @@ function capabilitiesOf(hostname: string, slots: number): Capabilities {
     slots,
     kinds: ['wasm'],
     gpus: [],
-    features: ['batches'],
     models: [],
   };
 }

@@ -20,7 +20,6 @@ import {
   type Workload,
 } from './workload.ts';
 
-const FEATURES = ['machine-limits', 'process-tree', 'attempt-reports', 'failure-codes', 'gpu-grants'];
 const GPU = { name: 'simulated', backend: 'cuda', memoryBytes: 16_384 * MIB } as const;
 /** A replay fails if jobs are open and nothing has run for this long. */
 const STALLED = 3 * DAY;
@@ -93,7 +92,7 @@ class Replay {
     const size = { cores, slots: cores, memoryBytes: memoryMiB * MIB, gpus: Array.from({ length: gpus }, () => GPU) };
     return this.#office.add({
       isServer: presence === undefined,
-      capabilities: { ...size, kinds: ['process'], features: FEATURES },
+      capabilities: { ...size, kinds: ['process'] },
       memoryMiB: ({ job }) => this.#jobs.get(job)?.job.usedMiB ?? 0,
       allocatesWithinMs: 10_000,
       onObeyed: (_agent, { job }) => {

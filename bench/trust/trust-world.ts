@@ -437,6 +437,7 @@ class World {
     quorum.vote({
       message: { type: 'vote', fence: lease.fence, job: lease.job, shard: lease.index, output, bytes, seconds: 0, signature: '' },
       device: machine.id,
+      deviceName: machine.id,
       publicKey: '',
       principal: machine.principal,
       trusted: machine.core,

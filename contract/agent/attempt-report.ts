@@ -6,9 +6,6 @@ import { Bytes, Fence, INLINE_LIMIT, ObjectRef, Sha256 } from '../primitives.ts'
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
 
-/** The feature of an agent that sends these reports when a command asks for them. */
-export const ATTEMPT_REPORTS = 'attempt-reports';
-
 /** How many bytes from the start and from the end of each stream of an attempt are kept. */
 export const LOG_HEAD_BYTES = 512 * 1024;
 export const LOG_TAIL_BYTES = 512 * 1024;
@@ -45,8 +42,6 @@ export function usageOf(source: PartialUsage | null | undefined, fallback?: Part
   return Object.fromEntries(names.map((name) => [name, source?.[name] ?? fallback?.[name] ?? null])) as AttemptUsage;
 }
 
-/** The feature of an agent that reports `ShardWarning`s, when a command asks for that. */
-export const SHARD_WARNINGS = 'shard-warnings';
 export const MAX_WARNING_LENGTH = 2_000;
 
 /**
@@ -61,7 +56,7 @@ export const MAX_WARNING_LENGTH = 2_000;
  * - `deleted`: it deleted files of its working directory.
  * - `converted`: outputs lose a property, such as being a link.
  * - `machine`: the machine lacks the job's locale, or its clock is behind the files.
- * - `process-ids`: its agent is too old to start process ids at random. The coordinator reports this.
+ * - `process-ids`: only in stored jobs: their agent gave all shards the same process ids.
  * - `logged`: a note that is also in the shard's stderr, or a code of a later release.
  */
 export const ShardWarning = z.object({
@@ -86,8 +81,7 @@ export const ShardWarning = z.object({
 });
 export type ShardWarning = z.infer<typeof ShardWarning>;
 
-/** The feature of an agent that measures a running command every SAMPLE_EVERY_MS, when a command asks for that. */
-export const RESOURCE_SAMPLES = 'resource-samples';
+/** How often the agent measures a running command. */
 export const SAMPLE_EVERY_MS = 2_000;
 
 /** `cores`: the CPU time since the last sample, divided by the time that has passed. Null if it is not known. */
@@ -103,17 +97,14 @@ export const AttemptReportMessage = z.strictObject({
   sample: ResourceSample.optional(),
   /** Present in the last report of an attempt. */
   usage: AttemptUsage.optional(),
-  /** In the last report of a failed attempt whose command asked for it: the uploaded file set of the declared outputs that it left. */
+  /** In the last report of a failed attempt: the uploaded file set of the declared outputs that it left. */
   failedFiles: ObjectRef.optional(),
-  /** In the last report of a successful attempt whose command asked for them. */
+  /** In the last report of a successful attempt. */
   warnings: z.array(ShardWarning).max(16).optional(),
   /** In the last report of an attempt whose command asked for it. An invalid record is left out, and does not end the session. */
   record: WatchRecord.optional().catch(undefined),
 });
 export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
-
-/** The feature of an agent that sends the report of a short attempt with its vote, when a command asks for that. */
-export const VOTE_REPORTS = 'vote-reports';
 
 /** A record with more `recordBytes` does not travel with a vote. */
 export const VOTE_RECORD_BYTES = 32 * 1024;
@@ -129,15 +120,9 @@ export const VoteReport = z.strictObject({
     .catch(undefined),
 });
 
-/** The feature of an agent that uploads the declared outputs of a failed attempt, when a command asks for that. */
-export const FAILED_FILES = 'failed-files';
-
 /** Who caused a failure. A fault of the machine does not count toward the shard's attempts. */
 export const Fault = z.enum(['program', 'machine']);
 export type Fault = z.infer<typeof Fault>;
-
-/** The feature of an agent that says by a code why an attempt failed, when a command asks for that. */
-export const FAILURE_CODES = 'failure-codes';
 
 /**
  * What the coordinator acts on when an attempt has failed. The failure's `reason` is only for people.

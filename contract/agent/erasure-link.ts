@@ -4,9 +4,6 @@ import { JobId } from '../primitives.ts';
 
 /** How a coordinator has an agent erase job data (docs/operate/retention.md). */
 
-/** The feature of an agent that records whose data it holds, lets it expire, and obeys `erase`. */
-export const ERASURE = 'erasure';
-
 /** How long a machine keeps a job's data after its last use, unless the tenant's policy says otherwise. */
 export const DEFAULT_CACHE_SECONDS = 86_400;
 
@@ -19,7 +16,7 @@ export const MAX_HELD_SCOPES = 10_000;
 export const DataScope = z.object({ tenant: z.string().max(120), pools: z.array(z.string().max(120)).max(100).readonly().optional() });
 export type DataScope = z.infer<typeof DataScope>;
 
-/** The scope of data that an agent got before it or its coordinator had this feature. */
+/** The scope of data on an agent's disk whose tenant is not recorded. */
 export const UNKNOWN_SCOPE: DataScope = { tenant: '' };
 
 /** Equal for equal scopes. */

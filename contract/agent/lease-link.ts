@@ -14,9 +14,6 @@ import { Bytes, Fence } from '../primitives.ts';
  * A call that arrives in another state than `idle` is dropped. The coordinator sends it again when the attempt has ended.
  */
 
-/** The feature of an agent that understands these messages. */
-export const WORKER_LEASES = 'worker-leases';
-
 /** The largest input of a `call`, and the largest output of a `reply`. */
 export const MAX_LEASE_BYTES = 512 * 1024;
 

@@ -1,22 +1,15 @@
 import { z } from 'zod';
 
-import type { EXEC } from '../exec/exec.ts';
 import { MAX_POOLS } from '../pools/pool-names.ts';
 import { Label } from '../primitives.ts';
 import { changeShape, NONE, ON_OFF, PERMISSION, type Setting, settingWords, storedShape } from '../setting.ts';
 import { describeHours, HOURS_EXAMPLE, hoursProblem } from './hours.ts';
-import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE, WAKE } from './protocol-level.ts';
-
-/** The feature of an agent that enforces limits itself. It takes the message `limits`, and `about` in the command of an attempt. */
-export const MACHINE_LIMITS = 'machine-limits';
 
 interface MachineSetting extends Setting {
   /** Describes a value for users. A value without a description limits nothing, and a set of only such values is not sent to agents. */
   readonly words: NonNullable<Setting['words']>;
   /** Sets the admin's limit in the configuration of a system package. */
   readonly variable: string;
-  /** The agent feature that a pool's value needs. Null only for the limits that came with `MACHINE_LIMITS`. */
-  readonly feature: string | null;
 }
 
 const RATE_ERROR = 'expected Mbit/s from 0.1 to 1000000, such as 20';
@@ -38,7 +31,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Cores' },
     words: (cores: number) => (cores === 1 ? '1 core' : `${cores} cores`),
     variable: 'CORPGRID_LIMIT_CORES',
-    feature: null,
   },
   memoryMiB: {
     ...mibFrom(1),
@@ -48,7 +40,6 @@ export const MACHINE_SETTINGS = {
     words: (mib: number) => `${mibWords(mib)} of memory`,
     audit: 'memory in MiB',
     variable: 'CORPGRID_LIMIT_MEMORY',
-    feature: null,
   },
   suspendedMemoryMiB: {
     ...mibFrom(0),
@@ -58,7 +49,6 @@ export const MACHINE_SETTINGS = {
     words: (mib: number) => `${mib === 0 ? 'no' : `${mibWords(mib)} of`} memory for suspended work`,
     audit: 'suspended memory in MiB',
     variable: 'CORPGRID_LIMIT_SUSPENDED_MEMORY',
-    feature: LONG_SUSPENSIONS,
   },
   paging: {
     ...PERMISSION,
@@ -67,7 +57,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Forbid moving suspended shards to swap' },
     words: { forbid: 'no paging of suspended work' },
     variable: 'CORPGRID_PAGING',
-    feature: LONG_SUSPENSIONS,
   },
   diskMiB: {
     ...mibFrom(1),
@@ -77,7 +66,6 @@ export const MACHINE_SETTINGS = {
     words: (mib: number) => `${mibWords(mib)} of disk`,
     audit: 'disk in MiB',
     variable: 'CORPGRID_LIMIT_DISK',
-    feature: null,
   },
   bandwidthMbit: {
     kind: 'mbit',
@@ -89,7 +77,6 @@ export const MACHINE_SETTINGS = {
     words: (mbit: number) => `${mbit} Mbit/s`,
     audit: 'bandwidth in Mbit/s',
     variable: 'CORPGRID_LIMIT_BANDWIDTH',
-    feature: BULK_LIMITS,
   },
   /** The machine takes work on a metered link only if one of its sets allows that, and none forbids it. */
   metered: {
@@ -101,7 +88,6 @@ export const MACHINE_SETTINGS = {
     options: { '': 'Only if the device’s user allows it', allow: 'Allow', forbid: 'Forbid' },
     words: { allow: 'metered networks are allowed', forbid: 'no work on metered networks' },
     variable: 'CORPGRID_METERED',
-    feature: BULK_LIMITS,
   },
   hours: {
     kind: 'hours',
@@ -115,7 +101,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Hours', hint: `In each device’s local time, such as ${HOURS_EXAMPLE}.`, placeholder: 'always' },
     words: (hours: string) => `hours ${describeHours(hours)}`,
     variable: 'CORPGRID_LIMIT_HOURS',
-    feature: null,
   },
   /** The setting applies only on mains power. Anyone's `off` overrides an `on`. */
   stayAwake: {
@@ -125,7 +110,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Keep devices awake at those times, even without work' },
     words: { on: 'stays awake during its hours', off: 'may sleep when it has no work' },
     variable: 'CORPGRID_STAY_AWAKE',
-    feature: STAY_AWAKE,
   },
   /** Only a pool's `on` lets the grid wake a machine. Anyone's `off` overrides it. */
   wake: {
@@ -135,7 +119,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Wake sleeping devices when work waits (wake-on-LAN)' },
     words: { on: 'wake-on-LAN', off: 'no wake-on-LAN' },
     variable: 'CORPGRID_WAKE',
-    feature: WAKE,
   },
   ownerAny: {
     ...PERMISSION,
@@ -144,7 +127,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Forbid jobs while a device is in use (owner: any)' },
     words: { forbid: 'no jobs while in use (owner: any is forbidden)' },
     variable: 'CORPGRID_OWNER_ANY',
-    feature: null,
   },
   modelsInUse: {
     ...PERMISSION,
@@ -153,7 +135,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Forbid models while a device is in use or on battery' },
     words: { forbid: 'no models while in use or on battery' },
     variable: 'CORPGRID_MODELS_IN_USE',
-    feature: BULK_LIMITS,
   },
   exec: {
     ...PERMISSION,
@@ -162,7 +143,6 @@ export const MACHINE_SETTINGS = {
     field: { label: 'Forbid shells and commands in running shards (exec)' },
     words: { forbid: 'no exec in its shards' },
     variable: 'CORPGRID_EXEC',
-    feature: 'exec' satisfies typeof EXEC,
   },
 } satisfies Record<string, MachineSetting>;
 

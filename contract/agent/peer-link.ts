@@ -7,9 +7,6 @@ import { DataTerms } from './erasure-link.ts';
 
 /** How agents get large objects in chunks, from the store and from each other. */
 
-/** The feature of an agent that takes objects above 4 GiB, `chunkLists`, chunked uploads and the commands of this file. */
-export const CHUNKS = 'chunks';
-
 export const MAX_LISTED_OBJECTS = 128;
 
 const Position = z.number().int().min(0).max(OBJECT_LIMIT);

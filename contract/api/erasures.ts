@@ -64,7 +64,7 @@ export function reasonWords({ reason, tenant }: Pick<ErasureSummary, 'reason' | 
 
 export const CAUSE_WORDS: Readonly<Record<NonNullable<ErasureMachine['cause']>, string>> = {
   offline: 'offline; it erases when it returns',
-  'old-agent': 'its agent is too old to erase; it does so after an update',
+  'old-agent': 'its agent is outdated; it erases after an update',
   revoked: 'revoked; delete the agent’s state folder on the machine',
   retired: 'retired; a temporary agent deletes its state folder at its end, unless it is killed',
 };

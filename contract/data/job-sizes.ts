@@ -45,10 +45,7 @@ export interface InputSpace {
 /** Agents write smaller inputs even to a nearly full disk. */
 const MIN_CHECKED_MIB = 64;
 
-/**
- * Whether the disk has room for the inputs. An agent up to data format 3 does not report its caches, which may already hold the shared
- * inputs, so only the shard's own input is checked for it.
- */
+/** Whether the disk has room for the inputs. Without `diskRoomBytes` only the shard's own input is checked, because the others may be cached. */
 export function holdsInputs(vitals: Vitals, { cachedMiB = 0, inputMiB = 0 }: InputSpace, reservedMiB: number): boolean {
   const needed = inputMiB + (vitals.diskRoomBytes === undefined ? 0 : cachedMiB);
   return needed < MIN_CHECKED_MIB || (vitals.diskRoomBytes ?? vitals.diskFreeBytes ?? Infinity) / MIB - reservedMiB >= needed;
@@ -69,10 +66,6 @@ function largeOutputBytes({ limits, build, publish }: JobSpec): number {
   return build === undefined && bytes > SINGLE_UPLOAD_LIMIT ? bytes : 0;
 }
 
-/** Whether an input or the output may be too large for an agent without the feature `chunks`. */
-export function needsChunks(spec: JobSpec): boolean {
-  return largestOf([...sharedSizes(spec), ...ownSizes(spec), largeOutputBytes(spec)]) > SINGLE_UPLOAD_LIMIT;
-}
 
 /** The time that a shard's transfers take at 1 MB/s, in whole minutes and at most a week, as milliseconds. */
 export function transferAllowanceMs(spec: JobSpec): number {

@@ -15,7 +15,7 @@ export const CHUNKED_UPLOADS = '/uploads/';
 /** The start of the signed URL to which an agent sends an output that is too large for a batch, and too small for chunks. */
 export const WHOLE_OUTPUTS = '/objects/outputs/';
 
-/** Whether an agent's permission to upload names a chunked upload. Only agents with the feature `chunks` get one. */
+/** Whether an agent's permission to upload names a chunked upload. */
 export function isChunkedUpload({ url }: SignedRequest): boolean {
   return url.startsWith(CHUNKED_UPLOADS);
 }

@@ -16,9 +16,6 @@ import {
 /** The feature of an agent that can build environments. */
 export const ENVIRONMENT_BUILDS = 'environment-builds';
 
-/** The feature of a builder that understands `pipOverrides`. */
-export const PIP_OVERRIDES = 'pip-overrides';
-
 /** The feature of a builder that builds for other platforms than its own. */
 export const CROSS_BUILDS = 'cross-builds';
 

@@ -57,7 +57,6 @@ const Refusal = z.enum([
   'ended',
   'not-linux',
   'own-sandbox',
-  'too-old',
   'proxy-port',
 ]);
 export type ExecRefusal = z.infer<typeof Refusal>;
@@ -66,9 +65,6 @@ export type ExecAnswer = z.infer<typeof ExecAnswer>;
 
 /** Carries out the steps of one session. */
 export type ExecChannel = (step: ExecStep) => Promise<ExecAnswer>;
-
-/** The feature of an agent that answers each `exec` message with one `execReply`. */
-export const EXEC = 'exec';
 
 /** Without `start`, the first kind only asks whether the agent would refuse. With `ports`, it publishes those and runs no command. */
 const ExecOrder = z.union([

@@ -4,11 +4,8 @@ import type { Run } from './process-fields.ts';
 /**
  * Commands that cmd.exe reads: its own, and batch files. A value with special characters is never written into the line. It becomes a
  * reference to a variable, within quotes. cmd.exe expands references in one pass, and then takes every character between quotes as text,
- * except a quote and a line break. The line thus gains no quote of its own, which agents up to data format 3 would escape in the wrong way.
+ * except a quote and a line break. The line thus gains no quote of its own.
  */
-
-/** The feature of an agent that passes the quotes of a command on to cmd.exe. */
-export const CMD_QUOTES = 'cmd-quotes';
 
 /** Set for a command that has a value which a batch file could run. Only the agent can tell whether a name without an extension is one. */
 export const CMD_HAS_SPECIAL = 'CORPGRID_CMD_SPECIAL';
@@ -46,16 +43,6 @@ export function splitCmd(argv: readonly string[]): { readonly head: string[]; re
 
 /** Whether one of several words gets quotes. A single word is the command's text, and gets none. */
 export const needsQuotes = (word: string): boolean => !/^[^\s"]+$/.test(word);
-
-/** Whether only a Windows agent with `CMD_QUOTES` runs the command as it is meant. */
-export function hasCmdQuotes(run: Run | undefined): boolean {
-  const { words = [] } = (Array.isArray(run) && splitCmd(run)) || {};
-  const [first = '', ...rest] = words;
-  const hasValues = words.flatMap(placeholdersIn).length > 0;
-  if (rest.length > 0 && needsQuotes(first)) return hasValues || first.includes('"') || rest.some(needsQuotes);
-  // Without values, the \" of an agent up to data format 3 reaches the program as it always has.
-  return words.some((word) => word.includes('"')) && (rest.length === 0 || hasValues);
-}
 
 /** The variables of one line, and the first reason to refuse it. */
 class Line {

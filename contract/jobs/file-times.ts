@@ -7,8 +7,6 @@ import { MIB, ObjectRef } from '../primitives.ts';
  * bundles and packs depend only on contents. It is a file set whose one file lists them as JSON (decision 0067).
  */
 
-/** The feature of an agent that gives files these times. */
-export const FILE_TIMES = 'file-times';
 export const FILE_TIMES_NAME = 'times.json';
 export const MAX_FILE_TIMES_BYTES = 16 * MIB;
 

@@ -8,9 +8,6 @@ import { Body, INLINE_LIMIT } from '../primitives.ts';
  * hex.
  */
 
-/** The feature of agents that accept such a list. */
-export const INPUT_LISTS = 'input-lists';
-
 const Line = Body.extend({
   bytes: z
     .string()

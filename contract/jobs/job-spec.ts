@@ -34,7 +34,7 @@ import {
 } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 import { Shards } from './shard-sources.ts';
-import { fitsKind, needsProcessTree, writesInputFiles } from './spec/kind-rules.ts';
+import { fitsKind, mayReadVariables, writesInputFiles } from './spec/kind-rules.ts';
 import { CheckpointRule, DeadlineSeconds, Limits, Retry } from './spec/limits.ts';
 import { isVerified, quorumOf, Trust } from './spec/trust.ts';
 import { View } from './view.ts';
@@ -169,7 +169,7 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
     context.addIssue({ code: 'custom', path: ['args'], message });
   }
   // A program may read a parameter from its environment variable instead.
-  for (const name of needsProcessTree(spec) ? [] : Object.keys(shards.grid)) {
+  for (const name of mayReadVariables(spec) ? [] : Object.keys(shards.grid)) {
     if (args.some((arg) => arg.includes(`{${name}}`))) continue;
     context.addIssue({
       code: 'custom',

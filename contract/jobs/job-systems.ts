@@ -4,7 +4,6 @@ import { captureIn } from '../environments/capture.ts';
 import { isForCmd, isForUnix } from './cmd-line.ts';
 import { hasAccess } from './job-access.ts';
 import type { JobSpec } from './job-spec.ts';
-import { isLinuxOnlyWorker } from './legacy/python-worker.ts';
 
 export type JobSystems = NonNullable<JobSpec['constraints']>['os'];
 
@@ -28,6 +27,11 @@ export function environmentsOf({
   environmentForms,
 }: Pick<JobSpec, 'builtEnvironment' | 'environmentForms'>): BuiltEnvironment[] {
   return builtEnvironment === undefined ? [] : (environmentForms?.flatMap(({ built }) => built ?? []) ?? [builtEnvironment]);
+}
+
+/** Stored deployments and schedules up to data format 3 have a Python worker that starts only on Linux. It lacks the argument `portable`. */
+function isLinuxOnlyWorker(run: JobSpec['run']): boolean {
+  return run?.[2] === 'corpgrid._worker' && run[3] !== 'portable';
 }
 
 /** Whether the job has something that only Linux offers. */

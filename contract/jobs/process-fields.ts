@@ -10,13 +10,6 @@ import { DEFAULT_RUN_MIB } from '../agent/auto-memory.ts';
 
 /** The fields that only `kind: process` has. Job files and job specs share them. */
 
-/** The feature of an agent whose sandbox runs process trees with a working directory. */
-export const PROCESS_TREE = 'process-tree';
-
-/** The feature of an agent that accepts commands of more than `SHORT_COMMAND_ARGUMENTS` words. */
-export const LONG_COMMANDS = 'long-commands';
-const SHORT_COMMAND_ARGUMENTS = 1024;
-
 export const MAX_RUN_ARGUMENTS = 100_000;
 /** Linux passes 128 KiB in one argument, including its final NUL. */
 const MAX_RUN_ARGUMENT_LENGTH = 131_071;
@@ -42,10 +35,6 @@ export const Run = z.union(
   },
 );
 export type Run = z.infer<typeof Run>;
-
-export function isLongCommand(run: Run | undefined): boolean {
-  return Array.isArray(run) && run.length > SHORT_COMMAND_ARGUMENTS;
-}
 
 export const VariableName = z
   .string()
@@ -96,7 +85,7 @@ export const Bundle = z.strictObject({
     .max(MAX_BUNDLE_PARTS)
     .refine((parts) => new Set(parts.map(({ sha256, folder = '' }) => sha256 + folder)).size === parts.length, 'expected no part twice')
     .optional(),
-  /** An agent without the feature `regular-inputs` mounts the files read-only instead of copying them. Other agents ignore this. */
+  /** Agents ignore it, but it is part of the settings that votes sign. */
   readOnly: z.boolean().optional(),
 });
 export type Bundle = z.infer<typeof Bundle>;

@@ -18,7 +18,7 @@ const REBUILDS = /\s(-s?Bs?|--always-make|--forceall|--build-all|clean|--clean-f
 
 function causeOf({ cache, fileTimes, received }: Pick<JobSpec, 'cache' | 'fileTimes' | 'received'>): string {
   if ((fileTimes ?? received?.times) !== undefined) return 'The outputs of one shard of an earlier job all have the same modification time';
-  const why = cache === true ? 'as always with --cache' : 'an agent, the coordinator or the client is older, or the job has too many files';
+  const why = cache === true ? 'as always with --cache' : 'the job was submitted without file times, or has too many files';
   return `All files have the same modification time (${why})`;
 }
 
@@ -39,12 +39,7 @@ export function equalTimesWarning(spec: JobSpec): string | null {
  */
 export function fixedTimesWarning({ received, cache, worker, open }: JobSpec): string | null {
   if (received === undefined || received.times !== undefined || (cache === true && received.imported === undefined)) return null;
-  const why =
-    cache === true
-      ? 'it uses `cache`'
-      : (worker ?? open)
-        ? 'it uses workers or is open'
-        : 'it needs an older agent, or repeats an older job';
+  const why = cache === true ? 'it uses `cache`' : (worker ?? open) ? 'it uses workers or is open' : 'it repeats a job that had none';
   return `the files that this job receives have a fixed modification time, because ${why}: select them by name, not by time`;
 }
 

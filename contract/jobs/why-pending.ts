@@ -74,8 +74,8 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   agentVersion: 'run an agent that is too old for this job',
   os: 'have another operating system',
   arch: 'have another processor architecture',
-  environment: 'cannot mount the job’s environment: upgrade the agent, and run `corpgrid doctor` there',
-  access: 'cannot give jobs a network, shared folders or secrets, which needs a current agent on Linux',
+  environment: 'cannot mount the job’s environment: run `corpgrid doctor` there',
+  access: 'cannot give jobs a network, shared folders or secrets, which needs Linux',
   hosts: 'do not allow the job’s hosts: their owner can add them with `corpgrid agent --allow-host`',
   mount: 'do not share the job’s folders with its tenant: their owner can with `corpgrid agent --share`',
   secrets: 'are not trusted, as a job with secrets requires: an admin can trust one with `corpgrid devices set DEVICE --trusted on`',
@@ -200,4 +200,4 @@ export type JobWait = z.infer<typeof JobWait>;
  * Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets.
  * `callers`: the job is a model server, and attempts that may be waiting for it have its room.
  */
-export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'server' | 'callers' | 'pool' | 'agentVersion';
+export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'server' | 'callers' | 'pool';

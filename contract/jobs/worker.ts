@@ -2,9 +2,6 @@ import { z } from 'zod';
 
 /** Persistent workers: the spec field, and the messages of a worker process (docs/reference/workers.md). */
 
-/** The feature of an agent that runs persistent workers. */
-export const WORKERS = 'workers';
-
 export const WorkerSettings = z.strictObject(
   {
     /** The time from the start of the process to its `ready`. */

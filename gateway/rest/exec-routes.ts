@@ -23,7 +23,6 @@ const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly 
   forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', RUN_LOCALLY_FIX],
   'not-linux': ['CONFLICT', 'exec needs Linux, and the shard’s machine runs another system', '`corpgrid logs ID -f` follows its output'],
   'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade "own", which allows no exec', FULL_SANDBOX_HINT],
-  'too-old': ['CONFLICT', 'the agent of the shard’s machine is too old for exec or for published ports', 'ask an admin to update it'],
   'not-running': [
     'CONFLICT',
     'the shard’s program is not running: it waits for a machine or its files, or has ended',

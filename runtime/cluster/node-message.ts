@@ -11,7 +11,7 @@ const Body = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
 /** Numbers the asks of one sender. */
 const Question = z.number().int().nonnegative();
 const Incarnation = z.strictObject({ id: NodeId, incarnation: z.number().int().positive() });
-/** The trace that the message belongs to, if any. It is sent only to nodes that support it; see `HELLO`. */
+/** The trace that the message belongs to, if any. */
 const Traceparent = z.string().max(100).optional();
 
 const EntityMessage = z.strictObject({
@@ -68,22 +68,3 @@ export const NodeMessage = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('heard'), life: Incarnation }),
 ]);
 export type NodeMessage = z.infer<typeof NodeMessage>;
-
-/**
- * The features that a node announces when it dials. Nodes from before the first release send null, and end the session at an unknown field.
- */
-export const HELLO = { readsTraces: true };
-
-/** Converts a message for the node that sent this hello, which is undefined if it has sent none yet. */
-export function adaptToPeer(hello: unknown, message: NodeMessage): NodeMessage {
-  if (typeof hello === 'object' && hello !== null && 'readsTraces' in hello) return message;
-  if (message.type === 'bounced') return { ...message, message: untraced(message.message) };
-  return message.type === 'entity' || message.type === 'actor' ? untraced(message) : message;
-}
-
-function untraced<M extends { traceparent?: string | undefined }>(message: M): M {
-  if (message.traceparent === undefined) return message;
-  const rest = { ...message };
-  delete rest.traceparent;
-  return rest;
-}

@@ -9,7 +9,7 @@ import type { LinkSession } from '#runtime/link/server-link.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 import type { LinkFailure, NodeRow } from './cluster-store.ts';
-import { HELLO, NodeMessage, adaptToPeer } from './node-message.ts';
+import { NodeMessage } from './node-message.ts';
 
 /**
  * The links between nodes. Each node dials every other one and sends only on its own link, so they need not agree who dials. Order holds
@@ -108,7 +108,7 @@ interface OutgoingLink {
 export function createPeers(options: PeersOptions): Peers {
   const { host, id, key } = options;
   const dialled = new Map<string, OutgoingLink>();
-  const sessions = new Map<string, { readonly session: LinkSession<NodeMessage, never>; readonly hello: unknown }>();
+  const sessions = new Map<string, LinkSession<NodeMessage, never>>();
   const closingLinks = new Set<Promise<void>>();
   const decode = (raw: unknown): NodeMessage => NodeMessage.parse(raw);
   let closing = false;
@@ -126,12 +126,12 @@ export function createPeers(options: PeersOptions): Peers {
       return publicKey === undefined ? { refuse: 'not a node of this cluster' } : { publicKey };
     },
     onFault: options.onFault,
-    onSession(session, hello) {
+    onSession(session) {
       const { peer } = session;
-      sessions.set(peer, { session, hello });
+      sessions.set(peer, session);
       session.onMessage((message) => options.onMessage(peer, message));
       session.onClosed(() => {
-        if (sessions.get(peer)?.session === session) sessions.delete(peer);
+        if (sessions.get(peer) === session) sessions.delete(peer);
         if (!closing) options.onBroken(peer);
       });
     },
@@ -157,7 +157,7 @@ export function createPeers(options: PeersOptions): Peers {
       peer: id,
       key,
       serverKey: node.publicKey,
-      hello: () => HELLO,
+      hello: () => null,
       // Only the dialling side sends on a link.
       decode(raw) {
         throw new Error(`a message arrived on a send-only link: ${typeof raw}`);
@@ -197,7 +197,7 @@ export function createPeers(options: PeersOptions): Peers {
     dialled.delete(node.id);
     const done = link.close().then(() => void closingLinks.delete(done));
     closingLinks.add(done);
-    sessions.get(node.id)?.session.close('gone');
+    sessions.get(node.id)?.close('gone');
   }
 
   return {
@@ -216,7 +216,7 @@ export function createPeers(options: PeersOptions): Peers {
     send(node, message) {
       const peer = dialled.get(node);
       if (peer === undefined || !takesMessages(peer)) return 'closed';
-      return (QUEUED_TYPES.has(message.type) ? peer.backlog : peer.link).send(adaptToPeer(sessions.get(node)?.hello, message));
+      return (QUEUED_TYPES.has(message.type) ? peer.backlog : peer.link).send(message);
     },
     sendAll(message) {
       for (const peer of dialled.values()) if (takesMessages(peer)) peer.link.send(message);

@@ -5,7 +5,6 @@ import { expect, it } from 'vitest';
 
 import { UPLOAD_ABANDONED_MS, UPLOAD_REPORT_MS, UPLOAD_STOPPED_MS } from '#contract/api/upload-status.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { watchWaitingWork } from '#coordinator/demand/waiting-work.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
@@ -16,7 +15,7 @@ const ANN = { tenant: 'default', name: 'ann', role: 'submitter' } as const;
 const MODULE = readFileSync(path.resolve(import.meta.dirname, '../../examples/word-count/word-count.wasm'));
 const FILES = ['first', 'second', 'third'].map((text) => Buffer.from(text));
 const CACHED = { kind: 'process', run: ['wc'], cache: true };
-const AGENT = { kinds: ['wasm' as const, 'process' as const], features: ['batches', PROCESS_TREE] };
+const AGENT = { kinds: ['wasm' as const, 'process' as const] };
 const refOf = (bytes: Buffer) => ({ sha256: sha256Hex(bytes), size: bytes.length });
 
 async function sceneOf(stage: Stage) {

@@ -95,7 +95,7 @@ it('recalls a possibly lost vote before its device is given the same shard again
       recalledBy.push([...device.recalled]);
       return honest(command, device);
     };
-    const device = await grid.addDevice('aa', answer, { features: ['recall'] });
+    const device = await grid.addDevice('aa', answer, {});
     await stage.host.advance(100);
     grid.refs.placement.hold({ device: device.id, sessionEpoch: 1, why: 'suspended', on: true });
     await grid.submit(JOB, 1, 1);

@@ -10,7 +10,6 @@ const MINUTE = 60_000;
 const EXIT = { fails: 'the program ended with exit code 1' };
 /** As agents of version 0.2.0 report it. */
 const MISSING = { fails: 'the command "solver" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin' };
-const FEATURES = ['machine-limits', 'process-tree', 'attempt-reports', 'failure-codes'];
 
 const runs = (...agents: SimulatedAgent[]): number => agents.reduce((sum, { programs }) => sum + programs.length, 0);
 const without = (...agents: SimulatedAgent[]) => ({ constraints: { excludeDevices: agents.map(({ id }) => id) } });
@@ -20,7 +19,7 @@ async function gridOf() {
   const office = await officeGrid(1);
   const { store, refs, host } = office;
   const machine = (answer: OfficeMachine['answer'] = () => undefined, slowness = 1, slots = 1) =>
-    office.add({ isServer: true, slowness, answer, capabilities: { kinds: ['process'], slots, cores: slots, features: FEATURES } });
+    office.add({ isServer: true, slowness, answer, capabilities: { kinds: ['process'], slots, cores: slots } });
   return {
     ...office,
     machine,

@@ -16,12 +16,11 @@ const limits = ({ programs }: SimulatedAgent) => programs.map(({ command }) => c
 /** Shards take a minute unless `ms` is given. */
 async function gridOf(needMiB: (shard: number) => number) {
   const office = await officeGrid(1, 20_000);
-  const features = ['machine-limits', 'process-tree', 'attempt-reports', 'failure-codes'];
   return {
     ...office,
     machine: (gib: number, slots = 1, more = {}) =>
       office.add({
-        capabilities: { kinds: ['process'], slots, memoryBytes: gib * 2 ** 30, features, ...more },
+        capabilities: { kinds: ['process'], slots, memoryBytes: gib * 2 ** 30, ...more },
         memoryMiB: ({ shard }) => needMiB(shard),
       }),
     run: (count: number, fields = {}, ms: Parameters<typeof office.submit>[1] = MINUTE) =>

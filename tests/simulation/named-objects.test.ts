@@ -2,9 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { PoolService } from '#actors/services/pools/pool-service.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILED_FILES } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
@@ -15,7 +13,6 @@ const [JOB, EARLIER] = [1, 2].map((n) => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e9${n
 const PAYROLL = Buffer.alloc(5_000, 'payroll ');
 const AGENT = {
   kinds: ['wasm' as const, 'process' as const],
-  features: ['checkpoints', 'batches', ATTEMPT_REPORTS, PROCESS_TREE, FAILED_FILES],
 };
 
 async function sceneOf({ host, ...stage }: Stage) {

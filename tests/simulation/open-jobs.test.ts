@@ -3,7 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { Append, MAX_APPENDED_SHARDS, MAX_INLINE_INPUT_BYTES, MAX_UNFINISHED_SHARDS, type NewShard } from '#contract/api/open-jobs.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { MAX_BUNDLES, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
 import { MIB } from '#contract/primitives.ts';
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
@@ -16,7 +16,7 @@ import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
 const [JOB, OTHER] = ['6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e91', '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e92'] as const;
 const BY = { tenant: 'default', name: 'test', role: 'submitter' } as const;
-const COMMANDS = { kinds: ['process' as const], features: ['batches', PROCESS_TREE] };
+const COMMANDS = { kinds: ['process' as const] };
 const FIELDS = { version: 1, name: 'open', run: ['work'], open: {}, limits: { memoryMiB: 1 } };
 
 const inline = (text: string): NewShard => ({ inputBase64: Buffer.from(text).toString('base64') });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { CHUNKS, grantBytes, type ObjectUse, type PeerCommand } from '#contract/agent/peer-link.ts';
+import { grantBytes, type ObjectUse, type PeerCommand } from '#contract/agent/peer-link.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
@@ -36,7 +36,7 @@ async function scene(stage: Stage, constraints: object = {}) {
     void grid.refs.devices.refreshPools(undefined, { timeoutMs: 1_000 });
     await stage.host.advance(50);
   }
-  async function add(name: string, { pools = ['office'], serves = false, features = [CHUNKS], ...who }: Who = {}) {
+  async function add(name: string, { pools = ['office'], serves = false, features = [], ...who }: Who = {}) {
     const device = await grid.addDevice(name, () => null, { features, ...who });
     await move(device, pools);
     if (serves) device.send({ type: 'serving', addresses: ['10.0.0.1:7071'] });

@@ -82,7 +82,7 @@ export async function runSchedules(days: number, firstDay?: string): Promise<num
       return pause(process.host, host.random() * 20);
     });
     const services = { ...shared, store: connection.store } as unknown as Services;
-    const { submit } = createSubmissionService(services, { created() {} } as never, {} as never, process.host.clock);
+    const { submit } = createSubmissionService(services, { created() {} } as never, process.host.clock);
     const jobs = { submit, control: () => Promise.reject(new Error('no job is cancelled')) };
     const args = { store: connection.store, jobs, log, isServing: () => true, pollMs: HALF_HOUR };
     const system = createSystem({ name, host: process.host, onCrash: () => void (faults.crashes += 1) });

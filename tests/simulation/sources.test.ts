@@ -32,7 +32,6 @@ function withScene(work: (scene: Scene) => Promise<void>): Promise<void> {
       const commands: AttemptSpec[] = [];
       const own = {
         kinds: ['process' as const],
-        features: ['batches', 'process-tree'],
         sandbox: 'isolated' as const,
         memoryBytes: 2 ** 34,
       };

@@ -15,7 +15,6 @@ import { SimulatedNetwork } from './simulated-network.ts';
 import { virtualProcess } from './virtual-process.ts';
 
 const ADDRESS = 'grid';
-const FEATURES = ['machine-limits', 'drain'];
 
 export interface OfficeMachine extends Partial<Pick<AgentWorld, 'onObeyed' | 'onMessage'>> {
   /** It takes this many times as long as a shard's time says. */
@@ -96,7 +95,7 @@ export async function officeGrid(seed: number, periodMs?: number) {
       linkLimits,
       serverKey: grid.key.publicKey,
       address: () => ADDRESS,
-      capabilities: { slots: 1, memoryBytes: 2 ** 34, features: FEATURES, ...capabilities },
+      capabilities: { slots: 1, memoryBytes: 2 ** 34, ...capabilities },
       attempt: {
         compute: (command) => answer?.(command) ?? rightOutput(command.shard),
         durationMs: ({ job, shard }) => slowness * (shardTimes.get(job)?.(shard) ?? 0),

@@ -44,7 +44,6 @@ const CAPABILITIES: Capabilities = {
   kinds: ['wasm'],
   gpus: [],
   models: [],
-  features: ['checkpoints', 'stop-epochs', 'recall', 'batches', 'queues', 'gives-way'],
   level: LEVEL,
 };
 
@@ -83,7 +82,7 @@ export interface AgentWorld {
   /** The grid's public key. */
   readonly serverKey: string;
   readonly address: () => string;
-  /** Replace those of a plain WASM machine; `features` are added. */
+  /** Replace those of a plain WASM machine. */
   readonly capabilities?: Partial<Capabilities>;
   readonly linkLimits?: Partial<LinkLimits>;
   readonly attempt: Omit<AttemptWorld, 'onObeyed' | 'files' | 'programs'>;
@@ -154,7 +153,7 @@ export class SimulatedAgent {
       actor: sessionActor,
       restart: 'permanent',
       args: {
-        capabilities: { ...CAPABILITIES, ...own, features: [...(CAPABILITIES.features ?? []), ...(own.features ?? [])] },
+        capabilities: { ...CAPABILITIES, ...own },
         vitals: this.#vitals,
         watchVitals: () => () => undefined,
         readLoad: () => ({ load: 0, memoryFreeBytes: this.memoryFreeBytes ?? own.memoryBytes ?? CAPABILITIES.memoryBytes }),

@@ -44,7 +44,6 @@ const CAPABILITIES = {
   kinds: ['wasm'],
   gpus: [],
   models: [],
-  features: ['batches', 'input-lists'],
 } satisfies Parameters<typeof helloOf>[0];
 
 const VITALS = { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] } satisfies Vitals;
@@ -61,7 +60,7 @@ function helloOf(
     kinds: NonNullable<OwnCapabilities['kinds']>;
     gpus: [];
     models: [];
-    features: string[];
+    features?: string[];
   },
   held: AttemptSpec['fence'][],
   vitals?: Partial<Vitals>,

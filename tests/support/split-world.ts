@@ -23,12 +23,10 @@ import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
-import { RESOURCE_SAMPLES } from '#contract/agent/attempt-report.ts';
 import { LEVEL } from '#contract/level.ts';
 import { type CachedSlice, STAGES } from '#contract/agent/stage-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -149,8 +147,7 @@ export class Machine {
       features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
     }; // prettier-ignore
     if (slots > 0) {
-      const features = [...(capabilities.features ?? []), PROCESS_TREE, RESOURCE_SAMPLES, 'gives-way'];
-      Object.assign(capabilities, { slots, features, kinds: ['inference', 'process'], sandbox: 'strong', level: LEVEL });
+      Object.assign(capabilities, { slots, kinds: ['inference', 'process'], sandbox: 'strong', level: LEVEL });
     }
     const slices = (): CachedSlice[] => this.downloads.filter((one) => one !== 'whole');
     const files: Partial<ModelFiles> = {

@@ -35,7 +35,6 @@ export async function team(...servers: Server[]) {
       slots,
       cores: slots,
       kinds: ['wasm', 'process', 'inference'],
-      features: ['machine-limits', 'process-tree', 'attempt-reports', 'failure-codes', 'gpu-grants', 'chunks'],
       gpus: Array.from({ length: gpus }, () => ({ name: 'card', backend: 'cuda', memoryBytes: 2 ** 34 })),
       access: { hosts: [HOST], folders: [], encryptionKey: office.key.publicKey },
       ...(memoryMiB !== undefined && { memoryBytes: memoryMiB * 2 ** 20 }),

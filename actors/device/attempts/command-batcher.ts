@@ -4,14 +4,10 @@ import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 
 import { inRunBatches } from './run-batches.ts';
 
-/** The feature of an agent that takes many commands, and the acknowledgements of many votes, in one message. */
-const BATCHES = 'batches';
-
 /** An acknowledgement waits at most this long for the agent's next commands: a message for each vote would cost more. */
 const ACCEPTED_WITHIN_MS = 50;
 
 export interface CommandBatcherOptions {
-  readonly features: ReadonlySet<string>;
   readonly send: (message: ToAgent) => void;
   readonly after: (ms: number, run: () => void) => unknown;
 }
@@ -26,8 +22,7 @@ export interface CommandBatcher {
   sendAccepted(): void;
 }
 
-export function createCommandBatcher({ features, send, after }: CommandBatcherOptions): CommandBatcher {
-  const takesBatches = features.has(BATCHES);
+export function createCommandBatcher({ send, after }: CommandBatcherOptions): CommandBatcher {
   const runs: AttemptSpec[] = [];
   const accepted: Fence[] = [];
 
@@ -38,7 +33,6 @@ export function createCommandBatcher({ features, send, after }: CommandBatcherOp
   return {
     run: (command) => void runs.push(command),
     accept(fences) {
-      if (!takesBatches) return fences.forEach((fence) => send({ type: 'voteSettled', fence, outcome: 'accepted' }));
       if (accepted.length + fences.length > MAX_VOTE_BATCH) sendAccepted();
       if (accepted.length === 0) after(ACCEPTED_WITHIN_MS, sendAccepted);
       accepted.push(...fences);
@@ -46,7 +40,7 @@ export function createCommandBatcher({ features, send, after }: CommandBatcherOp
     sendRuns() {
       if (runs.length === 0) return;
       sendAccepted();
-      for (const message of inRunBatches(runs.splice(0), takesBatches)) send(message);
+      for (const message of inRunBatches(runs.splice(0))) send(message);
     },
     sendAccepted,
   };

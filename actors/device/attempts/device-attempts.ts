@@ -1,10 +1,8 @@
 import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.protocol.ts';
-import type { AttemptOutcome, InputNeed } from '#actors/placement/placement.protocol.ts';
+import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
 import { type DisplaceOrder, type FromAgent, type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
-import { type CallMessage, LEASE_TERMS, type LeaseReport, WORKER_LEASES } from '#contract/agent/lease-link.ts';
-import { CHUNKS } from '#contract/agent/peer-link.ts';
-import { RANDOM_IDS } from '#contract/agent/protocol-level.ts';
+import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
+import { type CallMessage, LEASE_TERMS, type LeaseReport } from '#contract/agent/lease-link.ts';
 import { type InputSpace, inputsBlock } from '#contract/data/job-sizes.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence, MIB, type ObjectRef } from '#contract/primitives.ts';
@@ -13,10 +11,8 @@ import { RECLAIMED } from '#store/history.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
-import { CONFIRMED_STOPS, DISPLACEMENTS, REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
 import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 
-import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
 import { attemptEndOf, isCrowdedOut } from './attempt-ends.ts';
 import { AwaitedCommands, type GrantedLease } from './awaited-commands.ts';
 import { type CommandBatcher, type CommandBatcherOptions, createCommandBatcher } from './command-batcher.ts';
@@ -26,6 +22,7 @@ import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
 import { createHeldReports, type ReportingSession } from './held-reports.ts';
 import { ReportRelay } from './report-relay.ts';
 import { SeenEpochs } from '../seen-epochs.ts';
+import { isTooLarge } from '../split-by-size.ts';
 import { createVoteRelay, type VoteRelay } from './vote-relay.ts';
 
 /** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
@@ -66,23 +63,22 @@ export class DeviceAttempts {
   readonly #epochs: SeenEpochs;
   readonly #batcher: CommandBatcher;
   readonly #votes: VoteRelay;
-  readonly #reports: ReportRelay | null;
+  readonly #reports: ReportRelay;
 
   constructor(options: DeviceAttemptsOptions) {
-    const { self, sessionEpoch, hello, features, voter, jobs, placement, send, after } = options;
+    const { self, sessionEpoch, hello, voter, jobs, placement, send, after } = options;
     const { device } = voter;
     this.#options = options;
     this.#held = new HeldAttempts(hello.held);
     this.heldReports = createHeldReports(options, this.#held);
     this.#epochs = new SeenEpochs(hello.epochs, options.onHigherEpoch);
-    this.#batcher = createCommandBatcher({ features, send, after });
-    this.#reports = features.has(ATTEMPT_REPORTS) ? new ReportRelay(device, jobs) : null;
+    this.#batcher = createCommandBatcher({ send, after });
+    this.#reports = new ReportRelay(device, jobs);
     this.#votes = createVoteRelay({
       attempts: this.#held,
       jobs,
       sender: () => ({ ...voter, trusted: options.gate().trusted, from: self }),
       slots: hello.capabilities.slots,
-      takesChunks: features.has(CHUNKS),
       vacated: (fences) => {
         const measured = fences.flatMap((fence) => this.#held.get(fence) ?? []).filter(({ peakMiB }) => peakMiB !== undefined);
         for (const [job, ofJob] of Map.groupBy(measured, (attempt) => attempt.job))
@@ -129,9 +125,9 @@ export class DeviceAttempts {
    * the shard was finished elsewhere meanwhile. Their jobs are unknown, so the stops repeat an epoch that the agent has reported.
    */
   stopUnleased(): void {
-    const { hello, features, send } = this.#options;
+    const { hello, send } = this.#options;
     const [seen] = Object.entries(hello.epochs);
-    if (seen === undefined || !features.has(STOP_EPOCHS)) return;
+    if (seen === undefined) return;
     const partition = Number(seen[0]);
     const epoch = seen[1];
     for (const fence of hello.held.filter((one) => !this.#held.has(one)).slice(0, MAX_UNLEASED_STOPS))
@@ -141,7 +137,7 @@ export class DeviceAttempts {
   /** Asks the agent for the votes of leases that this session does not know: a database failover may have lost them. */
   recall(leased: readonly Fence[]): void {
     const unknown = leased.filter((fence) => !this.#holdsOrAwaits(fence));
-    if (unknown.length === 0 || !this.#options.features.has(RECALL)) return;
+    if (unknown.length === 0) return;
     this.#held.recalled(unknown);
     // An acknowledgement that arrived after the recall would make the agent archive the vote again.
     this.#batcher.sendAccepted();
@@ -171,8 +167,7 @@ export class DeviceAttempts {
   }
 
   displace({ suspended, released }: DisplaceOrder): void {
-    const { features, vitals, send } = this.#options;
-    if (!features.has(DISPLACEMENTS)) return;
+    const { vitals, send } = this.#options;
     const fences = [...suspended, ...released];
     const held = fences.flatMap((fence) => this.#held.get(fence) ?? []);
     const jobs = new Set(held.flatMap(({ job, fence }) => (vitals().displaced?.includes(fence.seq) === true ? [] : job)));
@@ -198,7 +193,7 @@ export class DeviceAttempts {
 
   /** The commands are sent by the next `flush`. */
   run(commands: readonly AttemptSpec[]): void {
-    const { features, jobs, onChange } = this.#options;
+    const { jobs, onChange } = this.#options;
     const heldBefore = this.#held.size;
     for (const command of commands) {
       const { fence, job, shard: index } = command;
@@ -218,42 +213,23 @@ export class DeviceAttempts {
       this.#hold({ job, index, fence, scope, memory, ...(isLease && { isLease }) });
       if (command.process?.worker !== undefined) this.#workerJobs.set(job, scope);
       this.#epochs.admit(command.partition, fence.epoch);
-      if (command.randomIds === true && !features.has(RANDOM_IDS)) this.#warnOfEqualIds(command);
       const order = isLease ? asLease(command, isRecalled === true) : command;
-      this.#batcher.run(commandFor({ ...order, ...granted, ...memoryFields(command, memory) }, features));
+      this.#batcher.run({ ...order, ...granted, ...memoryFields(command, memory) });
     }
     if (this.#held.size !== heldBefore) onChange(heldBefore);
   }
 
-  /** Only the full sandbox of Linux has its own process ids, and a job's only shard shares them with no other. */
-  #warnOfEqualIds({ shard, fence }: AttemptSpec): void {
-    const { os, ownSandbox } = this.#options.hello.capabilities;
-    if (shard === 0 || os !== 'linux' || ownSandbox !== undefined) return;
-    const text =
-      'its agent is of version 0.3.0 or older, and gives all shards the same process ids. Upgrade it, or seed random numbers with the shard’s index';
-    this.#reports?.received({ type: 'attemptReport', fence, logs: [], warnings: [{ code: 'process-ids', text }] });
-  }
-
   #refusalFor(command: AttemptSpec, scope: JobScope): [AttemptOutcome, reason: string] | null {
-    const { features, gate, vitals, placement, hello } = this.#options;
-    function refuseForNeed(need: InputNeed, reason: string): [AttemptOutcome, string] {
-      placement().refused({ job: command.job, index: command.shard, need });
-      return ['none', reason];
-    }
+    const { gate, vitals, placement } = this.#options;
     if (!gate().allows(scope)) return ['none', NOT_ALLOWED];
-    if (lacksChunks(command, features))
-      return refuseForNeed({ chunks: true }, 'the agent of the device is too old for an input above 4 GiB');
-    if (!features.has(REGULAR_INPUTS) && command.needsRegularInputs?.includes(hello.capabilities.os) === true)
-      return refuseForNeed(
-        { regularInputsOn: hello.capabilities.os },
-        'the agent of the device is too old to give these inputs as regular, writable files',
-      );
     // Placement does not know the inputs of an open job's shards.
     const space = inputSpaceOf(command);
-    if (inputsBlock(vitals(), space, 0) !== null) return refuseForNeed({ space }, 'the device has too little disk space for the inputs');
-    // A command that the agent cannot parse would end the session, and with it every attempt on the device.
-    const refusal = refusalOf(command, features);
-    return refusal === null ? null : ['failed', refusal];
+    if (inputsBlock(vitals(), space, 0) !== null) {
+      placement().refused({ job: command.job, index: command.shard, space });
+      return ['none', 'the device has too little disk space for the inputs'];
+    }
+    // A command that the link refuses would end the session, and with it every attempt on the device.
+    return isTooLarge(command) ? ['failed', 'its arguments and inputs exceed the size limit of a message to a device'] : null;
   }
 
   flush(): void {
@@ -261,7 +237,7 @@ export class DeviceAttempts {
   }
 
   leaseWorker(fence: Fence): void {
-    if (this.#options.features.has(WORKER_LEASES)) this.#awaited.mark(fence, { isLease: true });
+    this.#awaited.mark(fence, { isLease: true });
   }
 
   /** Sends a call to a leased worker. An attempt that was stopped or evicted is not held, so its device gets no further call. */
@@ -283,14 +259,13 @@ export class DeviceAttempts {
     if (attempt !== undefined) jobs().leaseEvent({ job: attempt.job, index: attempt.index, device: voter.device, deviceName, message });
   }
 
-  stop({ partition, fence, epoch = fence.epoch, reason, failed }: StopOrder): void {
+  stop({ partition, fence, epoch, reason, failed }: StopOrder): void {
     if (this.#awaited.has(fence)) return this.#abandon([fence]);
-    const sender = this.#options.features.has(STOP_EPOCHS) ? { epoch } : {};
     // The agent would ignore a stop of a lower epoch, so the slot stays occupied.
-    if (!this.#epochs.admit(partition, sender.epoch ?? fence.epoch)) return;
+    if (!this.#epochs.admit(partition, epoch)) return;
     this.flush();
-    this.#options.send({ type: 'stop', partition, fence, ...sender, reason });
-    const isStopping = this.#options.features.has(CONFIRMED_STOPS) && this.#held.get(fence)?.voted !== true;
+    this.#options.send({ type: 'stop', partition, fence, epoch, reason });
+    const isStopping = this.#held.get(fence)?.voted !== true;
     this.#release([fence], failed === true ? 'failed' : 'none', isStopping);
   }
 
@@ -332,7 +307,7 @@ export class DeviceAttempts {
   }
 
   failedFilesPermitted(fence: Fence, files: ObjectRef): void {
-    this.#reports?.permitted(fence, files);
+    this.#reports.permitted(fence, files);
   }
 
   /** Passes a message of the agent to its job. */
@@ -342,11 +317,10 @@ export class DeviceAttempts {
     if (message.type === 'votes') for (const { fence, report } of message.votes) this.#notePeak(fence, report?.usage);
     if (message.type !== 'checkpoint' && message.type !== 'offerFailedFiles') return this.#votes.received(message);
     const attempt = this.#held.get(message.fence);
-    const { voter, self, jobs, features, placement } = this.#options;
+    const { voter, self, jobs, placement } = this.#options;
     if (attempt === undefined) return;
     if (message.type === 'checkpoint' && message.event === 'stored') placement().progressed({ fence: attempt.fence, hasSaved: true });
-    if (message.type === 'offerFailedFiles')
-      jobs().failedFiles({ job: attempt.job, from: self, message, takesChunks: features.has(CHUNKS) });
+    if (message.type === 'offerFailedFiles') jobs().failedFiles({ job: attempt.job, from: self, message });
     else jobs().checkpoint({ job: attempt.job, index: attempt.index, device: voter.device, from: self, message });
   }
 
@@ -393,7 +367,7 @@ export class DeviceAttempts {
     const seconds = message.usage?.seconds ?? null;
     if (attempt !== undefined && seconds !== null) attempt.seconds = seconds;
     this.#notePeak(message.fence, message.usage);
-    this.#reports?.received(message);
+    this.#reports.received(message);
   }
 
   #notePeak(fence: Fence, usage: AttemptReportMessage['usage']): void {
@@ -418,13 +392,13 @@ export class DeviceAttempts {
 
   #hold(attempt: HeldAttempt): void {
     this.#held.add(attempt);
-    this.#reports?.held(attempt);
+    this.#reports.held(attempt);
   }
 
   #release(fences: readonly Fence[], outcome: AttemptOutcome, isStopping = false): readonly HeldAttempt[] {
     const released = this.#held.remove(fences);
     if (released.length === 0) return released;
-    for (const attempt of released) this.#reports?.released(attempt, outcome !== 'accepted');
+    for (const attempt of released) this.#reports.released(attempt, outcome !== 'accepted');
     this.#freeSlots(
       released.map(({ fence }) => fence),
       outcome,
@@ -447,7 +421,7 @@ export class DeviceAttempts {
 }
 
 function memoryFields({ limits, about }: AttemptSpec, memory: GrantedLease['memory']): Pick<AttemptSpec, 'limits' | 'about'> | undefined {
-  return memory && { limits: { ...limits, memoryMiB: memory.limitMiB }, about: about && { ...about, memoryMiB: memory.reservedMiB } };
+  return memory && { limits: { ...limits, memoryMiB: memory.limitMiB }, about: { ...about, memoryMiB: memory.reservedMiB } };
 }
 
 function inputSpaceOf(command: AttemptSpec): InputSpace {

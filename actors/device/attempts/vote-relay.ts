@@ -10,7 +10,6 @@ export interface VoteRelayOptions {
   readonly jobs: () => JobRoutes;
   readonly sender: () => Omit<IncomingVote, 'message' | 'again'>;
   readonly slots: number;
-  readonly takesChunks: boolean;
   /** These attempts have their results, and use no resources of the machine any more. */
   readonly vacated: (fences: Fence[]) => void;
 }
@@ -22,13 +21,13 @@ export interface VoteRelay {
   repeat(job: string): void;
 }
 
-export function createVoteRelay({ attempts, jobs, sender, slots, takesChunks, vacated }: VoteRelayOptions): VoteRelay {
+export function createVoteRelay({ attempts, jobs, sender, slots, vacated }: VoteRelayOptions): VoteRelay {
   function tell(message: PendingMessage, again: boolean): void {
     if (message.type === 'vote') jobs().vote({ message, ...sender(), again });
     else if (message.type === 'votes') jobs().votes({ message, ...sender(), again });
     else {
       const { device, from } = sender();
-      jobs().offer({ ...message, index: message.shard, device, from, takesChunks });
+      jobs().offer({ ...message, index: message.shard, device, from });
     }
   }
 

@@ -1,4 +1,4 @@
-import { CHUNKS, type Holding, type PeerReport, type SeedOrder } from '#contract/agent/peer-link.ts';
+import type { Holding, PeerReport, SeedOrder } from '#contract/agent/peer-link.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { InferenceParts } from '../models/device-inference.ts';
@@ -31,7 +31,7 @@ export class DevicePeers {
   /** Call it at the start of the session, and when the device's pools or their rules have changed. */
   assigned(): void {
     const { context, args, status, downlink } = this.#parts;
-    const serve = status.features.has(CHUNKS) && peerPoolsOf(status.gate.membership).length > 0;
+    const serve = peerPoolsOf(status.gate.membership).length > 0;
     if (serve === (this.#participant !== null)) return;
     const tell = (): void => void downlink.send({ type: 'peering', serve, now: Math.floor(context.clock.wall()) });
     tell();

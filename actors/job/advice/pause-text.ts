@@ -1,4 +1,4 @@
-import { allowsRepetition, isInteractive } from '#actors/services/scheduling/job-rules.ts';
+import { isInteractive } from '#actors/services/scheduling/job-rules.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
@@ -11,6 +11,5 @@ export function pauseText(spec: JobSpec, { suspended, continuing }: { suspended:
 function obstacleOf(spec: JobSpec): string {
   if (isInteractive(spec) || spec.build !== undefined) return 'callers or other jobs wait for this job';
   if (policyOf(spec).interruptionBar === 'session') return 'a session is never interrupted; `corpgrid cancel` saves its files and ends it';
-  if (!allowsRepetition(spec)) return 'a job with a network or secrets is interrupted only if it has --retries';
-  return 'agents of version 0.2.0 or older cannot suspend a shard on request';
+  return 'a job with a network or secrets is interrupted only if it has --retries';
 }

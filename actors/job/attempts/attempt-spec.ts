@@ -2,6 +2,7 @@ import { readerOf } from '#actors/services/ownership/reader.ts';
 import { isInteractive } from '#actors/services/scheduling/job-rules.ts';
 import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
 import { hasAutoMemory } from '#contract/agent/auto-memory.ts';
+import type { DataTerms } from '#contract/agent/erasure-link.ts';
 import type { ListedObject } from '#contract/agent/peer-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
 import type { KernelLaunch, KernelSettings } from '#contract/jobs/kernels/gpu-kernel.ts';
@@ -153,6 +154,7 @@ export interface CommandTools {
   readonly lists: ExpiringCache<ListedObject | null>;
   /** The shard's row, if the job has a table. */
   readonly rowOf: (index: number) => Promise<TableRow | null>;
+  readonly terms: () => Promise<DataTerms>;
   /** Only for a job with several environments: the one for this device. */
   readonly environmentFor?: (device: string) => Promise<JobSpec['builtEnvironment']>;
   /** By digest. */
@@ -233,6 +235,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(policy.servesModel && { servesModel: true }),
     ...(policy.growsMemory && hasAutoMemory(spec) && { growsMemory: true }),
     ...(usesCountedResources(spec) && { confirmsStop: true }),
+    terms: await tools.terms(),
     through: toleratedDisturbances(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },
   };

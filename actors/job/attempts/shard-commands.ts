@@ -1,5 +1,5 @@
 import { readerOf } from '#actors/services/ownership/reader.ts';
-import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { type DataTerms, DEFAULT_CACHE_SECONDS } from '#contract/agent/erasure-link.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
@@ -25,7 +25,6 @@ import { type CommandTools, isMergeShard, createExpiringCache, attemptSpecOf, wi
 import { restrictUrls } from './restrict-urls.ts';
 import { smallOutputs } from '../small-outputs.ts';
 import { TableRows } from './table-rows.ts';
-import { affectedSystems, countFiles } from '../legacy/linked-inputs.ts';
 
 /** A change of the tenant's cache time reaches the attempts of a running job after this time. */
 const TERMS_CACHE_MS = 60_000;
@@ -72,6 +71,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     objects: { ...objects, presignGet },
     isRevocable,
     rowOf,
+    terms: () => cachedTerms('', readTerms),
     environmentFor: (device) => cachedEnvironment(device, () => environmentFor(device)),
     ...createDeviceAddresser({ ...services, objects: { ...objects, presignGet } }, clock, job),
     shared: createExpiringCache(() => clock.now()),
@@ -90,16 +90,6 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     if (!isMerge && objects.presignRevocable === undefined) return direct;
     const { admitted, bound } = await cachedRules('', () => services.retrying(() => store.poolRules()));
     return admitted.size + bound.size > 0 ? revocable : direct;
-  }
-
-  const cachedFileCount = createExpiringCache<number>(() => clock.now());
-  /** The operating systems on which an agent of version 0.1.0 would provide these inputs as symbolic links or read-only files. */
-  async function systemsThatLink({ bundles, worker, file, fileSet }: ProcessSpec): Promise<string[]> {
-    // The own files of a worker's shard are not in its working directory, and the grid's speech worker follows links.
-    const linked = job().spec.workerGroup === undefined ? bundles.slice(0, worker?.sharedBundles).filter(({ readOnly }) => readOnly) : [];
-    // The agent reports a bundle that cannot be read.
-    const files = linked.map(({ body }) => cachedFileCount(body.sha256, () => countFiles(objects, body)).catch(() => Infinity));
-    return affectedSystems(await Promise.all(files), worker === undefined ? ((file?.body ?? fileSet)?.size ?? 0) : 0);
   }
 
   async function readTerms(): Promise<DataTerms> {
@@ -124,8 +114,6 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
       const tools = await toolsFor(isMerge);
       const common = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
       const command = job().spec.open === undefined ? common : await withAppended(common, appended, tools);
-      command.terms = await cachedTerms('', readTerms);
-      if (command.process !== undefined) command.needsRegularInputs = await systemsThatLink(command.process);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       const source = { store, objects: tools.objects, log, job: job(), trusted: isTrusted, at: clock.wall() };
       const listed = await withChunkLists(services, job(), command, tools);

@@ -1,9 +1,7 @@
 import type { Services } from '#actors/services.ts';
-import { featuresOfLevel, SESSIONS, WORKSPACES } from '#contract/agent/protocol-level.ts';
 import type { Person } from '#contract/api/person.ts';
 import { connectArguments } from '#contract/exec/connect-arguments.ts';
 import { isSession } from '#contract/exec/session.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,12 +9,9 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { withPoolsOf } from '../job-pools.ts';
-import { RETIRED_AFTER_MS } from '../usable-file-times.ts';
 import { lastSaveOf, storeWorkspace, workspaceOf } from './saved-workspace.ts';
 
 const MAX_SEARCHED_SESSIONS = 100;
-
-export const WITHOUT_WORKSPACE = `${NOTE}an agent of version 0.3.0 may run this session, so it starts with its inputs, and its saves lack deletions and stop at 4 GiB. With --continue, it waits for a newer agent`;
 
 /** A person's newest session in a folder, except those that ended before their program started. */
 export async function lastSessionOf({ store }: Services, { tenant, name }: Person, project: string, at: number): Promise<JobRow | null> {
@@ -28,7 +23,7 @@ export async function lastSessionOf({ store }: Services, { tenant, name }: Perso
 }
 
 /**
- * Decides how a new session saves its files, and gives it the work of the job that it retries or continues.
+ * Gives a new session the work of the job that it retries or continues.
  *
  * @throws GridError CONFLICT if that job has not ended; OBJECT_MISSING
  */
@@ -55,12 +50,6 @@ export async function withWorkspace(
       fix: `connect to it with \`corpgrid ${connectArguments(name, earlier.spec.publish ?? [])}\`, or end it with \`corpgrid cancel ${name}\``,
     });
   }
-  if (
-    spec.continue !== true &&
-    earlier?.spec.workspace === undefined &&
-    (await hasOlderAgents(services, at, earlier === null ? 'some' : 'every'))
-  )
-    return spec;
   let saved = earlier && (await workspaceOf(services, earlier, at));
   if (earlier === null || saved === null) return { ...spec, workspace: { start: [] } };
   if (project?.superseded?.workspace === saved.objects[0].sha256) {
@@ -70,13 +59,4 @@ export async function withWorkspace(
   }
   await services.store.recordObjects(saved.objects, at);
   return withPoolsOf([earlier.spec], { ...spec, workspace: { from: earlier.id, start: saved.objects } });
-}
-
-/** An agent of version 0.3.0 saves only a file set of the outputs. A session that may run on one therefore does so on every machine. */
-async function hasOlderAgents({ store }: Services, at: number, quantifier: 'some' | 'every'): Promise<boolean> {
-  const agents = (await store.listDevices())
-    .filter(({ state, lastSeenAt }) => state !== 'revoked' && at - (lastSeenAt ?? at) <= RETIRED_AFTER_MS)
-    .map(({ capabilities }) => featuresOfLevel(capabilities?.os === 'linux' ? capabilities.level : 0))
-    .filter((features) => features.includes(SESSIONS));
-  return agents.length > 0 && agents[quantifier]((features) => !features.includes(WORKSPACES));
 }

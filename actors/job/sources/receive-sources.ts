@@ -35,7 +35,7 @@ const MAX_BUNDLE_BYTES = SINGLE_UPLOAD_LIMIT - LISTING_BYTES;
 export async function receiveSources(
   services: JobServices,
   { id: jobId, spec, tenant }: JobRow,
-  options: Pick<Import, 'at' | 'signal' | 'onProgress'> & { readonly canSetTimes: (spec: JobSpec) => Promise<boolean> },
+  options: Pick<Import, 'at' | 'signal' | 'onProgress'>,
 ): Promise<Reception> {
   const { store, objects } = services;
   const { at } = options;
@@ -69,7 +69,7 @@ export async function receiveSources(
     const largestInput = items.reduce((largest, item) => Math.max(largest, sizeOf(item)), 0);
     const received = { sources, bundles, ...(each && { each, largestInput }), ...(read && { imported: read.imported }) };
     const resolved = { ...spec, shards, received };
-    if (!takesFileTimes(spec) || !(await options.canSetTimes(resolved))) return { type: 'received', spec: resolved };
+    if (!takesFileTimes(spec) || spec.cache === true) return { type: 'received', spec: resolved };
     const times = await storeTimes(bytes, spec, [...shared, ...(read?.inputs ?? []), ...own]);
     return { type: 'received', spec: { ...resolved, received: { ...received, times } } };
   } catch (error) {

@@ -2,9 +2,8 @@ import type { AppTrust, TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import { accessNeedsOf } from '#contract/agent/access-order.ts';
 import { awaitedSources, awaitedUrls } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
 import { environmentsOf, systemsOf } from '#contract/jobs/job-systems.ts';
-import { kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
+import { languagesOf } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';
 import { programOf } from '#store/program.ts';
 
@@ -19,8 +18,7 @@ export interface JobTrust {
 export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenant: string): Promise<JobTrust> {
   const pageOf = (of: JobSpec): Promise<AppTrust> =>
     registry.page(programOf(of).sha256, of.kind, {
-      needsProcessTree: needsProcessTree(of),
-      kernel: kernelNeedsOf(of),
+      kernelLanguages: of.kernel && languagesOf(of.kernel),
       systems: systemsOf(of),
       environments: environmentsOf(of).map(({ platform, layout }) => ({ platform, layout })),
       access: accessNeedsOf(of, tenant),

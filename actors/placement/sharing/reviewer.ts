@@ -96,7 +96,7 @@ export class Reviewer {
   suspendJob(job: string): { suspended: number; continuing: number } {
     const { held } = this.#placement;
     const all = held.ofJob(job);
-    const suspended = all.filter(({ node, jobInfo }) => node.displaces && jobInfo.demand.mayInterrupt);
+    const suspended = all.filter(({ jobInfo }) => jobInfo.demand.mayInterrupt);
     const running = suspended.filter(({ displaced, queue }) => displaced === undefined && !queue?.waiting.size);
     for (const lease of running) held.displace(lease);
     for (const node of new Set(running.map((lease) => lease.node))) this.sendOrders(node);

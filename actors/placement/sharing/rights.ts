@@ -16,7 +16,6 @@ export function interruptionBar(node: FleetNode, demand: Demand, use: RoomUse = 
   const { mayInterrupt, yieldsToModels, policy } = demand;
   if (policy.interruptionBar !== null) return policy.interruptionBar;
   if (!makesRoom(node.membership)) return 'pool';
-  if (!node.displaces) return 'agentVersion';
   return mayInterrupt || (use !== 'job' && yieldsToModels === true) ? null : 'effects';
 }
 

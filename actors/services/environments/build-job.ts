@@ -177,9 +177,7 @@ export function platformsOf(
   const usable = systemsOf(job.spec) ?? os;
   const allowed = EnvironmentPlatform.options.filter((platform) => usable.includes(systemOf(platform)) && arch.includes(archOf(platform)));
   const [linux, ...moreLinux] = allowed.filter((platform) => systemOf(platform) === 'linux');
-  const builders = buildersOf(devices);
-  const areBuildersOld = builders.some(isLinux) && !builders.some(canCrossBuild);
-  if (linux !== undefined && (os.length === 1 || needsLinux(job.spec) || areBuildersOld)) {
+  if (linux !== undefined && (os.length === 1 || needsLinux(job.spec))) {
     return [moreLinux.length === 0 ? linux : commonestPlatform(request, job, devices)];
   }
   const enrolled = allowed.filter((platform) =>

@@ -57,15 +57,14 @@ export async function claimVotedUploads(
   return new Map([...proven, ...(await claimUploads(services, scope, rest, at))]);
 }
 
-/** The upload of an object that `claimUploads` has not found. An agent that `takesChunks` gets a chunked upload for a large one. */
+/** The upload of an object that `claimUploads` has not found. A large one is uploaded in chunks. */
 export async function presignUpload(
   { objects, key }: { readonly objects: Pick<Objects, 'presignPut'>; readonly key: KeyPair },
   scope: JobScope,
   ref: ObjectRef,
-  takesChunks: boolean,
   at: number,
 ): Promise<SignedRequest> {
-  if (!takesChunks || ref.size <= MAX_WHOLE_BYTES) return objects.presignPut(ref, UPLOAD_TTL_SECONDS, uploaderOf(scope));
+  if (ref.size <= MAX_WHOLE_BYTES) return objects.presignPut(ref, UPLOAD_TTL_SECONDS, uploaderOf(scope));
   const { tenant, pools, needsTrust } = scope;
   const object = { sha256: ref.sha256, size: ref.size };
   return { method: 'PUT', url: chunkedUploadUrl(key, { object, tenant, work: { pools, needsTrust } }, at), headers: {} };

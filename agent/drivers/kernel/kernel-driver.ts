@@ -1,14 +1,14 @@
 import { completeOutput } from '#agent/drivers/complete-output.ts';
 import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { languagesOf } from '#contract/jobs/kernels/gpu-kernel.ts';
-import { KERNELS_2, languageFeature } from '#contract/jobs/kernels/kernel-needs.ts';
+import { languageFeature } from '#contract/jobs/kernels/kernel-needs.ts';
 import { backendOf, isNative, KernelLanguage, runsOn } from '#contract/jobs/kernels/kernel-sources.ts';
 
 import { knownProblem, runKnownKernel } from './backends.ts';
 import { failure } from './child/verdict.ts';
 import { runKernel } from './run-kernel.ts';
 
-export const kernelFeatures = (languages: readonly KernelLanguage[]): string[] => [KERNELS_2, ...languages.map(languageFeature)];
+export const kernelFeatures = (languages: readonly KernelLanguage[]): string[] => languages.map(languageFeature);
 
 const NO_OPT_IN = 'the agent was started without --native-kernels';
 

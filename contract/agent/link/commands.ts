@@ -32,7 +32,6 @@ import { DataTerms, EraseMessage } from '../erasure-link.ts';
 
 /** The messages from a coordinator to an agent. */
 
-/** Sent only to agents with the feature `checkpoints`; others get the command without it. */
 const CheckpointOrder = z.strictObject({
   everySeconds: z.number().min(1).max(86_400),
   /** The checkpoint to resume from. The agent verifies it, and starts from the beginning if it is invalid. */
@@ -40,42 +39,39 @@ const CheckpointOrder = z.strictObject({
   signal: CheckpointSignal.optional(),
 });
 
-/** How a shard of `kind: process` runs, for agents with the feature `process-tree`. All placeholders are filled in. */
+/** How a shard of `kind: process` runs. All placeholders are filled in. */
 const ProcessSpec = z.strictObject({
-  /**
-   * The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. More than
-   * 1,024 are sent only to agents with the feature `long-commands`.
-   */
+  /** The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. */
   argv: z.array(z.string()).min(1).max(MAX_RUN_ARGUMENTS).optional(),
   env: z.record(z.string(), z.string()),
-  /** File sets that all shards of the job share. With a `PartList`, for agents with the feature `bundle-parts`, `body` has no URL. */
+  /** File sets that all shards of the job share. With a `PartList`, `body` has no URL. */
   bundles: z.array(z.strictObject({ body: Body, partList: Body.optional(), readOnly: z.boolean() })).max(MAX_BUNDLES),
   /**
-   * For agents with the feature `file-times`. The times are those of the first `bundles` bundles, and with `own` of the shard's own input.
+   * The times are those of the first `bundles` bundles, and with `own` of the shard's own input.
    * The other files are outputs of earlier jobs, and count as newer.
    */
   fileTimes: z.strictObject({ body: Body, bundles: z.number().int().nonnegative(), own: z.boolean() }).optional(),
   /** The built environment to mount. Sent only to agents with the feature that `LAYOUT_FEATURES` lists for its layout. */
   environment: EnvironmentOrder.optional(),
-  /** An environment to build instead of running a command. For builders with the feature `environment-builds`. */
+  /** An environment to build instead of running a command. Sent only to builders. */
   build: BuildOrder.optional(),
   /** The shard's own input: one file, or a file set. */
   file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
   fileSet: Body.optional(),
   outputs: z.array(z.string()).optional(),
   okExitCodes: OkExitCodes,
-  /** For agents with the feature `sessions`. Without `workspace`, the attempt's checkpoints are file sets of its outputs. */
+  /** Without `workspace`, the attempt's checkpoints are file sets of its outputs. */
   session: z.strictObject({ idleSeconds: IdleSeconds, workspace: WorkspaceOrder.optional() }).optional(),
-  /** For agents with the feature `workers`. The first `sharedBundles` bundles are the job's, and the others the shard's own. */
+  /** The first `sharedBundles` bundles are the job's, and the others the shard's own. */
   worker: WorkerSettings.extend({
     sharedBundles: z.number().int().nonnegative(),
     values: z.array(z.tuple([z.string(), z.string()])),
     /** The worker, the job's bundles and its environment belong to this group of jobs, and outlive the job and its erasure. */
     group: Sha256.optional(),
-    /** The attempt serves calls, and its own input is not run. For agents with the feature `worker-leases`. */
+    /** The attempt serves calls, and its own input is not run. */
     lease: LeaseTerms.optional(),
   }).optional(),
-  /** For agents with the feature `model-servers`. Only such a command has a longer time limit than `Limits` allows. */
+  /** Only such a command has a longer time limit than `Limits` allows. */
   server: ServerOrder.optional(),
   access: AccessOrder.optional(),
   cores: z.number().positive(),
@@ -83,15 +79,9 @@ const ProcessSpec = z.strictObject({
 });
 export type ProcessSpec = z.infer<typeof ProcessSpec>;
 
-/** The feature of an agent that confines an attempt to the GPUs in its command. */
-export const GPU_GRANTS = 'gpu-grants';
-
 /** A GPU that placement reserved for an attempt, by its place in `capabilities.gpus`, and the memory that is reserved on it. */
 const GpuGrant = z.strictObject({ index: z.number().int().min(0).max(63), memoryMiB: z.number().int().nonnegative() });
 export type GpuGrant = z.infer<typeof GpuGrant>;
-
-/** The feature of an agent that queues attempts behind those of the same job, and hands them back on request. */
-export const QUEUES = 'queues';
 
 /** One execution of one shard. */
 export const AttemptSpec = z.strictObject({
@@ -106,9 +96,9 @@ export const AttemptSpec = z.strictObject({
   args: z.array(z.string()).max(64),
   /** Standard input: the parts one after the other, each preceded by its length when `framed`. */
   input: z.array(Body).max(100_000),
-  /** In place of `input`: an object that lists them (input-list.ts). For agents with the feature `input-lists`. */
+  /** In place of `input`: an object that lists them (input-list.ts). */
   inputList: Body.optional(),
-  /** The chunk lists of the command's large objects. For agents with the feature `chunks`. */
+  /** The chunk lists of the command's large objects. */
   chunkLists: z.array(ListedObject).max(MAX_LISTED_OBJECTS).optional(),
   framed: z.boolean(),
   /** The input digest that the vote signs: SHA-256 over the parts' hashes and the arguments. */
@@ -116,31 +106,15 @@ export const AttemptSpec = z.strictObject({
   limits: Limits.extend({ timeoutSeconds: Limits.shape.timeoutSeconds.or(z.literal(NO_TIME_LIMIT)) }),
   /** The launch parameters, for `kind: kernel` only. */
   kernel: KernelLaunch.optional(),
-  /** For agents with the feature `gpu-grants`. Left out: the job reserves no GPU. */
+  /** Left out: the job reserves no GPU. */
   gpus: z.array(GpuGrant).min(1).max(64).optional(),
   process: ProcessSpec.optional(),
   checkpoint: CheckpointOrder.optional(),
-  /** The coordinator accepts `attemptReport` messages, and `fault` in `attemptFailed`. For agents with the feature `attempt-reports`. */
-  reports: z.literal(true).optional(),
-  /** The coordinator accepts `cause` in `attemptFailed`. For agents with the feature `failure-codes`. */
-  codes: z.literal(true).optional(),
-  /** The coordinator accepts the declared outputs of a failed attempt. For agents with the feature `failed-files`. */
-  failedFiles: z.literal(true).optional(),
-  /** The coordinator accepts `warnings` in an `attemptReport`. For agents with the feature `shard-warnings`. */
-  warnings: z.literal(true).optional(),
-  /** The coordinator accepts `sample` in an `attemptReport`. For agents with the feature `resource-samples`. */
-  samples: z.literal(true).optional(),
-  /** The coordinator accepts any field in `usage`, and drops those that it does not know. For agents with the feature `any-usage`. */
-  anyUsage: z.literal(true).optional(),
-  /** The coordinator accepts `others` in an `offer`, and compressed uploads. For agents with the feature `output-batches`. */
-  outputBatches: z.literal(true).optional(),
-  /** The coordinator accepts an archive of format 2 from this build. For agents with the feature `reused-packs`. */
-  reusesPacks: z.literal(true).optional(),
-  /** The coordinator wants `record` in the attempt's last report. For agents with the feature `watch-records`. */
+  /** The coordinator wants `record` in the attempt's last report. */
   watch: z.literal(true).optional(),
-  /** The result is compared with those of other machines, so the program must count only the job's cores. Needs `watch-records` too. */
+  /** The result is compared with those of other machines, so the program must count only the job's cores. */
   exactCores: z.literal(true).optional(),
-  /** The program's process ids must not start at the same number in every sandbox. For agents with the feature `random-ids`. */
+  /** The program's process ids must not start at the same number in every sandbox. */
   randomIds: z.literal(true).optional(),
   /** Callers wait for the attempt, so it is released at once when the machine is wanted back, instead of being suspended. */
   leavesAtOnce: z.literal(true).optional(),
@@ -148,41 +122,28 @@ export const AttemptSpec = z.strictObject({
   isAttended: z.literal(true).optional(),
   /** The attempt takes no slot, and shares its cores with the attempts that call models. */
   servesModel: z.literal(true).optional(),
-  /** A session or a model server may exceed its memory limit while its machine has memory. For agents with the feature `session-policy`. */
+  /** A session or a model server may exceed its memory limit while its machine has memory. */
   growsMemory: z.literal(true).optional(),
-  /** The attempt holds counted resources, so the agent answers a stop with `stopped`. For agents with the feature `confirmed-stops`. */
+  /** The attempt holds counted resources, so the agent answers a stop with `stopped`. */
   confirmsStop: z.literal(true).optional(),
-  /** For agents with the feature `erasure`. */
-  terms: DataTerms.optional(),
-  /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */
-  voteReports: z.literal(true).optional(),
+  terms: DataTerms,
   /**
    * The slots that are reserved for the job on this machine. The attempt is queued until fewer of the job's attempts run. Absent: it starts
-   * at once. For agents with the feature `queues`.
+   * at once.
    */
   slots: z.number().int().min(1).max(4096).optional(),
-  /**
-   * The agent may hand the attempt back when the machine is needed, except for these disturbances. Absent: it may not hand it back. For
-   * agents with the feature `gives-way`.
-   */
-  through: z.array(Disturbance).max(2).optional(),
-  /** The coordinator reads `suspended` in the vitals, and ends long suspensions itself. For agents with the feature `long-suspensions`. */
-  longSuspensions: z.literal(true).optional(),
-  /** Whose work it is, for the machine's user, and what placement has reserved for it. For agents with the feature `machine-limits`. */
-  about: z
-    .object({
-      name: z.string(),
-      tenant: z.string(),
-      submittedBy: z.string(),
-      cores: z.number().positive(),
-      memoryMiB: z.number().positive(),
-    })
-    .optional(),
+  /** The agent suspends the attempt or hands it back when the machine is needed, except for these disturbances. */
+  through: z.array(Disturbance).max(2),
+  /** Whose work it is, for the machine's user, and what placement has reserved for it. */
+  about: z.object({
+    name: z.string(),
+    tenant: z.string(),
+    submittedBy: z.string(),
+    cores: z.number().positive(),
+    memoryMiB: z.number().positive(),
+  }),
 });
-export type AttemptSpec = z.infer<typeof AttemptSpec> & {
-  /** The systems on which the agent needs the feature `regular-inputs` for this attempt. It is not sent. */
-  needsRegularInputs?: readonly string[];
-};
+export type AttemptSpec = z.infer<typeof AttemptSpec>;
 
 /** The objects of a command that may have chunk lists: those that shards share, and the shard's own input. */
 export function objectsOfAttempt({ input, framed, process }: AttemptSpec): { readonly shared: Body[]; readonly own: Body[] } {
@@ -193,7 +154,7 @@ export function objectsOfAttempt({ input, framed, process }: AttemptSpec): { rea
 
 /**
  * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
- * allow for transfers, and for the suspensions that agents of version 0.1.0 do not report.
+ * allow for transfers.
  */
 export function resultTimeoutMs({ timeoutSeconds }: Limits, worker?: WorkerSettings): number {
   return (timeoutSeconds + (worker?.startSeconds ?? 0)) * 1_000 + 300_000;
@@ -216,7 +177,7 @@ const PER_SHARD_FIELDS = {
   checkpoint: true,
 } as const;
 
-/** Runs many shards of one job, with the shared fields sent once. For agents with the feature `batches`. */
+/** Runs many shards of one job, with the shared fields sent once. */
 export const AttemptSpecs = z.strictObject({
   ...AttemptSpec.omit(PER_SHARD_FIELDS).shape,
   type: z.literal('runs'),
@@ -283,15 +244,14 @@ export const ToAgent = z.discriminatedUnion('type', [
     type: z.literal('stop'),
     partition: z.number().int().min(0).max(255),
     fence: Fence,
-    /** The sender's epoch, which is higher than the lease's after a takeover. For agents with the feature `stop-epochs`. */
-    epoch: Fence.shape.epoch.optional(),
+    /** The sender's epoch, which is higher than the lease's after a takeover. */
+    epoch: Fence.shape.epoch,
     reason: z.enum(['cancelled', 'superseded', 'paused']),
   }),
-  /** Asks for those of the attempts that have not started. The reply is `reclaimed`. For agents with the feature `queues`. */
+  /** Asks for those of the attempts that have not started. The reply is `reclaimed`. */
   z.strictObject({ type: z.literal('reclaim'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
-  /** For agents with the feature `displacements`. */
   DisplaceOrder.extend({ type: z.literal('displace') }),
-  /** The job has ended, or the device may no longer have it. For agents with the feature `workers`. */
+  /** The job has ended, or the device may no longer have it. */
   z.strictObject({ type: z.literal('endWorkers'), job: JobId }),
   CallMessage,
   EndLeaseMessage,
@@ -304,11 +264,10 @@ export const ToAgent = z.discriminatedUnion('type', [
     outcome: z.enum(['accepted', 'refused']),
     reason: z.string().max(500).optional(),
   }),
-  /** Votes that are durable, many at once. For agents with the feature `batches`. */
+  /** Votes that are durable, many at once. */
   z.strictObject({ type: z.literal('votesAccepted'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
   /**
-   * The store has these leases but no votes for them, as after a failover that lost commits. The agent resends the votes that it has. For
-   * agents with the feature `recall`.
+   * The store has these leases but no votes for them, as after a failover that lost commits. The agent resends the votes that it has.
    */
   z.strictObject({ type: z.literal('recall'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
   /** The reply to an `offer`. With `others`, `put` takes one batch with the outputs of `fence` and of those, in this order. */
@@ -355,9 +314,9 @@ export const ToAgent = z.discriminatedUnion('type', [
   ...STAGE_COMMANDS,
   ...PEER_COMMANDS,
   z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),
-  /** The policies of the machine's pools; they replace those sent before. For agents with the feature `machine-limits`. */
+  /** The policies of the machine's pools; they replace those sent before. */
   z.strictObject({ type: z.literal('limits'), limits: LimitSets }),
-  /** `graceSeconds` goes to agents with the feature `drain`, which answer `drained`. */
+  /** With `graceSeconds`, the agent releases its work in that time and replies `drained`. Without it, the grid only sends no work. */
   z.strictObject({ type: z.literal('drain'), on: z.boolean(), graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() }),
 ]);
 export type ToAgent = z.infer<typeof ToAgent>;

@@ -108,18 +108,9 @@ export function takesShards(capabilities: { readonly kinds: readonly JobKind[] }
   return capabilities === null || capabilities.kinds.includes(kind);
 }
 
-/**
- * A coordinator of version 0.1.0 would give everyone's programs to an agent with the sandbox grade `own`. Such an agent therefore omits the
- * job kind `process` from its hello, and this function adds it back.
- */
-function withOwnPrograms(capabilities: Capabilities): Capabilities {
-  const { ownSandbox, kinds } = capabilities;
-  return ownSandbox === undefined ? capabilities : { ...capabilities, kinds: [...new Set([...kinds, 'process' as const])] };
-}
-
 /** The payload of the link's hello. `held` are the attempts that the agent is still running or has a vote for. */
 export const AgentHello = z.object({
-  capabilities: Capabilities.overwrite(withOwnPrograms),
+  capabilities: Capabilities,
   vitals: Vitals.default(UNKNOWN_VITALS),
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */

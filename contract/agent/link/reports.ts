@@ -41,10 +41,7 @@ export const VoteMessage = z.strictObject({
 });
 export type VoteMessage = z.infer<typeof VoteMessage>;
 
-/**
- * A whole batch of votes on one job under one signature, in leaf order, so no Merkle paths are needed. Sent only to a coordinator that has
- * sent `runs`, and therefore understands it.
- */
+/** A whole batch of votes on one job under one signature, in leaf order, so no Merkle paths are needed. */
 export const VotesMessage = z.strictObject({
   type: z.literal('votes'),
   job: JobId,
@@ -111,10 +108,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   ErasedMessage,
   ExecReplyMessage,
   TunnelMessage,
-  /**
-   * Hands back an unfinished attempt, because the machine is draining or is needed by its user. Sent only to a coordinator that has sent
-   * `graceSeconds` or `through`.
-   */
+  /** Hands back an unfinished attempt, because the machine is draining or is needed by its user. */
   z.strictObject({
     type: z.literal('attemptReleased'),
     fence: Fence,

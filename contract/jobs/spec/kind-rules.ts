@@ -9,8 +9,8 @@ import type { Shards } from '../shard-sources.ts';
 import { fitsWorker, type WorkerFields } from '../worker.ts';
 import { type CheckpointRule, type Limits, maxCheckpointBytes } from './limits.ts';
 
-/** The limits of agents of data format 1. They lack the process-tree sandbox, which runs commands with their files and children. */
-const FORMAT_1_LIMITS = { timeoutSeconds: 24 * 3600, outputMiB: 1024 };
+/** Only a job of `kind: process` may have higher limits. */
+const MODULE_LIMITS = { timeoutSeconds: 24 * 3600, outputMiB: 1024 };
 
 /** The limit of WebAssembly: 65,536 pages. */
 const MAX_MODULE_MIB = 4096;
@@ -61,14 +61,14 @@ function processSettingsOf(fields: KindFields): string[][] {
   ];
 }
 
-function raisedLimitsOf(limits: Limits): (keyof typeof FORMAT_1_LIMITS)[] {
-  return (['timeoutSeconds', 'outputMiB'] as const).filter((name) => limits[name] > FORMAT_1_LIMITS[name]);
+function raisedLimitsOf(limits: Limits): (keyof typeof MODULE_LIMITS)[] {
+  return (['timeoutSeconds', 'outputMiB'] as const).filter((name) => limits[name] > MODULE_LIMITS[name]);
 }
 
 function refuseProcessFields(fields: KindFields, refuse: Refuse): void {
   if (fields.module === undefined && fields.run === undefined) refuse(['module'], MISSING_MODULE);
   for (const path of processSettingsOf(fields)) refuse(path, 'only `kind: process` supports this: change the kind, or leave it out');
-  for (const name of raisedLimitsOf(fields.limits)) refuse(['limits', name], `expected at most ${FORMAT_1_LIMITS[name]}`);
+  for (const name of raisedLimitsOf(fields.limits)) refuse(['limits', name], `expected at most ${MODULE_LIMITS[name]}`);
 }
 
 const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
@@ -118,10 +118,9 @@ export function writesInputFiles({ shards }: { readonly shards: Shards }): boole
   return ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);
 }
 
-/** Whether only agents with the process-tree sandbox can run the job. */
-export function needsProcessTree(spec: KindFields & { readonly shards: Shards }): boolean {
+/** Whether the job's program may take a shard's values from environment variables. A plain native module takes only arguments. */
+export function mayReadVariables(spec: KindFields & { readonly shards: Shards }): boolean {
   if (spec.kind !== 'process') return false;
-  // A program may read an index or a column from its variable, which an agent of data format 1 does not set.
   const hasVariables = 'array' in spec.shards || ('table' in spec.shards && spec.shards.table.columns.length > 0);
   if (hasVariables || spec.checkpoint !== undefined || writesInputFiles(spec)) return true;
   return processSettingsOf(spec).length + raisedLimitsOf(spec.limits).length > 0;

@@ -2,11 +2,8 @@ import { deserialize } from 'node:v8';
 
 import { deploymentId, type DeploymentService } from '#actors/deployment/deployment-service.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { WORKER_LEASES } from '#contract/agent/lease-link.ts';
 import type { Batch } from '#contract/deployments/turns.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import { WORKERS } from '#contract/jobs/worker.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
@@ -67,7 +64,6 @@ class Bank implements Workload {
   readonly partition = partitionOf(ID);
   readonly shardsPerJob: number | undefined;
   readonly #chance: () => number;
-  readonly #hasReleasedAgents: boolean;
   readonly #violations: Violations;
   readonly #workers = new WeakMap<VirtualProcess, Map<string, TurnRunner>>();
   readonly #operations: Operation[] = [];
@@ -77,11 +73,6 @@ class Bank implements Workload {
     this.#chance = seededRandom(seed ^ 0xba2c);
     this.#violations = violations;
     this.shardsPerJob = this.#chance() < 0.2 ? 5 : undefined;
-    this.#hasReleasedAgents = seed % 4 === 0;
-  }
-
-  featuresOf(machine: number): string[] {
-    return [PROCESS_TREE, WORKERS, ...(this.#hasReleasedAgents && machine % 2 === 1 ? [] : [WORKER_LEASES])];
   }
 
   /** Some replies come during a later call or after the end of their lease, as a repetition or as the only one. */

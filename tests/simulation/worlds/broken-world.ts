@@ -16,7 +16,6 @@ function brokenMachine(seed: number): FaultPlan {
   return {
     coordinators: 1 + (seed % 3),
     // Without them, an agent cannot report a full disk as the fault of its machine.
-    features: ['attempt-reports', 'failure-codes'],
     jobs: (planned) => planned.map((job) => ({ ...job, large: false, spec: { ...job.spec, ...changes } })),
     failure: (grid, machine, { job }) =>
       machine === 0 ? failOnceWitnessed(grid, job, (calmAt ??= grid.host.clock.now() + CALM_MS)) : undefined,

@@ -32,8 +32,6 @@ export interface Weather {
 export interface Workload {
   readonly partition: number;
   readonly shardsPerJob: number | undefined;
-  /** The link features of this machine's agent. */
-  featuresOf(machine: number): string[];
   replyTimes(): readonly number[];
   compute(command: AttemptSpec, agent: VirtualProcess): Promise<Uint8Array>;
   committed(method: string): void;

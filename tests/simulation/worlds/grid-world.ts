@@ -1,6 +1,5 @@
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { maxErrorOf } from '#contract/jobs/spec/trust.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import { pause } from '#runtime/actor/pause.ts';
@@ -239,8 +238,8 @@ export async function raise(
       drift,
       serverKey: key.publicKey,
       ...(plan?.features && { capabilities: { features: plan.features } }),
-      ...(isOpen && { capabilities: { kinds: ['process'], features: [PROCESS_TREE] } }),
-      ...(workload && { capabilities: { kinds: ['process'], features: workload.featuresOf(index) } }),
+      ...(isOpen && { capabilities: { kinds: ['process'] } }),
+      ...(workload && { capabilities: { kinds: ['process'] } }),
       replyTimes: workload && (() => workload.replyTimes()),
       // Like a DNS name that resolves to all coordinators.
       address: () => addresses[Math.floor(host.random() * addresses.length)] ?? 'nowhere',

@@ -5,7 +5,6 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { commandsOf, type AttemptSpec } from '#contract/agent/link/commands.ts';
 import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { createRecipient } from '#runtime/identity/encryption.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
@@ -45,7 +44,7 @@ export async function poolsGrid(seed: number, durationMs: (random: number, spec:
   const capabilities: Partial<Capabilities> = {
     kinds: ['wasm', 'process'],
     memoryBytes: 8e9,
-    features: [PROCESS_TREE, ENVIRONMENT_BUILDS],
+    features: [ENVIRONMENT_BUILDS],
     access: { hosts: [], folders: [], encryptionKey: recipient.publicKey },
   };
   let [lives, jobs] = [0, 0];

@@ -34,7 +34,7 @@ export function layerBuilder(parent: string, env: Readonly<Record<string, string
       outputPath,
       buildCache: buildCacheIn(path.join(folder, 'cache'), 'a', isClean ? undefined : layers, now),
       limits: { memoryMiB: 4096, timeoutSeconds: 200, outputMiB: 512 },
-      process: { build: { platform: PLATFORM, request }, reusesPacks: true },
+      process: { build: { platform: PLATFORM, request } },
     });
     await driver.close();
     expect(result, stderr).toMatchObject({ ok: true });

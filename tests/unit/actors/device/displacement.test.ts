@@ -28,7 +28,7 @@ it.each([
 it('frees the lease of a displaced attempt whose command has not arrived', () =>
   withSystem(async (stage) => {
     const freed: unknown[] = [];
-    const { device } = session(stage, { features: ['displacements'], placement: anybody({ freed: (message) => freed.push(message) }) });
+    const { device } = session(stage, { placement: anybody({ freed: (message) => freed.push(message) }) });
     device.leased(held);
     device.displace({ suspended: [fences[1]], released: [] });
     await stage.host.settle();

@@ -14,7 +14,7 @@ it.each<{ state: 'present' | 'draining'; reported: ToAgent }>([
   { state: 'draining', reported: { type: 'drain', on: true, graceSeconds: 42 } },
 ])('a new session reports that its machine is $state, in case an undrain was lost', async ({ state, reported }) => {
   await withSystem(async (stage) => {
-    const { sent } = session(stage, { state, features: ['drain'], graceSeconds: 42 });
+    const { sent } = session(stage, { state, graceSeconds: 42 });
     await stage.host.settle();
     expect(sent).toEqual([reported]);
   });
@@ -27,7 +27,7 @@ it('a new session reports the remaining grace period of a drain', async () => {
     const { store, refs } = grid;
     const { id } = await grid.addDevice('one', () => null);
     const deviceService = createDeviceService({ store, devices: refs.devices, placement: refs.placement, clock: host.clock });
-    const capabilities = { kinds: ['wasm'], gpus: [], models: [], features: ['drain'], slots: 1, cores: 1, memoryBytes: 2 ** 30 };
+    const capabilities = { kinds: ['wasm'], gpus: [], models: [], slots: 1, cores: 1, memoryBytes: 2 ** 30 };
     const hello = { capabilities, vitals: VITALS, held: [], epochs: {} } as unknown as AgentHello; // a machine of few words
     const graceTold = async (): Promise<unknown> => {
       const sent: ToAgent[] = [];

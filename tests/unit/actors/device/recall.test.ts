@@ -14,7 +14,7 @@ describe('a job that finds leases without votes', () => {
     { name: 'does not ask an older agent, which would end the session', feature: 'drain', asks: false },
   ])('$name', async ({ feature, asks }) => {
     await withSystem(async (stage) => {
-      const { device, sent } = session(stage, { features: ['batches', feature], held: [RUNNING, VOTED] });
+      const { device, sent } = session(stage, { features: [feature], held: [RUNNING, VOTED] });
       await stage.host.settle();
       sent.length = 0;
       device.votesAccepted([VOTED.fence]);

@@ -1,10 +1,9 @@
 import { expect, it, vi } from 'vitest';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILED_FILES, type Fault } from '#contract/agent/attempt-report.ts';
+import type { Fault } from '#contract/agent/attempt-report.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { earlierRunIn } from '#contract/receipts/receipt.ts';
 import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
@@ -16,8 +15,8 @@ import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
 const [JOB, RETRY, THIRD] = [1, 2, 3].map((n) => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e9${n}`) as [string, string, string];
 const BY = { tenant: 'default', name: 'test', role: 'submitter' } as const;
-const CURRENT = { kinds: ['process' as const], features: ['batches', ATTEMPT_REPORTS, PROCESS_TREE] };
-const RELEASED = { kinds: ['process' as const], features: ['batches'] };
+const CURRENT = { kinds: ['process' as const] };
+const RELEASED = { kinds: ['process' as const] };
 
 const says = (text: string): ReturnType<Answer> => ({ output: Buffer.from(text) });
 
@@ -174,7 +173,7 @@ scenario('a failed attempt may upload one object within the output limit', async
       for (const files of failedFiles === true ? offers : []) device.send({ type: 'offerFailedFiles', fence, files });
       return null;
     },
-    { ...CURRENT, features: [...CURRENT.features, FAILED_FILES] },
+    { ...CURRENT, features: [...CURRENT.features] },
   );
   await grid.run({ run: ['work'], outputs: ['*.log'], limits: { memoryMiB: 1, outputMiB: 1 } }, 1_000);
   await stage.host.settle();
@@ -198,7 +197,7 @@ for (const [title, offer, failedFiles, kept] of [
       started.push(command);
       return null;
     };
-    const device = await grid.addDevice('only', answer, { ...CURRENT, features: [...CURRENT.features, FAILED_FILES] });
+    const device = await grid.addDevice('only', answer, { ...CURRENT, features: [...CURRENT.features] });
     await grid.run({ run: ['work'], outputs: ['*.log'], limits: { memoryMiB: 1, outputMiB: 1 } }, 1_000);
     for (const command of started.splice(0)) {
       const { fence } = command;

@@ -11,7 +11,6 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { CROSS_BUILDS, ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 const vitals = { ...UNKNOWN_VITALS, power: 'mains' } as const;
@@ -26,9 +25,9 @@ const LINUX: Capabilities = {
   kinds: ['wasm', 'process'],
   gpus: [],
   models: [],
-  features: [PROCESS_TREE, ENVIRONMENT_BUILDS, CROSS_BUILDS],
+  features: [ENVIRONMENT_BUILDS, CROSS_BUILDS],
 };
-const MAC: Capabilities = { ...LINUX, os: 'darwin', arch: 'arm64', features: [PROCESS_TREE, ENVIRONMENT_BUILDS] };
+const MAC: Capabilities = { ...LINUX, os: 'darwin', arch: 'arm64', features: [ENVIRONMENT_BUILDS] };
 const request = { conda: ['jq'] };
 
 const command = (fields: object = {}): JobSpec =>

@@ -3,9 +3,7 @@ import { expect, it } from 'vitest';
 import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -14,7 +12,7 @@ import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { fileSetOf } from '#tests/support/file-sets.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
-const CURRENT = { kinds: ['process' as const], features: ['batches', ATTEMPT_REPORTS, PROCESS_TREE] };
+const CURRENT = { kinds: ['process' as const] };
 const specOf = (fields: object) =>
   JobSpec.parse({ version: 1, name: 'test', run: ['work', '{index}'], limits: { memoryMiB: 1 }, cache: true, ...fields });
 

@@ -5,7 +5,7 @@ import { candidate, job, leasesOf, node, stateOf } from './scene.ts';
 /** A machine of two slots. `round` leases what it can, and returns the commands' fields. */
 function machine(held = 0) {
   const state = stateOf();
-  const one = node('a', { slots: 2, features: ['queues'] });
+  const one = node('a', { slots: 2 });
   const attempts = Array.from({ length: held }, (_, index) => ({ fence: { epoch: 0, seq: index }, job: 'j', index }));
   state.openJob(job('j'));
   state.addNode(one, attempts);

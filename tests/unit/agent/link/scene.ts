@@ -246,6 +246,9 @@ export function run(seq: number): AttemptSpec {
     framed: false,
     inputDigest: 'b'.repeat(64),
     limits: { memoryMiB: 1, timeoutSeconds: 1, outputMiB: 1 },
+    terms: { scope: { tenant: 'default' }, cacheSeconds: 86_400 },
+    through: [],
+    about: { name: 'test', tenant: 'default', submittedBy: 'admin', cores: 1, memoryMiB: 1 },
   };
 }
 

@@ -5,7 +5,6 @@ import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { forgedArchive } from '#tests/support/environments.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
@@ -14,7 +13,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 const CAPABLE = {
   kinds: ['process' as const],
   memoryBytes: 8e9,
-  features: ['batches', PROCESS_TREE, ENVIRONMENT_BUILDS, LAYOUT_FEATURES.prefix],
+  features: [ENVIRONMENT_BUILDS, LAYOUT_FEATURES.prefix],
 };
 const SUBMITTER = { tenant: 'default', name: 'test', role: 'submitter' } as const;
 const lockOf = (version: number) => ({

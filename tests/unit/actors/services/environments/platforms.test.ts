@@ -4,7 +4,6 @@ import { withEnvironmentNotes } from '#actors/job/evidence/environment-notes.ts'
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { CROSS_BUILDS, ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { environmentsIn } from '#contract/receipts/environment-notes.ts';
 import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -16,7 +15,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 /** Jobs for several operating systems, on the real actors. */
 
-const FEATURES = ['batches', PROCESS_TREE, ENVIRONMENT_BUILDS, LAYOUT_FEATURES.prefix];
+const FEATURES = [ENVIRONMENT_BUILDS, LAYOUT_FEATURES.prefix];
 const SUBMITTER = { tenant: 'default', name: 'test', role: 'submitter' } as const;
 const ANY = { constraints: { os: 'any' } };
 const SIX = { environment: { conda: ['six'] } };

@@ -44,7 +44,7 @@ describe('the CUDA back end, in the sandbox', () => {
     ]);
     expect(await createKernelDriver(machine).fingerprint()).toEqual({
       state: 'healthy',
-      features: ['kernels-2', 'kernel-ptx', 'kernel-cu'],
+      features: ['kernel-ptx', 'kernel-cu'],
     });
   });
 

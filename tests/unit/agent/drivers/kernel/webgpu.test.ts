@@ -162,7 +162,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     const context = { ...place, trialFolder: await temporaryFolder('trial') };
     expect(await createKernelDriver({ ...context, gpus }).fingerprint()).toEqual({
       state: 'healthy',
-      features: ['kernels-2', 'kernel-wgsl'],
+      features: ['kernel-wgsl'],
     });
     const { CORPGRID_SOFTWARE_GPU: _, ...plain } = SOFTWARE_GPU;
     expect(await createKernelDriver({ ...context, gpus: gpuAccess(plain) }).fingerprint()).toEqual({

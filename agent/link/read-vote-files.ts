@@ -6,7 +6,7 @@ import { unpack } from 'msgpackr';
 import { VoteMessage } from '#contract/agent/agent-link.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import type { FoundVote } from '../vote-log.ts';
+import type { FoundVote } from './vote-log.ts';
 
 /**
  * Agents up to data format 2 keep one file for each vote: `votes/FENCE.vote` while it is pending, and `acknowledged/TIME-FENCE` afterwards.
