@@ -20,7 +20,7 @@ export interface GenerationHandle {
   credit(tokens: number): void;
 }
 
-interface SessionParts {
+interface ClientParts {
   readonly options: InferenceHostOptions;
   readonly limits: HostLimits;
   readonly running: RunningGenerations;
@@ -31,8 +31,8 @@ interface SessionParts {
 type Phase = 'loading' | 'ready' | 'draining';
 
 /** One engine process, from its start to its exit. inference-host.ts describes its phases. */
-export class EngineSession {
-  readonly #parts: SessionParts;
+export class EngineClient {
+  readonly #parts: ClientParts;
   readonly #process: EngineProcess;
   readonly #liveness: EngineLiveness;
   readonly #loaded = Promise.withResolvers<void>();
@@ -51,7 +51,7 @@ export class EngineSession {
   #savedBudget = 0;
   #loadFailure: string | undefined;
 
-  constructor(parts: SessionParts, start: (events: EngineEvents) => EngineProcess) {
+  constructor(parts: ClientParts, start: (events: EngineEvents) => EngineProcess) {
     const { options, limits } = parts;
     this.#parts = parts;
     this.#liveness = new EngineLiveness(options.host, limits, {

@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from './compute-device.ts';
 import type { StartEngine } from './engine.ts';
-import { EngineSession, type GenerationHandle } from './engine-client.ts';
+import { EngineClient, type GenerationHandle } from './engine-client.ts';
 import { guardFiles } from './file-guard.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
@@ -74,7 +74,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   const { host, name, adapter, projector } = options;
   const limits: HostLimits = { ...LIMITS, ...options.limits };
   const running = new RunningGenerations();
-  let session: EngineSession | undefined;
+  let client: EngineClient | undefined;
   let inspection: AbortController | undefined;
   const inspect = fileInspector(options);
   let loadedOn = PROCESSOR;
@@ -93,7 +93,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     });
 
   async function load(device: Parameters<InferenceHost['load']>[0] = PROCESSOR): Promise<void> {
-    if (session !== undefined || inspection !== undefined)
+    if (client !== undefined || inspection !== undefined)
       throw new GridError('CONFLICT', `The model ${name} is already loaded or loading.`);
     loadedOn = typeof device === 'function' ? PROCESSOR : device;
     options.onState('loading', 0);
@@ -107,12 +107,12 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     let retry: Promise<void> | undefined;
     // A failed load is not reported here if there are choices: the next device is tried instead.
     const onState: typeof options.onState = (state, memoryBytes, reason) => {
-      if (state === 'failed' && choices !== undefined && thisSession.phase === 'loading')
+      if (state === 'failed' && choices !== undefined && thisClient.phase === 'loading')
         (retry = tryLoad(abort, choices, reason)).catch(() => {});
       else options.onState(state, memoryBytes, reason);
     };
     let files: CheckedFile[] = [];
-    let thisSession: EngineSession;
+    let thisClient: EngineClient;
     try {
       if (modelPath !== null) files = await inspect(modelPath, signal);
       const choice = choices && (await choices.next(failure));
@@ -120,22 +120,21 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       loadedOn = choice?.value ?? loadedOn;
       // A known, unchanged file is not read, so nothing has checked the signal yet.
       signal.throwIfAborted();
-      thisSession = new EngineSession(
-        { options: { ...options, onState }, limits, running, onGone: () => (session = undefined) },
-        (events) => (loadedOn.server ?? startEngine)(guardFiles(events, files), loadedOn.visible),
+      thisClient = new EngineClient({ options: { ...options, onState }, limits, running, onGone: () => (client = undefined) }, (events) =>
+        (loadedOn.server ?? startEngine)(guardFiles(events, files), loadedOn.visible),
       );
     } catch (error) {
       if (signal.aborted) options.onState('unloaded', 0);
       else options.onState('failed', 0, shortReason(error));
       throw signal.aborted ? new GridError('CONFLICT', `The model ${name} was unloaded while it was about to be loaded.`) : error;
     } finally {
-      // No other code runs before `session` is set, so a later `unload` finds the session.
+      // No other code runs before `client` is set, so a later `unload` finds the client.
       inspection = undefined;
     }
-    session = thisSession;
+    client = thisClient;
     const adapterOptions = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
     const threads = (threadsNow = options.threads ?? defaultThreads());
-    await thisSession
+    await thisClient
       .load({
         modelPath: modelPath ?? '',
         contextSize,
@@ -153,24 +152,24 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     // The file might have been replaced between the check and the moment when the engine opened it.
     const now = await Promise.all(files.map(({ path }) => fileIdentity(path).catch(() => undefined)));
     if (files.some(({ identity }, i) => identity !== now[i]?.identity))
-      session?.terminate('NOT_READY', 'the model file was replaced while it was loaded');
-    if (thisSession.killReason !== undefined || thisSession.phase !== 'loading') await thisSession.ended;
+      client?.terminate('NOT_READY', 'the model file was replaced while it was loaded');
+    if (thisClient.killReason !== undefined || thisClient.phase !== 'loading') await thisClient.ended;
     if (retry !== undefined) return retry;
-    if (session !== thisSession)
-      throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${thisSession.killReason ?? 'its host ended'}.`);
-    thisSession.open();
+    if (client !== thisClient)
+      throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${thisClient.killReason ?? 'its host ended'}.`);
+    thisClient.open();
   }
 
   async function unload(): Promise<void> {
     inspection?.abort();
-    const thisSession = session;
-    if (thisSession === undefined) return;
-    thisSession.drain();
-    await thisSession.ended;
+    const thisClient = client;
+    if (thisClient === undefined) return;
+    thisClient.drain();
+    await thisClient.ended;
   }
 
   function begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
-    if (session?.phase === 'ready' && !running.has(generation)) return session.begin(generation, sink, first, message);
+    if (client?.phase === 'ready' && !running.has(generation)) return client.begin(generation, sink, first, message);
     const reason = running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`;
     const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
     host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
@@ -179,19 +178,19 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   return {
     get ready() {
-      return session?.phase === 'ready';
+      return client?.phase === 'ready';
     },
     get absent() {
-      return session === undefined && inspection === undefined;
+      return client === undefined && inspection === undefined;
     },
     get memoryBytes() {
-      return session?.memoryBytes ?? 0;
+      return client?.memoryBytes ?? 0;
     },
     get saved() {
-      return session?.saved;
+      return client?.saved;
     },
     get pid() {
-      return session?.pid;
+      return client?.pid;
     },
     get gpus() {
       return loadedOn.gpus;
@@ -208,11 +207,11 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       return begin(generation, sink, request.resume?.tokens.length ?? 0, message);
     },
     useThreads(threads) {
-      if (session?.phase !== 'ready' || threads === threadsNow) return;
+      if (client?.phase !== 'ready' || threads === threadsNow) return;
       threadsNow = threads;
-      session.useThreads(threads);
+      client.useThreads(threads);
     },
-    limitSaved: (bytes) => session?.limitSaved(bytes),
+    limitSaved: (bytes) => client?.limitSaved(bytes),
     compute: ({ generation, ...terms }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, ...terms }),
     unload,
   };
