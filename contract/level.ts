@@ -4,5 +4,5 @@
  */
 export const LEVEL = 5;
 
-/** The HTTP header in which a client states its level. */
+/** The HTTP header in which a client or a coordinator states its level. */
 export const LEVEL_HEADER = 'x-corpgrid-level';

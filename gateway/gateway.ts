@@ -17,6 +17,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { isOllamaUrl, managementRefusal } from './dialects/ollama/paths.ts';
 import { AuditLog } from './access/audit-log.ts';
+import { checkLevels, clientRefusal } from './access/client-level.ts';
 import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
 import { dialectRoutes, resumeStream, sendDialectError } from './dialects/routes.ts';
@@ -137,7 +138,8 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   openApiRoute(serve, args);
   serveObjects(serve, args);
   enrolRoute(serve, args);
-  joinRoutes(app, serve, args);
+  const refuseClient = clientRefusal(args, joinRoutes(app, serve, args));
+  checkLevels(app, refuseClient);
   objectRoutes(serve, args);
   uploadRoutes(app, serve, args);
   batchRoutes(serve, args);
@@ -175,8 +177,8 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   await serveUi(app, args.uiFolder);
 
   await app.ready();
-  const agents = openAgentSocket(app.server, args);
-  const jobSocket = openJobSocket(app.server, args, audit);
+  const agents = openAgentSocket(app.server, args, refuseClient);
+  const jobSocket = openJobSocket(app.server, args, audit, refuseClient);
   // Open requests would wait for actors that have moved. Their clients continue elsewhere, as after a crash.
   args.cluster?.onStandby(() => app.server.closeAllConnections());
   let port = 0;

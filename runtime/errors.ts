@@ -12,6 +12,7 @@ export const ERRORS = {
   BAD_MODEL: { status: 400, meaning: 'The model or adapter is damaged or unsupported, or the adapter does not fit its base.' },
   BAD_CONFIGURATION: { status: 400, meaning: 'A setting, flag or environment variable is invalid.' },
   BAD_URL: { status: 400, meaning: 'The URL of the grid is invalid.' },
+  CLIENT_OUTDATED: { status: 400, meaning: 'The client and the coordinator have different versions; the message says how to update.' },
   BAD_TOKEN: { status: 401, meaning: 'The enrolment token is unknown, used up, expired or revoked.' },
   UNAUTHENTICATED: { status: 401, meaning: 'The request has no valid API key.' },
   FORBIDDEN: { status: 403, meaning: 'The API key is valid but lacks permission for this request.' },

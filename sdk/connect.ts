@@ -200,7 +200,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       const fix = 'pass `key` to connect, set CORPGRID_KEY, or run `corpgrid login URL`';
       throw new GridError('UNAUTHENTICATED', `no key was given, and none is stored for ${url}`, { path: 'key', fix });
     }
-    const client = createGridClient({ url, key, pin });
+    const client = createGridClient({ url, key, pin, program: 'sdk' });
     return { client, key, ...(await client.whoami()) };
   };
   const { client, key, name, tenant, role, gridKey } = await openClient().catch((error: unknown) => {

@@ -1,5 +1,6 @@
 import { CLUSTER_FIX, reachWords } from '#contract/api/words/coordinator-words.ts';
 import { maintenanceLines } from '#contract/api/words/maintenance-words.ts';
+import { GridError } from '#runtime/errors.ts';
 import type { Connection } from '#sdk/client/credentials.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 
@@ -7,11 +8,12 @@ import { fail, type Finding, ok, warn } from './finding.ts';
 
 const TIMEOUT_MS = 5_000;
 
-/** One finding for each of several coordinators. None without a key or a grid, which other checks report. */
+/** One finding for each of several coordinators, or for an outdated CLI. None without a key or a grid, which other checks report. */
 export async function checkCoordinators({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
   const coordinators = await createGridClient({ url, key, pin })
     .coordinators(AbortSignal.timeout(TIMEOUT_MS))
-    .catch(() => []);
+    .catch((error: unknown) => (error instanceof GridError && error.code === 'CLIENT_OUTDATED' ? error : []));
+  if (coordinators instanceof GridError) return [{ check: 'client', ...fail(coordinators.message, coordinators.fix ?? '') }];
   if (coordinators.length < 2) return [];
   return coordinators.map((one) => {
     const { reaches, misses } = reachWords(one);
@@ -21,7 +23,7 @@ export async function checkCoordinators({ url, key, pin }: Connection & { readon
   });
 }
 
-/** Findings on the grid's maintenance, such as backups. None without an admin key, or from version 0.2.0 or older. */
+/** Findings on the grid's maintenance, such as backups. None without an admin key. */
 export async function checkMaintenance({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
   const lines = await createGridClient({ url, key, pin })
     .maintenance(AbortSignal.timeout(TIMEOUT_MS))

@@ -7,6 +7,7 @@ import path from 'node:path';
 import { readMachine, releaseFolder, writeMachine } from '#agent/machine/machine-file.ts';
 import { commandAt } from '#bin/terminal/cli-name.ts';
 import { EXIT, print } from '#bin/terminal/print.ts';
+import { isDownloadToken } from '#contract/agent/join-line.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
@@ -47,6 +48,8 @@ export async function installCli(options: InstallOptions): Promise<void> {
   await removeOthers(path.join(folder, 'releases'), kept);
   await removeOthers(path.join(folder, 'node'), [node, ...(await proxyNodes(folder))]);
   print(`installed the CLI in ${folder}; \`${command} uninstall\` removes it`);
+  // The line that updates an outdated CLI has no key, and keeps the stored login.
+  if (options.sso !== true && isDownloadToken(options.key)) return;
 
   const way = options.sso === true ? ['--sso'] : [];
   const args = [startFile(folder), 'login', options.url, '--pin', options.pin ?? 'none', ...way];

@@ -39,6 +39,10 @@ export interface CliSource extends GridPins {
   readonly downloadToken: string;
 }
 
+export const DOWNLOAD_TOKEN_PREFIX = 'cgd_';
+
+export const isDownloadToken = (text: string): boolean => text.startsWith(DOWNLOAD_TOKEN_PREFIX);
+
 export interface LoginSettings extends CliSource {
   readonly url: string;
   readonly key: string;

@@ -294,6 +294,7 @@ export const ACCESS_ROUTES = {
     summary: 'End a session',
     roles: ROLES,
     response: json<{ revoked: boolean }>(),
+    clients: 'any level',
     audit: ['access', 'sign/signed out'],
   },
 } satisfies Routes;

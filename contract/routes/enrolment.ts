@@ -82,6 +82,7 @@ export const ENROLMENT_ROUTES = {
     summary: 'Get what a login line contains: the SHA-256 of each script, the grid’s public key, its pin and a download token',
     roles: ROLES,
     response: json<CliSource>(),
+    clients: 'any level',
   },
   'GET /api/cli/files/:name': {
     id: 'getCliFile',
@@ -90,6 +91,7 @@ export const ENROLMENT_ROUTES = {
     params: ByName,
     response: [BINARY],
     acceptsToken: true,
+    clients: 'any level',
   },
   'GET /join/files/:name': {
     id: 'getJoinFile',

@@ -287,6 +287,7 @@ export const JOB_ROUTES = {
     response: ExecStarted,
     description:
       'For the job’s owner and admins. The attempt is marked as entered. The same key then opens the WebSocket `/api/tunnels/SESSION`.',
+    clients: 'same level',
     audit: ['jobs', 'connect/connected to ports of the job {job}'],
   },
   'POST /api/exec/:session': {

@@ -28,6 +28,11 @@ export interface Action {
    * With `false` the action is not recorded: it changes nothing, or it is one of many requests between two recorded ones.
    */
   readonly audit?: readonly [kind: ActKind, phrase: `${string}/${string} ${string}`, step?: 'step'] | false;
+  /**
+   * By default, the action is documented: it serves clients of the coordinator's level, and those that state none. One without a key serves
+   * every level, as does `any level`. With `same level`, only CorpGrid's own clients can use it, and the manual and OpenAPI leave it out.
+   */
+  readonly clients?: 'same level' | 'any level';
 }
 
 /** The declaration of one HTTP route (docs/internals/extending.md). */
@@ -65,7 +70,7 @@ export interface Route extends Action {
 /** Declarations by method and path. A route that is no GET must say whether it is audited. */
 export interface Routes {
   readonly [name: `GET /${string}`]: Route & { readonly audit?: never };
-  readonly [name: `${'POST' | 'PUT' | 'DELETE' | 'OPTIONS'} /${string}`]: Route & Required<Action>;
+  readonly [name: `${'POST' | 'PUT' | 'DELETE' | 'OPTIONS'} /${string}`]: Route & Required<Pick<Action, 'audit'>>;
 }
 
 /** `type` exists only for the type checker. */

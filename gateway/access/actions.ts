@@ -20,6 +20,7 @@ export const ACTIONS: ReadonlyMap<string, Partial<Action>> = new Map<string, Par
   ...ROUTES,
   ['GET /*', { roles: NO_KEY }],
   ['socket connect', { roles: VIEWERS }],
+  ['socket tunnel', { clients: 'same level' }],
   ['socket submit', JOB_ROUTES['POST /api/jobs']],
   ...SOCKET_READS.map((event) => [`socket ${event}`, { roles: VIEWERS, audit: false }] as const),
   ['retention deleted job', { audit: ['jobs', 'delete/deleted the job {job} at the end of its retention period'] }],

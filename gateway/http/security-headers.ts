@@ -1,5 +1,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
+import { LEVEL, LEVEL_HEADER } from '#contract/level.ts';
+
 import type { ServerTls } from '../context.ts';
 
 /**
@@ -24,7 +26,7 @@ export const UI_HEADERS = {
 
 /** Adds the headers that every response has. A route may have set a content security policy of its own. */
 export function addSecurityHeaders(request: FastifyRequest, reply: FastifyReply, tls: ServerTls | undefined): void {
-  void reply.header('x-content-type-options', 'nosniff');
+  void reply.header('x-content-type-options', 'nosniff').header(LEVEL_HEADER, LEVEL);
   if (!reply.hasHeader('content-security-policy')) void reply.header('content-security-policy', DATA_POLICY);
   // HSTS covers every port of a host, and makes browsers refuse a self-signed certificate without offering an exception.
   if (tls?.isSelfSigned === false && request.port === null) void reply.header('strict-transport-security', 'max-age=31536000');

@@ -5,7 +5,7 @@ import type { FastifyInstance, FastifyReply } from 'fastify';
 
 import { secretHash } from '#actors/tenant/key.ts';
 import { engineRequestBytes } from '#contract/agent/engine-request.ts';
-import type { JoinScripts } from '#contract/agent/join-line.ts';
+import { type CliSource, isDownloadToken, type JoinScripts } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -18,7 +18,7 @@ import { pinsOf } from '../access/grid-pins.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
-import { checkDownloadToken, isDownloadToken, makeDownloadToken } from './download-token.ts';
+import { checkDownloadToken, makeDownloadToken } from './download-token.ts';
 import { describeJoinFiles } from './join-files.ts';
 import { EARLIER_VERSIONS, packPythonWheel } from './python-wheel.ts';
 import { isTokenValid, tokenRefusal } from './token-refusal.ts';
@@ -54,12 +54,15 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
     .send(typeof source === 'string' ? createReadStream(source, { start, end }) : source);
 }
 
-/** Serves the agent, the CLI and the Python client, so that they install without git or a registry. Nothing is prepared before it is requested. */
+/**
+ * Serves the agent, the CLI and the Python client, so that they install without git or a registry. Nothing is prepared before it is requested.
+ * Returns the function that gathers the contents of a login line.
+ */
 export function joinRoutes(
   app: FastifyInstance,
   serve: Serve,
   { tenants, services, host, version, packagesFolder, tls, publicUrl, oidc }: GatewayArgs,
-): void {
+): () => Promise<CliSource> {
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
@@ -91,9 +94,7 @@ export function joinRoutes(
     return sendBytes(reply, cache.find(node.sha512));
   }
 
-  serve('GET /api/join', () => scripts());
-
-  serve('GET /api/cli', async () => {
+  async function cliSource(): Promise<CliSource> {
     return {
       scripts: await scripts(),
       gridKey: key.publicKey,
@@ -102,7 +103,10 @@ export function joinRoutes(
       hasSso: oidc !== undefined,
       downloadToken: makeDownloadToken(await store.clusterSecret(), host.clock.wall()),
     };
-  });
+  }
+
+  serve('GET /api/join', scripts);
+  serve('GET /api/cli', cliSource);
 
   serve('GET /api/cli/files/:name', async ({ params, request, reply }) => {
     const given = bearerOf(request);
@@ -156,4 +160,5 @@ export function joinRoutes(
 
   /** These are public packages, and only cached ones are served. */
   serve('GET /join/packages/:sha512', ({ params, reply }) => sendBytes(reply, cache.find(params.sha512)));
+  return cliSource;
 }

@@ -59,6 +59,11 @@ export function describedRoutes(): DescribedRoute[] {
   });
 }
 
+/** The routes that the manual and the OpenAPI document list. */
+export function documentedRoutes(): DescribedRoute[] {
+  return describedRoutes().filter(({ clients }) => clients !== 'same level');
+}
+
 /** The routes that a key with this role may use. */
 export function actionsOf(role: Role): string[] {
   return describedRoutes().flatMap(({ route, roles }) => (roles?.includes(role) === true ? [route] : []));
@@ -68,7 +73,7 @@ export function actionsOf(role: Role): string[] {
 export function openApiDocument(version: string): object {
   const schemas: Components = {};
   const paths: Record<string, Record<string, object>> = {};
-  const routes = describedRoutes();
+  const routes = documentedRoutes();
   for (const route of routes) (paths[route.path] ??= {})[route.method.toLowerCase()] = operationObject(route, schemas);
   return {
     openapi: '3.1.0',

@@ -16,6 +16,7 @@ import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
 
+import type { RefuseClient } from '../access/client-level.ts';
 import type { GatewayArgs } from '../context.ts';
 import { refuseConnection } from '../http/protocol-errors.ts';
 import { isRemote } from '../http/requests.ts';
@@ -39,9 +40,9 @@ const NO_UPGRADE = new GridError('BAD_REQUEST', 'this address supports no protoc
 });
 
 /** The agent endpoint: a WebSocket that starts with a mutual challenge and then carries the link. */
-export function openAgentSocket(server: Server, args: GatewayArgs): { close(): Promise<void> } {
+export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient: RefuseClient): { close(): Promise<void> } {
   const { services, host, devices, cluster, acceptPeer } = args;
-  const tunnels = tunnelSockets(args);
+  const tunnels = tunnelSockets(args, refuseClient);
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
   sockets.on('wsClientError', ({ message }, socket) => refuseConnection(socket, new GridError('BAD_REQUEST', message)));
   const remoteAgents = new WeakSet<WebSocket>();

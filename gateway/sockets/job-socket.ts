@@ -8,11 +8,13 @@ import type { Audience } from '#actors/feed/feed.actor.ts';
 import { JOBS_AT_ONCE, JobsBefore } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { isServerJob } from '#contract/jobs/private-job.ts';
+import { LEVEL_HEADER } from '#contract/level.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { AuditLog } from '../access/audit-log.ts';
+import { acceptsLevel, type RefuseClient } from '../access/client-level.ts';
 import { denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
 import { MAX_JSON_BYTES } from '../http/limits.ts';
@@ -37,6 +39,7 @@ export function openJobSocket(
   server: HttpServer,
   args: GatewayArgs,
   audit: Pick<AuditLog, 'record'>,
+  refuseClient: RefuseClient,
 ): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceService, services, host, cluster } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_JSON_BYTES, destroyUpgrade: false });
@@ -61,7 +64,10 @@ export function openJobSocket(
     const given: unknown = socket.handshake.auth['key'];
     const key = typeof given === 'string' && given !== '' ? given : bearerOf(socket.handshake);
     (key === undefined || key === '' ? Promise.reject(noKey()) : authenticate(tenants, key))
-      .then((principal) => {
+      .then(async (principal) => {
+        const { auth, headers } = socket.handshake;
+        const level: unknown = auth['level'] ?? headers[LEVEL_HEADER];
+        if (!acceptsLevel('socket connect', level)) throw await refuseClient({ level, key, headers });
         const refusal = denial(principal, 'socket connect');
         if (refusal !== undefined) throw refusal;
         socket.data = { key, principal } satisfies Visitor;

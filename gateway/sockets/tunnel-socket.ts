@@ -6,10 +6,12 @@ import { type WebSocket, WebSocketServer } from 'ws';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { TunnelProtocol } from '#actors/device/tunnel.protocol.ts';
+import { LEVEL_HEADER } from '#contract/level.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
 import { ATTEMPT_ENDED, decodeFrame, type End, MAX_FRAME_BYTES, Transit, TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
 
+import { acceptsLevel, type RefuseClient } from '../access/client-level.ts';
 import type { GatewayArgs } from '../context.ts';
 import { refuseConnection } from '../http/protocol-errors.ts';
 import { authenticate, bearerOf } from '../http/requests.ts';
@@ -70,11 +72,13 @@ export interface TunnelSockets {
 }
 
 /** The WebSockets of published ports. Only the key that has started a session can open its tunnel. */
-export function tunnelSockets({ tenants, deviceService, actors }: GatewayArgs): TunnelSockets {
+export function tunnelSockets({ tenants, deviceService, actors }: GatewayArgs, refuseClient: RefuseClient): TunnelSockets {
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_FRAME_BYTES, perMessageDeflate: false });
 
   async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     const key = bearerOf(request);
+    const level = request.headers[LEVEL_HEADER];
+    if (!acceptsLevel('socket tunnel', level)) throw await refuseClient({ level, key, headers: request.headers });
     const { device: id, session } = parseSession(request.url?.slice(TUNNEL_PATH.length) ?? '', await authenticate(tenants, key));
     const device = await deviceService.sessionOf(id);
     if (device === null) throw execRefusal('unknown');

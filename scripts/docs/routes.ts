@@ -1,4 +1,4 @@
-import { describedRoutes } from '#gateway/openapi/document.ts';
+import { documentedRoutes } from '#gateway/openapi/document.ts';
 
 import { table } from './markdown.ts';
 
@@ -6,7 +6,7 @@ export function routesPage(): readonly string[] {
   return [
     '# HTTP routes',
     '`GET /api/openapi.json` has the parameters and schemas of these routes. The [HTTP API](http-api.md) guide shows how to use them.',
-    ...[...Map.groupBy(describedRoutes(), ({ tag }) => tag)].flatMap(([tag, routes]) => [
+    ...[...Map.groupBy(documentedRoutes(), ({ tag }) => tag)].flatMap(([tag, routes]) => [
       `## ${tag}`,
       table(
         ['route', 'purpose', 'roles'],

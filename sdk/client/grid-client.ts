@@ -12,13 +12,13 @@ import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
 import { uploadNeedsKey } from './api/data.ts';
 import { signInRoutes } from './api/sign-in.ts';
-import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
+import { apiHeaders, type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { Coordinators } from './coordinators.ts';
 import { directRequest } from './direct-request.ts';
 import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
 import type { NodeUploader } from './node-uploader.ts';
-import { problemOf, textAt } from './problem.ts';
+import { lacksLevel, olderCoordinator, problemOf, textAt } from './problem.ts';
 
 export const DEFAULT_PORT = 7070;
 export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
@@ -152,10 +152,14 @@ export interface GridClientOptions {
   readonly pin?: string | undefined;
   /** Sends the requests for JSON and for files. The default, `fetch`, follows the settings of the SDK's user. */
   readonly jsonWith?: Fetch<Reply>;
+  /** A coordinator of another level says how to update this program. Default: `cli`. */
+  readonly program?: 'cli' | 'sdk';
   readonly scheduler?: Pick<Host['scheduler'], 'after'>;
 }
 
-export function createGridClient({ url: given, key, pin, jsonWith = withFetch, scheduler = TIMERS }: GridClientOptions): GridClient {
+export function createGridClient(options: GridClientOptions): GridClient {
+  const { url: given, key, pin, jsonWith = withFetch, program = 'cli', scheduler = TIMERS } = options;
+  const userAgent = `corpgrid-${program} (${process.platform})`;
   const urls = checkGridUrls(given);
   pinOrigins(urls, pin);
   const coordinators = new Coordinators(urls, scheduler);
@@ -188,6 +192,10 @@ export function createGridClient({ url: given, key, pin, jsonWith = withFetch, s
       untried.delete(url);
       // The last attempt cannot be repeated, so one slow check of a busy coordinator must not end it.
       const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isText, isRepeatable: isRepeatable && untried.size > 0 });
+      if (!(answer instanceof GridError) && at.startsWith('/') && lacksLevel(answer)) {
+        await answer.body?.cancel().catch(() => {});
+        throw olderCoordinator(url, answer.ok && (init.method ?? 'GET') !== 'GET');
+      }
       if (!(answer instanceof GridError) && answer.ok) return answer;
       const error = answer instanceof GridError ? answer : await problemOf(answer, new URL(at, url).origin);
       if (init.signal?.aborted === true) throw error;
@@ -214,7 +222,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = withFetch, s
     const watch = target.origin === url ? coordinators.watch(url, isRepeatable, giveUp('has stopped answering')) : undefined;
     const signal = init.signal ? AbortSignal.any([timeout.signal, init.signal]) : timeout.signal;
     try {
-      const response = await fetch(target, { ...init, signal });
+      const response = await fetch(target, { ...init, headers: { ...(init.headers as object), 'user-agent': userAgent }, signal });
       hasAnswered ||= response.ok;
       if (!isText) return response;
       timer.cancel();
@@ -256,7 +264,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = withFetch, s
   /** Loaded on demand, because most commands upload nothing. */
   function loadUploader(): Promise<NodeUploader> {
     async function request(at: string, init: NodeRequestInit): Promise<Reply> {
-      const headers = { ...(init.headers as object), ...(uploadNeedsKey(at) && { authorization: `Bearer ${checkedKey()}` }) };
+      const headers = { ...(init.headers as object), ...(uploadNeedsKey(at) && apiHeaders(checkedKey())) };
       return send<Reply>(jsonWith, at, { ...init, headers }, { isSlow: init.body !== undefined, isText: true });
     }
     return (uploader ??= import('./node-uploader.ts').then(({ createNodeUploader }) =>
@@ -276,7 +284,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = withFetch, s
     async openSocket(path, options) {
       const { openWebSocket } = await import('#runtime/net/open-web-socket.ts');
       const url = new URL(path, coordinators.current.replace(/^http/, 'ws'));
-      return openWebSocket(url, { ...options, headers: { authorization: `Bearer ${checkedKey()}` } });
+      return openWebSocket(url, { ...options, headers: { ...apiHeaders(checkedKey()), 'user-agent': userAgent } });
     },
     // The client chooses the job's id, so a repeated submission creates no second job.
     submit: (submission) => throughRestarts(() => api.submit(submission), restarts),

@@ -1,3 +1,4 @@
+import { LEVEL_HEADER } from '#contract/level.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { BODY_LIMIT_FIX, bodyLimitText, ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
 
@@ -39,16 +40,28 @@ export function errorOfProblem(problem: unknown, url: string): GridError | null 
   });
 }
 
+/** Whether a response has the headers of a coordinator, but not its level. That coordinator checks no levels either. */
+export function lacksLevel({ headers }: { readonly headers: Pick<Headers, 'get'> }): boolean {
+  const isCoordinator = headers.get('x-request-id') !== null && headers.get('content-security-policy')?.startsWith("default-src 'none'");
+  return isCoordinator === true && headers.get(LEVEL_HEADER) === null;
+}
+
+export function olderCoordinator(url: string, hasActed: boolean): GridError {
+  const message = `the coordinator at ${url} is older than this client${hasActed ? ', but has carried out its request' : ''}`;
+  const fix = 'ask an admin to upgrade it; until then, install its CLI with a login line, or the npm package of its version';
+  return new GridError('CLIENT_OUTDATED', message, { fix });
+}
+
 export async function problemOf(response: Pick<Response, 'status' | 'text'>, url: string): Promise<GridError> {
   const body = await response
     .text()
     .then((text): unknown => JSON.parse(text))
     .catch(() => null);
+  const known = errorOfProblem(body, url);
+  if (known !== null) return known;
   const openAi = textAt(body, 'error', 'message');
   if (openAi !== undefined && textAt(body, 'error', 'code') === 'model_failed') return new GridError('MODEL_FAILED', openAi);
   if (openAi !== undefined) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi);
-  const known = errorOfProblem(body, url);
-  if (known !== null) return known;
   if (response.status === 413) return new GridError('TOO_LARGE', bodyLimitText(url), { fix: BODY_LIMIT_FIX });
   return new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, {
     path: '--url',

@@ -1,5 +1,6 @@
 import type { Answer, JobSummary } from '#contract/api/live.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
+import { LEVEL } from '#contract/level.ts';
 import { GridError } from '#runtime/errors.ts';
 import { pinnedAgent } from '#runtime/net/pinned.ts';
 
@@ -12,7 +13,14 @@ export async function submitOverSocket(url: string, key: string, submission: Sub
   const { io } = await import('socket.io-client');
   // socket.io passes the agent on to `ws`, but declares it as a string or a boolean.
   const pinned: object = { agent: pinnedAgent(new URL(url)) };
-  const socket = io(url, { ...pinned, auth: { key }, transports: ['websocket'], reconnection: false, forceNew: true });
+  const socket = io(url, {
+    ...pinned,
+    auth: { key, level: LEVEL },
+    extraHeaders: { 'user-agent': 'corpgrid-sdk' },
+    transports: ['websocket'],
+    reconnection: false,
+    forceNew: true,
+  });
   const unreachable = (cause: unknown): GridError =>
     new GridError('UNREACHABLE', `the grid at ${url} did not acknowledge the job over socket.io`, {
       fix: `check that WebSocket connections reach the grid, and whether job ${submission.id} was created`,

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 
+import { LEVEL, LEVEL_HEADER } from '#contract/level.ts';
 import type { GRID_ROUTES } from '#contract/routes/grid-routes.ts';
 import type { Merged, ParamsIn, ResponseOf, Sendable } from '#contract/routes/route.ts';
 import type { Reply } from '#runtime/net/node-request.ts';
@@ -33,9 +34,14 @@ export interface Transport {
   readonly download?: (request: ApiRequest) => Promise<Reply>;
 }
 
+/** The headers of every request to the API. */
+export function apiHeaders(key: string | undefined): Record<string, string> {
+  return { [LEVEL_HEADER]: String(LEVEL), ...(key !== undefined && { authorization: `Bearer ${key}` }) };
+}
+
 /** The request as the options of `fetch`. */
 export function requestInit({ method = 'GET', body, signal, range, headers: more }: ApiRequest, key?: string): RequestInit {
-  const headers = { ...more, ...(key !== undefined && { authorization: `Bearer ${key}` }), ...(range !== undefined && { range }) };
+  const headers = { ...more, ...apiHeaders(key), ...(range !== undefined && { range }) };
   const init = { method, headers, ...(signal && { signal }) };
   if (body === undefined) return init;
   // The tag is compared because reading the global `FormData` makes Node load `fetch`, which slows down a short command.

@@ -43,7 +43,7 @@ export function accessSuite(sceneOf: () => Scene): void {
       expect(Object.keys(ROUTES).toSorted(), 'the rows of matrix.ts').toEqual(registered.toSorted());
     });
 
-    it('has the same routes as the OpenAPI document', () => {
+    it('has the same routes as the declarations', () => {
       const described = describedRoutes().map(({ route }) => route);
       expect(described.toSorted(), 'the declared routes').toEqual(Object.keys(ROUTES).toSorted());
     });

@@ -2,7 +2,7 @@ import { Ajv2020 } from 'ajv/dist/2020.js';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { isOllamaUrl } from '#gateway/dialects/ollama/paths.ts';
-import { describedRoutes } from '#gateway/openapi/document.ts';
+import { documentedRoutes } from '#gateway/openapi/document.ts';
 
 import { ROUTES } from './matrix.ts';
 import { requestOf, send } from './requests.ts';
@@ -22,7 +22,7 @@ interface Document {
 /** Compares `GET /api/openapi.json` with what the routes do, using the requests of the access matrix. */
 describe('the OpenAPI document', () => {
   const ajv = new Ajv2020({ strict: false, validateFormats: false, code: { optimize: false } });
-  const routes = describedRoutes();
+  const routes = documentedRoutes();
   let scene: Scene;
   let document: Document;
   afterAll(() => scene.end());

@@ -2,6 +2,7 @@ import type { Socket } from 'socket.io-client';
 
 import type { Answer } from '#contract/api/live.ts';
 import { ERRORS, type ErrorCode } from '#runtime/errors.ts';
+import { apiHeaders } from '#sdk/client/api/transport.ts';
 
 import type { Row } from './matrix.ts';
 import type { Scene } from './scene.ts';
@@ -52,7 +53,7 @@ export async function send(
     {
       method,
       headers: {
-        ...(key !== undefined && { authorization: `Bearer ${key}` }),
+        ...apiHeaders(key),
         ...(body !== undefined && !hasOwnType && { 'content-type': 'application/json' }),
         ...headers,
       },

@@ -148,7 +148,7 @@
   </div>
 {:else if connection.current.phase === 'connecting' && connection.current.problem}
   <div class="banner">
-    <Problem problem={connection.current.problem} again />
+    <Problem problem={connection.current.problem} again={connection.current.problem.code !== 'CLIENT_OUTDATED'} />
   </div>
 {/if}
 

@@ -2,6 +2,7 @@ import { io } from 'socket.io-client';
 import { z } from 'zod';
 
 import type { ProblemJson } from '#contract/api/live.ts';
+import { LEVEL } from '#contract/level.ts';
 
 import { RETRY_MS, asProblem, GridProblem, unsupportedFormat, UNREACHABLE } from './problem.ts';
 import { createSource, type Source } from './source.ts';
@@ -10,7 +11,7 @@ import type { Timing } from './timing.ts';
 /**
  * The connection to the grid's live feed.
  *
- * - `connecting`: until the first handshake succeeds.
+ * - `connecting`: until the first handshake succeeds, and for good once the coordinator has another level than this page.
  * - `connected`: with the round-trip time of the last request.
  * - `lost`: the network or the coordinator is down, and socket.io reconnects.
  * - `forbidden`: the key is valid, but its role may not use the feed. Its pages use only HTTP.
@@ -51,7 +52,7 @@ const AnswerShape = z.union([
 export function connectGrid({ url, key, timing, probeEveryMs = 5_000, answerWithinMs = 15_000 }: GridSocketOptions): GridSocket {
   const connection = createSource<Connection>({ phase: 'connecting', problem: null });
   const socket = io(url, {
-    auth: { key, deviceEvents: false },
+    auth: { key, level: LEVEL, deviceEvents: false },
     transports: ['websocket', 'polling'],
     reconnectionDelay: 500,
     reconnectionDelayMax: 5_000,
@@ -111,6 +112,7 @@ export function connectGrid({ url, key, timing, probeEveryMs = 5_000, answerWith
     const problem = asProblem('data' in error ? error.data : undefined, UNREACHABLE);
     if (problem.code === 'FORBIDDEN') return connection.set({ phase: 'forbidden' });
     if (problem.code === 'UNAUTHENTICATED') return connection.set({ phase: 'refused', problem });
+    if (problem.code === 'CLIENT_OUTDATED') return connection.set({ phase: 'connecting', problem });
     // socket.io stays `active` and retries after a network failure, but not after a refusal.
     if (!socket.active) cancelRetry = timing.after(RETRY_MS, () => socket.connect());
     // This comes last, because a subscriber may close the connection.

@@ -3,6 +3,7 @@ import type { ObjectOffer } from '#contract/data/uploads.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { BODY_LIMIT_FIX, bodyLimitText, type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
 import { BATCH_UPLOADS } from '#sdk/client/api/data.ts';
+import { apiHeaders } from '#sdk/client/api/transport.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { UploadClient } from '#sdk/client/upload-all.ts';
 import type { BatchTransport } from '#sdk/client/upload-batch.ts';
@@ -41,7 +42,7 @@ function send<T>(key: string, method: string, path: string, body?: Blob, onSent?
     const request = new XMLHttpRequest();
     request.open(method, path);
     request.responseType = 'json';
-    request.setRequestHeader('authorization', `Bearer ${key}`);
+    for (const [name, value] of Object.entries(apiHeaders(key))) request.setRequestHeader(name, value);
     request.upload.addEventListener('progress', ({ loaded }) => onSent?.(loaded));
     request.addEventListener('error', () => reject(errorOf(UNREACHABLE)));
     request.addEventListener('load', () => {
