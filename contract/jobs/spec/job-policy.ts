@@ -1,4 +1,3 @@
-import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { isSession, RETURN_MS } from '../../exec/session.ts';
 
 /** How the grid treats a job because it is a session or a model server. It is derived from the spec, and never stored. */
