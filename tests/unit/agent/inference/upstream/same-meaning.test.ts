@@ -109,8 +109,8 @@ it.each([
   ['"g"', { toolUse: toolUse('auto') }, { content: call('g') }],
   ['"g"', { toolUse: toolUse('auto') }, { tool_calls: [{ index: 0, function: { name: 'g', arguments: '{}' } }] }],
   ['parallel_tool_calls', { toolUse: toolUse('auto') }, { content: call('f') + call('f') }],
-  ["'maximum' at $.v", { toolUse: toolUse('auto', { strict: true }) }, { content: call('f', '{"v": 2}') }],
-  ["'maximum' at $.v", { jsonSchema: SCORE }, { content: '{"v": 2}' }],
+  ["'maximum' at #/v", { toolUse: toolUse('auto', { strict: true }) }, { content: call('f', '{"v": 2}') }],
+  ["'maximum' at #/v", { jsonSchema: SCORE }, { content: '{"v": 2}' }],
   ['not JSON', { jsonSchema: SCORE }, { content: 'Two.' }],
 ])('a reply that breaks the request is refused with %s (%#)', async (reason, request, delta) => {
   const { ask } = await serverOf(GENERIC, { [CHAT]: saying(delta) });
@@ -145,6 +145,14 @@ it.each([
   [{ prefixItems: [{ type: 'string' }], items: false }, ['a'], ['a', 1]],
   [{ properties: { a: { $ref: '#' } }, additionalProperties: false }, { a: {} }, { a: { b: 1 } }],
   [{ allOf: [{ required: ['a'] }] }, { a: 1 }, {}],
+  [{ items: [{ type: 'string' }], additionalItems: false }, ['a'], ['a', 1]],
+  [{ uniqueItems: true }, [1, 2], [1, 1]],
+  [{ pattern: String.raw`^a\_$` }, 'a_', 'a'],
+  [{ pattern: '(', maxLength: 1 }, 'a', 'ab'],
+  [{ minimum: 0, exclusiveMinimum: true }, 0.5, -1],
+  [{ $schema: 'http://json-schema.org/draft-06/schema#', type: 'string' }, 'a', 1],
+  [{ properties: { a: { $id: 'same', required: true }, b: { $id: 'same', type: 'null' } } }, { a: {} }, { b: 1 }],
+  [{ properties: { a: { $ref: 'other.json' }, $id: { type: 'null' } } }, { a: 1 }, { $id: 1 }],
   [{ pattern: '^(a+)+$' }, 'a', `${'a'.repeat(60)}b`],
 ])('the schema %j is checked', (schema, valid, invalid) => {
   const violations = [valid, invalid].map((value) => schemaViolation(JSON.stringify(value), JSON.stringify(schema)));
