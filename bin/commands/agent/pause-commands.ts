@@ -3,22 +3,11 @@ import { pauseWords } from '#bin/terminal/pause-words.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
+import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
 import { findLocalAgent, type LocalAgent, type LocalOptions, notRunning, resumeCommand } from './find-local-agent.ts';
 
-const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-
-/** @throws GridError BAD_CONFIGURATION */
-export function parseDuration(text: string): number {
-  const [, count, unit] = /^([1-9]\d{0,3})([smhd])$/.exec(text) ?? [];
-  if (count === undefined || unit === undefined) {
-    throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a duration`, {
-      path: '--for',
-      fix: 'give a number with s, m, h or d, such as 30m or 2h; omit it to pause indefinitely',
-    });
-  }
-  return Number(count) * (UNITS_MS[unit] ?? 0);
-}
+const MAX_PAUSE_DAYS = 9_999;
 
 async function runningAgent(state: string | undefined): Promise<LocalAgent> {
   const agent = await findLocalAgent(state);
@@ -32,7 +21,7 @@ function tell({ name, device }: LocalAgent, paused: Pause | null, options: Local
 }
 
 export async function pauseAgent(options: LocalOptions & { readonly for?: string }): Promise<void> {
-  const forMs = options.for === undefined ? null : parseDuration(options.for);
+  const forMs = options.for === undefined ? null : 1_000 * parseSeconds(options.for, '--for', MAX_PAUSE_DAYS);
   const agent = await runningAgent(options.state);
   if (agent.paused !== null) {
     throw new GridError('CONFLICT', `${agent.name} is ${pauseWords(agent.paused)} already`, {

@@ -8,7 +8,7 @@ import { readPause, writePause } from '#agent/state/pause.ts';
 import { openStateFolder } from '#agent/state/state-folder.ts';
 import { writeMembership } from '#agent/state/enrol.ts';
 import { agentCommand } from '#bin/commands/agent/agent-command.ts';
-import { pauseAgent, parseDuration, resumeAgent } from '#bin/commands/agent/pause-commands.ts';
+import { pauseAgent, resumeAgent } from '#bin/commands/agent/pause-commands.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const HOUR_MS = 3_600_000;
@@ -98,8 +98,12 @@ it('a pause file that cannot be read still pauses the agent', async () => {
   expect(await readPause(folder, 0)).toEqual({ until: null });
 });
 
-it('durations are a number with a unit', () => {
-  expect(['90s', '30m', '2h', '1d'].map(parseDuration)).toEqual([90_000, 1_800_000, 2 * HOUR_MS, 24 * HOUR_MS]);
-  for (const text of ['', '1', 'h', '0h', '-1h', '1.5h', '1h30m', '99999h', '1 h'])
-    expect(() => parseDuration(text), text).toThrow('is not a duration');
+it('a pause takes a duration as --time does', async () => {
+  const state = await runningAgent();
+  for (const text of ['', '1', 'h', '0h', '-1h', '99999d', '1 h'])
+    await expect(pauseAgent({ state, for: text }), text).rejects.toMatchObject({ code: 'BAD_CONFIGURATION', path: '--for' });
+  const now = vi.spyOn(Date, 'now').mockReturnValue(0);
+  onTestFinished(() => now.mockRestore());
+  await pauseAgent({ state, for: '1h30m' });
+  expect(await readPause(state, 0)).toEqual({ until: 1.5 * HOUR_MS });
 });
