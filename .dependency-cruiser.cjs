@@ -62,9 +62,11 @@ const rules = [
   {
     name: 'contract-is-browser-safe',
     // Browsers verify receipts too, and a second implementation of canonical JSON could produce different bytes.
-    comment: 'contract/ may import only zod and three pure files of runtime/, and no Node module.',
+    comment: 'contract/ may import only zod, two formatters and three pure files of runtime/, and no Node module.',
     from: { path: '^contract/' },
-    to: { pathNot: '^contract/|^runtime/(identity/canonical|files/(glob|relative-path))\\.ts$|(^|/)node_modules/zod/' },
+    to: {
+      pathNot: '^contract/|^runtime/(identity/canonical|files/(glob|relative-path))\\.ts$|(^|/)node_modules/(zod|pretty-bytes|pretty-ms)/',
+    },
   },
   {
     name: 'clients-load-no-declarations',
@@ -118,7 +120,7 @@ const rules = [
       path: '^runtime/',
       pathNot: [
         '^runtime/(actor|chunks|environments|files|link|identity|net|observe|os|programs|release|tunnel)/',
-        '^runtime/(host|errors|evict-oldest|listen-url|map-bounded|one-at-a-time)\\.ts$',
+        '^runtime/(host|errors|evict-oldest|listen-url|map-bounded|one-at-a-time|with-retries)\\.ts$',
       ],
     },
   },

@@ -5,6 +5,7 @@ import { pause } from '#runtime/actor/pause.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
 import { isStoreUnavailable } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 /** The number of tries while the database is unavailable: a few minutes in total. The caller then restarts from the stored state. */
 export const DATABASE_TRIES = 100;
@@ -25,21 +26,14 @@ export interface RetryOptions {
  */
 export function createRetrying({ host, log, over }: RetryOptions): Services['retrying'] {
   let loggedAt = Number.NEGATIVE_INFINITY;
-  return async (work) => {
-    for (let failures = 1; ; failures++) {
-      try {
-        return await withDatabaseRetry(work, { host, attempts: DATABASE_TRIES });
-      } catch (error) {
-        if (!isStoreUnavailable(error) || over.aborted) throw error;
-        if (host.clock.now() - loggedAt >= LOG_AGAIN_MS) {
-          loggedAt = host.clock.now();
-          log.warn({ error }, 'work waits for the object store');
-        }
-        await pause(
-          host,
-          backoffMs(failures, BACKOFF, () => host.random()),
-        );
-      }
+  async function recover(error: unknown, failures: number): Promise<void> {
+    if (!isStoreUnavailable(error) || over.aborted) throw error;
+    if (host.clock.now() - loggedAt >= LOG_AGAIN_MS) {
+      loggedAt = host.clock.now();
+      log.warn({ error }, 'work waits for the object store');
     }
-  };
+    const waitMs = backoffMs(failures, BACKOFF, () => host.random());
+    await pause(host, waitMs);
+  }
+  return (work) => withRetries(() => withDatabaseRetry(work, { host, attempts: DATABASE_TRIES }), recover);
 }

@@ -9,6 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 import { retrying } from './client/follow.ts';
 import type { GridClient } from './client/grid-client.ts';
@@ -33,14 +34,11 @@ export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id
 }
 
 /** Waits without a limit while the job has too many unfinished shards. */
-async function whenNotBusy<T>(request: () => Promise<T>): Promise<T> {
-  for (; ; await sleep(BUSY_PAUSE_MS)) {
-    try {
-      return await retrying(request);
-    } catch (error) {
-      if (!(error instanceof GridError) || error.code !== 'BUSY') throw error;
-    }
-  }
+function whenNotBusy<T>(request: () => Promise<T>): Promise<T> {
+  return withRetries(
+    () => retrying(request),
+    (error) => (error instanceof GridError && error.code === 'BUSY' ? sleep(BUSY_PAUSE_MS) : Promise.reject(error)),
+  );
 }
 
 export function openJobHandle(client: GridClient, job: Job, idleSeconds = 300): OpenJob {

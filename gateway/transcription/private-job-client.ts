@@ -7,6 +7,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { shardsWait } from '../rest/shards-wait.ts';
@@ -110,16 +111,12 @@ export class PrivateJobClient {
     if (this.#isSubmitted) await this.#args.jobs.control(this.id, 'cancel', null).catch(() => undefined);
   }
 
-  async #withRetries<T>(request: () => Promise<T>): Promise<T> {
-    for (let tries = 1; ; tries++) {
-      try {
-        return await request();
-      } catch (error) {
-        if (tries === MAX_TRIES || statusOf(asRefusal(error)) !== 503) throw error;
-        await pause(this.#args.host, POLL_MS);
-        this.#signal.throwIfAborted();
-      }
-    }
+  #withRetries<T>(request: () => Promise<T>): Promise<T> {
+    return withRetries(request, async (error, failures) => {
+      if (failures === MAX_TRIES || statusOf(asRefusal(error)) !== 503) throw error;
+      await pause(this.#args.host, POLL_MS);
+      this.#signal.throwIfAborted();
+    });
   }
 }
 

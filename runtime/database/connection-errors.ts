@@ -3,6 +3,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 /**
  * Classifies database errors by whether a retry can succeed.
@@ -124,17 +125,11 @@ const BACKOFF: BackoffOptions = { minMs: 50, maxMs: 2_000, jitter: 0.2 };
  * The work must be idempotent: if the connection is lost during a commit, the commit may or may not have happened.
  * @throws the last error if it is not retryable or no attempts are left
  */
-export async function withDatabaseRetry<T>(work: () => Promise<T>, options: RetryOptions): Promise<T> {
+export function withDatabaseRetry<T>(work: () => Promise<T>, options: RetryOptions): Promise<T> {
   const { host, attempts = ATTEMPTS, backoff = BACKOFF } = options;
-  for (let failures = 1; ; failures += 1) {
-    try {
-      return await work();
-    } catch (error) {
-      if (failures >= attempts || !isRetryable(error)) throw error;
-      await pause(
-        host,
-        backoffMs(failures, backoff, () => host.random()),
-      );
-    }
-  }
+  return withRetries(work, async (error, failures) => {
+    if (failures >= attempts || !isRetryable(error)) throw error;
+    const waitMs = backoffMs(failures, backoff, () => host.random());
+    await pause(host, waitMs);
+  });
 }

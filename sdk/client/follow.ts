@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { GridError, isStoreUnavailable } from '#runtime/errors.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 const FIRST_POLL_MS = 100;
 const LONGEST_POLL_MS = 1_000;
@@ -71,15 +72,8 @@ export interface RestartOptions {
  * Repeats an idempotent request that is too expensive or too long for `retrying`: only if the grid was unavailable, once the grid answers
  * again, and as often as `restartWaiter` allows.
  */
-export async function throughRestarts<T>(request: () => Promise<T>, options: RestartOptions): Promise<T> {
-  const awaitRestart = restartWaiter(options);
-  for (let failures = 1; ; failures += 1) {
-    try {
-      return await request();
-    } catch (error) {
-      await awaitRestart(error, failures);
-    }
-  }
+export function throughRestarts<T>(request: () => Promise<T>, options: RestartOptions): Promise<T> {
+  return withRetries(request, restartWaiter(options));
 }
 
 /**

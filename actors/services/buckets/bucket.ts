@@ -8,6 +8,7 @@ import { MIB } from '#contract/primitives.ts';
 import { md5Of } from '#runtime/objects/stream-hash.ts';
 import { machineNetwork, type Network } from '#runtime/net/route.ts';
 import { fixedParts, joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 import { BucketError, requestError } from './bucket-error.ts';
 import { contentTypeOf } from './content-type.ts';
@@ -177,14 +178,11 @@ export class Bucket {
     });
   }
 
-  async #request<T>(key: string, send: Send<T>): Promise<T> {
-    for (let failures = 1; ; failures++) {
-      try {
-        return await send(this.access.name, { abortSignal: this.#options.signal });
-      } catch (error) {
-        await this.#waitOrThrow(error, key, failures);
-      }
-    }
+  #request<T>(key: string, send: Send<T>): Promise<T> {
+    return withRetries(
+      () => send(this.access.name, { abortSignal: this.#options.signal }),
+      (error, failures) => this.#waitOrThrow(error, key, failures),
+    );
   }
 
   async #waitOrThrow(cause: unknown, key: string, failures: number): Promise<void> {
