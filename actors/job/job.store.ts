@@ -40,9 +40,6 @@ export type JobStoreMethods =
   | EnvironmentStoreMethods
   | keyof StorageMethods
   | 'chunkListsOf'
-  | 'copyUses'
-  | 'copyTenants'
-  | 'recordCopyUse'
   | 'readLogs'
   | 'shardTimes'
   | 'recordObjects'

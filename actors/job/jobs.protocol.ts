@@ -1,6 +1,6 @@
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { Role } from '#contract/api/access.ts';
-import type { ArchiveQuery, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
+import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail, SuspendedJob } from '#contract/api/live.ts';
 import type { Append, Appended, InlineQuery, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
@@ -102,7 +102,7 @@ export interface JobService extends OpenJobService {
   /** Submits a finished captured job again. The new job inherits the accepted shards that the request does not name. */
   repair(job: string, by: Submitter, request: RepairRequest): Promise<JobSummary>;
   /** Finds an environment in the tenant's cache, or starts its build. `id` is a fresh UUID. */
-  environment(wanted: WantedEnvironment & ArchiveQuery, id: string, by: Submitter): Promise<ProvidedEnvironment>;
+  environment(wanted: WantedEnvironment, id: string, by: Submitter): Promise<ProvidedEnvironment>;
   /** The files that the job was submitted with. */
   files(job: string, tenant: string | null): Promise<JobFiles>;
   describe(job: string, tenant: string | null): Promise<JobDescription>;

@@ -34,10 +34,6 @@ export const WantedEnvironment = z.strictObject({
 });
 export type WantedEnvironment = z.infer<typeof WantedEnvironment>;
 
-/** The newest archive format that the client reads. It is no field of the body, which version 0.3.0 would refuse. */
-export const ArchiveQuery = z.object({ format: z.enum(['1', '2']).optional() });
-export type ArchiveQuery = z.infer<typeof ArchiveQuery>;
-
 /** `order` has the address of the archive. It is absent until the job `build` is done. */
 export const ProvidedEnvironment = z.strictObject({ build: JobId, order: EnvironmentOrder.optional() });
 export type ProvidedEnvironment = z.infer<typeof ProvidedEnvironment>;

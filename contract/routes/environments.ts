@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { ArchiveQuery, Builder, EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '../api/environments.ts';
+import { Builder, EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '../api/environments.ts';
 import { EnvironmentLock } from '../environments/environment-lock.ts';
 import { Sha256 } from '../primitives.ts';
 import { ByDevice, ByJob } from './parameters.ts';
@@ -19,7 +19,6 @@ export const ENVIRONMENT_ROUTES = {
     id: 'provideEnvironment',
     summary: 'Get the download address of an environment, or start its build',
     roles: SUBMITTERS,
-    query: ArchiveQuery,
     body: WantedEnvironment,
     response: ProvidedEnvironment,
     bodyError: 'BAD_SPEC',

@@ -27,7 +27,7 @@ export function environmentRoutes(serve: Serve, { services, jobs, deviceService,
   }
 
   serve('GET /api/environments', ({ scope }) => environments.list(scope));
-  serve('POST /api/environments', ({ body, query, by }) => jobs.environment({ ...body, ...query }, randomId(), by));
+  serve('POST /api/environments', ({ body, by }) => jobs.environment(body, randomId(), by));
   serve('GET /api/environments/:id', ({ params, scope }) => environments.find(params.id, scope));
   serve('GET /api/environments/:id/lock', ({ params, scope }) => environments.lock(params.id, scope));
   serve('GET /api/jobs/:id/lock', ({ params, scope }) => environments.lockOfJob(params.id, scope));

@@ -30,7 +30,7 @@ import {
  */
 
 export const PACK_BYTES = 2 * 1024 ** 2;
-/** Version 0.3.0 reads only format 1. In format 2, any three neighbouring packs have more than PACK_BYTES. */
+/** In format 2, any three neighbouring packs have more than PACK_BYTES. */
 export const FORMATS = {
   1: { magic: 'corpgrid.env.v1\n', entryBytes: 4, maxPacks: MAX_TREE_BYTES / PACK_BYTES },
   2: { magic: 'corpgrid.env.v2\n', entryBytes: 28, maxPacks: (3 * MAX_TREE_BYTES) / PACK_BYTES },

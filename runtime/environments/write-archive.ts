@@ -22,7 +22,7 @@ import { earlierPacks, groupsOf, packKey } from './reused-packs.ts';
 /** The size limit of an object. */
 export const MAX_ARCHIVE_BYTES = 1024 ** 4;
 /** How many packs are compressed at once. A pack is up to `PACK_BYTES` of the concatenated file contents. */
-export const PARALLEL_PACKS = 4;
+const PARALLEL_PACKS = 4;
 
 export interface PackedEnvironment {
   readonly id: string;
@@ -52,10 +52,10 @@ interface Pack {
   readonly isCompressed: boolean;
 }
 
-export const compress = (bytes: Buffer): Promise<Buffer> => promisify(zstdCompress)(bytes, { chunkSize: PACK_BYTES });
+const compress = (bytes: Buffer): Promise<Buffer> => promisify(zstdCompress)(bytes, { chunkSize: PACK_BYTES });
 
 /** Cuts a stream every `PACK_BYTES`. */
-export async function* inPacks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
+async function* inPacks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
   let pack = Buffer.allocUnsafe(PACK_BYTES);
   let filled = 0;
   for await (const chunk of chunks) {
@@ -117,7 +117,7 @@ function compressed(packs: AsyncIterable<Pack>): AsyncIterable<Pack> {
 }
 
 /** The bytes that precede the packs. */
-export function encodeHead(format: ArchiveFormat, compressedManifest: Uint8Array, index: Uint8Array, lock: Uint8Array): Buffer {
+function encodeHead(format: ArchiveFormat, compressedManifest: Uint8Array, index: Uint8Array, lock: Uint8Array): Buffer {
   const { magic, entryBytes } = FORMATS[format];
   const header = Buffer.alloc(HEADER_BYTES);
   header.write(magic);

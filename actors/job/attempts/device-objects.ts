@@ -3,12 +3,9 @@ import { gzip } from 'node:zlib';
 
 import { keepBytes } from '#actors/services/storage/want-object.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
-import { firstArchiveOf } from '#actors/services/legacy/first-archives.ts';
-import type { CopyUse } from '#actors/services/legacy/stored-copies.ts';
 import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { readerOf } from '#actors/services/ownership/reader.ts';
 import type { PartList } from '#contract/agent/part-list.ts';
-import { BUNDLE_PARTS, featuresOfLevel, REUSED_PACKS } from '#contract/agent/protocol-level.ts';
 import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { Bundle, BundlePart } from '#contract/jobs/process-fields.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
@@ -18,22 +15,18 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import type { JobServices } from '../job.store.ts';
-import { wholeBundleOf } from '../legacy/whole-bundles.ts';
 import { addressedBody, type CommandTools, createExpiringCache } from './attempt-spec.ts';
 import { withGrant } from './chunk-lists.ts';
 import { restrictUrls } from './restrict-urls.ts';
 
-/** Less than an agent takes to restart as another version. */
-const LEVEL_CACHE_MS = 2_000;
 /** Each pair of a device and a bundle has its own list. */
 const MAX_CACHED_LISTS = 65_536;
 
 type DeviceAddresser = Pick<CommandTools, 'addressParts' | 'addressArchive'>;
 
-/** Tells a device where to get the objects whose format depends on its agent's version. `services.objects` signs the URLs. */
+/** Tells a device where to get a tree's parts and an environment's archive. `services.objects` signs the URLs. */
 export function createDeviceAddresser(services: JobServices, clock: Clock, job: () => JobRow): DeviceAddresser {
-  const { store, objects } = services;
-  const cachedLevel = createExpiringCache<number | undefined>(() => clock.now(), LEVEL_CACHE_MS);
+  const { objects } = services;
   const cachedList = createExpiringCache<PartList>(() => clock.now());
   const cachedBody = createExpiringCache<Body>(() => clock.now(), undefined, MAX_CACHED_LISTS);
 
@@ -59,27 +52,11 @@ export function createDeviceAddresser(services: JobServices, clock: Clock, job: 
     return addressedBody(await keepBytes(services, await promisify(gzip)(JSON.stringify(list)), clock.wall()), objects);
   }
 
-  async function hasFeature(device: string, feature: string): Promise<boolean> {
-    const level = await cachedLevel(device, async () => (await store.findDevice(device))?.capabilities?.level);
-    return featuresOfLevel(level).includes(feature);
-  }
-
-  function addressCopy({ sha256 }: ObjectRef, copy: (use: CopyUse) => Promise<ObjectRef>): Promise<Body> {
-    const use = { tenant: job().tenant, job: job().id, at: clock.wall() };
-    return cachedBody(`copy ${sha256}`, async () => addressedBody(await copy(use), objects));
-  }
-
   return {
     async addressParts(bundle, device) {
-      const { object, parts = [] } = bundle;
-      if (await hasFeature(device, BUNDLE_PARTS))
-        return { body: object, partList: await cachedBody(`${object.sha256} ${device}`, () => storeList(bundle, device)) };
-      return { body: await addressCopy(object, (use) => wholeBundleOf(services, use, parts)) };
+      return { body: bundle.object, partList: await cachedBody(`${bundle.object.sha256} ${device}`, () => storeList(bundle, device)) };
     },
-    async addressArchive(archive, device) {
-      if (await hasFeature(device, REUSED_PACKS)) return cachedBody(archive.sha256, () => addressedBody(archive, objects));
-      return addressCopy(archive, (use) => firstArchiveOf(services, use, archive));
-    },
+    addressArchive: (archive) => cachedBody(archive.sha256, () => addressedBody(archive, objects)),
   };
 }
 

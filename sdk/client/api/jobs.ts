@@ -1,4 +1,4 @@
-import type { ArchiveQuery, WantedEnvironment } from '#contract/api/environments.ts';
+import type { WantedEnvironment } from '#contract/api/environments.ts';
 import type { UpdateQuery } from '#contract/api/job-update.ts';
 import type { Append, ResultsQuery, WorkerCall } from '#contract/api/open-jobs.ts';
 import type { RepairRequest, RetryChanges } from '#contract/api/retry.ts';
@@ -116,7 +116,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
 
     environments: () => call('GET /api/environments'),
     environment: (id: string) => call('GET /api/environments/:id', { params: { id } }),
-    provideEnvironment: (wanted: WantedEnvironment, query: ArchiveQuery = {}) => call('POST /api/environments', { body: wanted, query }),
+    provideEnvironment: (wanted: WantedEnvironment) => call('POST /api/environments', { body: wanted }),
     environmentLock: (id: string) => call('GET /api/environments/:id/lock', { params: { id } }),
     deleteEnvironment: (id: string) => call('DELETE /api/environments/:id', { params: { id } }),
     /** The lock of the environment that the job got, which may have left the cache. */

@@ -20,7 +20,7 @@ export async function obtainEnvironment(
   follow: (build: string) => Promise<JobSummary>,
 ): Promise<NonNullable<ProvidedEnvironment['order']>> {
   for (;;) {
-    const { order, build } = await client.provideEnvironment(wanted, { format: '2' });
+    const { order, build } = await client.provideEnvironment(wanted);
     if (order !== undefined) return order;
     note(`waiting for its build: ${CLI} logs ${shortId(build)} --follow`);
     const { state, reasons } = await follow(build);

@@ -1,13 +1,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { buffer } from 'node:stream/consumers';
 
 import { expect, it } from 'vitest';
 
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { HEADER_BYTES, INDEX_FIELDS, openManifest, PACK_BYTES, readHead } from '#runtime/environments/archive.ts';
-import { inFirstFormat } from '#runtime/environments/legacy/first-format.ts';
 import { groupsOf, packKey } from '#runtime/environments/reused-packs.ts';
-import { encodeHead, writeArchive } from '#runtime/environments/write-archive.ts';
+import { writeArchive } from '#runtime/environments/write-archive.ts';
 import { sortEntries } from '#runtime/files/file-set.ts';
 import { archiveOf, describeTree, fileEntry, PREFIX } from '#tests/support/environments.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
@@ -49,12 +47,6 @@ it('a file that no longer has its cached hash does not become a pack', async () 
   await expect(packing).rejects.toThrow(/changed while it was packed/);
 });
 
-it('a small archive of gigabytes is not converted', async () => {
-  const entry = Buffer.from(Uint32Array.of(1, PACK_BYTES, 0, 0, 0, 0, 0).buffer);
-  const head = encodeHead(2, Buffer.of(0), Buffer.alloc(600 * entry.length, entry), Buffer.of());
-  await expect(inFirstFormat(archiveOf(Buffer.concat([head, Buffer.alloc(600)]), ''))).rejects.toThrow(/expands more than 100 times/);
-});
-
 it('an agent installs it, and downloads only the pack with the new file', async () => {
   const cache = await new EnvironmentCache({ folder: await temporaryFolder('cache'), maxBytes: 1e9, now: Date.now }).open();
   const versions = [await pack(FILES, []), await pack({ ...FILES, f: Buffer.from('new') }, [])];
@@ -66,10 +58,13 @@ it('an agent installs it, and downloads only the pack with the new file', async 
   expect(versions[1].archive.sent).toBeLessThan(2_000);
 });
 
-it.each([FILES, {}])('its conversion equals the archive of format 1', async (files) => {
-  const converted = await inFirstFormat((await pack(files, [])).archive);
-  const { bytes } = (await pack(files)).archive;
-  expect([converted.size, (await buffer(converted.open())).equals(bytes)]).toEqual([bytes.length, true]);
+it('an agent installs a stored archive of format 1', async () => {
+  const cache = await new EnvironmentCache({ folder: await temporaryFolder('cache'), maxBytes: 1e9, now: Date.now }).open();
+  const { archive, entries } = await pack(FILES);
+  expect((await readHead(archive)).format).toBe(1);
+  const wanted = { tenant: 'a', id: archive.id, archive, signal: new AbortController().signal };
+  const tree = await cache.with(wanted, async ({ folder }) => describeTree(folder));
+  expect(tree).toEqual(Object.fromEntries(entries.map(({ path, sha256 }) => [path, sha256])));
 });
 
 it.each([0, 4, 6, PACK_BYTES + 1])('is refused if its index gives a pack of 5 bytes the size %i', async (size) => {
