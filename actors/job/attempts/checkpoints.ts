@@ -1,6 +1,6 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { maxSavedBytes } from '#contract/data/job-sizes.ts';
-import { isSession } from '#contract/exec/session.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -48,7 +48,7 @@ export async function withCheckpoint(source: CheckpointSource, lease: Lease, com
     };
     return { ...command, checkpoint: rule, process: { ...process, session: { ...process.session, workspace } } };
   }
-  if (isSession(job.spec)) {
+  if (policyOf(job.spec).savesWork) {
     const saved = (await lastSaveOf(store, job.id)).outputs?.object;
     return { ...command, checkpoint: { ...rule, ...(saved && { from: await addressedBody(saved, objects) }) } };
   }

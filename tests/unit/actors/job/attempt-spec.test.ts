@@ -17,6 +17,7 @@ import { valueOf } from '#tests/support/thresholds/table.ts';
 
 const MIB = 1_048_576;
 const SHARDS = 6_000;
+const terms = async () => ({ scope: 'default', cacheSeconds: 0 });
 
 /** The maximum size of an inline output. */
 function bytesOf(index: number): Uint8Array {
@@ -40,6 +41,7 @@ it.each(COUNTS)('a merge of %i outputs fits into a message, and its agent reads 
   const now = (): number => 0;
   const command = await attemptSpecOf(job, lease, outputs, {
     objects,
+    terms,
     isRevocable: false,
     shared: createExpiringCache(now),
     mergedInputs: createExpiringCache(now),
@@ -74,6 +76,7 @@ it('restricts the URLs in the list of a merge to each device that gets it', asyn
   const caches = { shared: createExpiringCache<never>(() => 0), mergedInputs: createExpiringCache<never>(() => 0) };
   const tools = {
     objects,
+    terms,
     isRevocable: true,
     ...caches,
     rowOf: async () => null,
@@ -102,6 +105,6 @@ it.each([
 ])('the command of %s states its policy', async (_name, fields, expected) => {
   const spec = { ...JobSpec.parse({ version: 1, name: 'a', run: 'true', shards: { count: 1 } }), ...fields };
   const job = { id: '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90', partition: 0, spec } as JobRow;
-  const command = await attemptSpecOf(job, { index: 0, fence: { epoch: 1, seq: 1 } }, [], { objects: memoryObjects() });
+  const command = await attemptSpecOf(job, { index: 0, fence: { epoch: 1, seq: 1 } }, [], { objects: memoryObjects(), terms });
   expect(['leavesAtOnce', 'isAttended', 'servesModel', 'growsMemory'].filter((name) => command[name] === true)).toEqual(expected);
 });
