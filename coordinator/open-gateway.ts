@@ -37,7 +37,13 @@ export async function openGateway(
   const { services, cluster, grid, jobs: stored, diskFull, forGateway } = actors;
   const { store } = services;
   const { allPlacement } = grid;
-  const deviceService = createDeviceService({ store, devices: grid.allDevices, placement: allPlacement, clock: host.clock });
+  const deviceService = createDeviceService({
+    store,
+    objects: services.objects,
+    devices: grid.allDevices,
+    placement: allPlacement,
+    clock: host.clock,
+  });
   const demand = new PoolDemand({ store, placement: allPlacement, models: grid.allModels, clock: host.clock }, deviceService);
   const waits = new WaitMonitor({
     withComingMachines: (wait, job, facts) => demand.explain(wait, waitingShards(job, facts.demand, 1), facts.rules, facts.devices),

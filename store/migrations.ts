@@ -79,6 +79,7 @@ import { UsageDays } from './migrations/2027-01-04-usage-days.ts';
 import { WarnedOutputs } from './migrations/2027-01-04-warned-outputs.ts';
 import { CountedStorage } from './migrations/2027-01-04-counted-storage.ts';
 import * as history from './migrations/2027-01-04-history-indexes.ts';
+import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -169,4 +170,5 @@ export const migrations = [
   { name: '2027-01-04-indexes-of-searches', class: history.SearchIndexes },
   { name: '2027-01-04-usage-days', class: UsageDays },
   { name: '2027-01-04-warned-outputs', class: WarnedOutputs },
+  { name: '2027-01-05-pending-updates', class: PendingUpdates },
 ];

@@ -1,4 +1,5 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { PendingUpdate } from '#contract/agent/agent-update.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
 import type { JobTiming } from '#contract/api/job-timing.ts';
@@ -137,6 +138,7 @@ export interface DeviceRow {
   /** The sorted names of its pools; absent if there are none. */
   readonly pools?: readonly string[];
   readonly sleep?: SleepNote;
+  readonly pendingUpdate?: PendingUpdate;
   /** When its agent was last updated to a protocol level with file checks (FILE_CHECKS_LEVEL), in ms since 1970. */
   readonly checksFilesSince?: number;
 }

@@ -160,6 +160,10 @@ export interface Store
   retireDevices(seenBefore: number, only?: string): Promise<readonly string[]>;
   /** Stores what is needed to wake the device. Returns false if the device has had a newer session. */
   setSleepNote(device: string, sessionEpoch: number, note: DeviceRow['sleep']): Promise<boolean>;
+  /** Stores the update that the device gets when it connects, in place of an earlier one. */
+  setPendingUpdate(device: string, update: DeviceRow['pendingUpdate']): Promise<void>;
+  /** Removes the device's stored update if it is to this release. */
+  dropPendingUpdate(device: string, release: string): Promise<void>;
   /** A new session fences the one before it. Null when the device is unknown, revoked or retired. */
   openSession(device: string, capabilities: Capabilities, at: number): Promise<Session | null>;
   /** Renews sessions in one statement. Returns the devices whose session epoch is still the given one. */

@@ -12,6 +12,9 @@ import { SleepRecord } from './sleep-record.ts';
 /** How often attempts that still run are reported to their jobs again. */
 const REPORT_AGAIN_MS = 30_000;
 
+/** A heartbeat may overtake the messages with which an agent hands back its attempts. */
+const HAND_BACK_MS = 1_000;
+
 /** Applies what makes a device take more or less work: heartbeats, drains, updates of its agent, and the loss of its connection. */
 export class Availability {
   readonly update: DeviceUpdate;
@@ -23,7 +26,11 @@ export class Availability {
   constructor(parts: DeviceParts) {
     this.#parts = parts;
     this.sleep = new SleepRecord(parts);
-    this.update = new DeviceUpdate({ command: parts.downlink.send, drainChanged: (graceSeconds) => this.#drainChanged(graceSeconds) });
+    this.update = new DeviceUpdate({
+      command: parts.downlink.send,
+      drainChanged: (graceSeconds) => this.#drainChanged(graceSeconds),
+      tried: (release) => void parts.args.devices.updateTried({ device: parts.id.device, release }),
+    });
   }
 
   get isDrained(): boolean {
@@ -61,6 +68,8 @@ export class Availability {
     if (isDue) this.#reportedAt = context.clock.now();
     if (isDue || vitals !== undefined) attempts.heldReports.sendSuspensions(isDue);
     this.sleep.beat(message.running);
+    if (status.isOutdated && message.running === 0 && attempts.held.size > 0)
+      context.after(HAND_BACK_MS, () => attempts.expireAll('its agent is outdated'));
     inference.models.beat(memoryFreeBytes, status.condition.vitals);
     args.placement().condition({ ...id, vitals: vitals ?? null, load });
     renewLease();

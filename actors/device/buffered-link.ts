@@ -12,13 +12,13 @@ export interface SessionListener {
 
 /** A link session whose actor is still starting. Events are buffered in order meanwhile. */
 export interface BufferedSession {
-  readonly link: LinkSession<FromAgent, ToAgent>;
+  readonly link: LinkSession<unknown, ToAgent>;
   /** Delivers the buffered events and all later ones. Call it once. */
   attach(listener: SessionListener): void;
 }
 
 /** Must be called in the same event-loop iteration in which the link opened, because the link does not buffer events for later listeners. */
-export function bufferSession(link: LinkSession<FromAgent, ToAgent>): BufferedSession {
+export function bufferSession(link: LinkSession<FromAgent | null, ToAgent>): BufferedSession {
   let waiting: ((listener: SessionListener) => void)[] = [];
   let attached: SessionListener | null = null;
 
@@ -27,6 +27,7 @@ export function bufferSession(link: LinkSession<FromAgent, ToAgent>): BufferedSe
     else event(attached);
   }
   link.onMessage((message) => {
+    if (message === null) return;
     if (attached !== null) return attached.message(message);
     const { promise, resolve } = Promise.withResolvers<void>();
     waiting.push((l) => void l.message(message).then(resolve));

@@ -4,7 +4,7 @@ import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { AgentHello, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/server-link.ts';
 import type { Session } from '#store/rows.ts';
 
@@ -17,7 +17,7 @@ export interface DeviceArgs {
   readonly services: Omit<Services, 'store'>;
   readonly sleepNotes: Pick<Services['store'], 'setSleepNote'>;
   readonly session: Session;
-  readonly link: LinkSession<FromAgent, ToAgent>;
+  readonly link: LinkSession<unknown, ToAgent>;
   readonly hello: AgentHello;
   /** The rest of the grace period, if the device is draining. */
   readonly graceSeconds: number;

@@ -30,7 +30,12 @@ export function createParts(context: Context<typeof DeviceProtocol>, args: Devic
   const status = new DeviceStatus(context, args);
   const { condition } = status;
   const { id: device, publicKey, principal } = status.row;
-  const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.isDisconnected });
+  const downlink = createDownlink({
+    link,
+    isOutdated: status.isOutdated,
+    after: (ms, run) => context.after(ms, run),
+    isSuspended: () => condition.isDisconnected,
+  });
   const erasures = new DeviceErasures({
     send: downlink.send,
     now: () => context.clock.now(),

@@ -6,6 +6,7 @@ import { machineClasses } from '#contract/jobs/machine-class.ts';
 import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { Objects } from '#runtime/objects/objects.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
@@ -15,17 +16,19 @@ import { deviceSummary } from './device-view.ts';
 import type { DeviceRef } from './device.protocol.ts';
 import type { DeviceService, DevicesRef } from './devices.protocol.ts';
 import { GRACE_SECONDS } from './draining.ts';
+import { orderOf } from './pending-update.ts';
 import { ResourceSeries } from './resource-series.ts';
 
 export interface DeviceServiceArgs {
   readonly store: Store;
+  readonly objects: Objects;
   readonly devices: DevicesRef;
   readonly placement: GridPlacement;
   readonly clock: Clock;
 }
 
 /** Serves requests about any enrolled device, connected or not. It reads the store itself, so that the DevicesActor never waits. */
-export function createDeviceService({ store, devices, placement, clock }: DeviceServiceArgs): DeviceService {
+export function createDeviceService({ store, objects, devices, placement, clock }: DeviceServiceArgs): DeviceService {
   async function rowOf(id: string): Promise<DeviceRow> {
     const row = await store.findDevice(id);
     if (row === null) throw new GridError('NOT_FOUND', `no device ${id}`, { fix: '`corpgrid devices` lists them' });
@@ -104,15 +107,19 @@ export function createDeviceService({ store, devices, placement, clock }: Device
       ref.drain({ on, graceSeconds });
       return find(id);
     },
-    async update(id, order) {
+    async update(id, request, isStored) {
       const row = await rowOf(id);
       if (row.state === 'revoked') throw revoked(id);
-      const ref = await devices.find(id, ASK);
-      if (ref === null) throw new GridError('CONFLICT', `${id} is not connected`, { fix: 'try again once its agent is connected' });
-      if ((await ref.summary(undefined, ASK)).releaseKey === undefined) {
+      if (!isStored && (await devices.find(id, ASK)) === null)
+        throw new GridError('CONFLICT', `${id} is not connected`, { fix: 'try again once its agent is connected' });
+      const { release, releaseKey } = deviceSummary(row);
+      if (release === undefined || releaseKey === undefined)
         throw new GridError('CONFLICT', `${id} does not accept updates`, { fix: 'run a join line with --updates KEY on that machine' });
-      }
-      if (!(await ref.update(order, ASK))) throw new GridError('CONFLICT', `${id} is already being updated`);
+      // A session that opens meanwhile either finds the stored update, or is found here.
+      await store.setPendingUpdate(id, isStored ? { ...request, from: release } : undefined);
+      const ref = await devices.find(id, ASK);
+      if ((await ref?.update(await orderOf({ objects }, request), ASK)) === false)
+        throw new GridError('CONFLICT', `${id} is already being updated`);
       return find(id);
     },
     exec: async (id, order) => (await devices.find(id, ASK))?.exec(order, { timeoutMs: EXEC_WAIT_MS + 2 * ASK.timeoutMs }) ?? null,

@@ -1,3 +1,4 @@
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -13,6 +14,7 @@ import { featuresOf } from './shared-features.ts';
 /** What a session knows about its device: what admins have decided, what the agent reports, and whether a change is still unpublished. */
 export class DeviceStatus {
   readonly features: ReadonlySet<string>;
+  readonly isOutdated: boolean;
   readonly slots: number;
   readonly limits: PoolLimits;
   readonly draining: Draining;
@@ -28,6 +30,7 @@ export class DeviceStatus {
   constructor({ self, clock }: Context<typeof DeviceProtocol>, { session, assignment, hello: { capabilities, vitals } }: DeviceArgs) {
     this.#self = self;
     this.#isCheckOnly = capabilities.checkOnly === true;
+    this.isOutdated = isOutdated(capabilities);
     this.#row = withSettings(session.device, assignment);
     this.#gate = new DeviceGate(this.#row, assignment.rules, capabilities.ownSandbox);
     this.features = featuresOf(capabilities);
@@ -45,9 +48,9 @@ export class DeviceStatus {
     return this.#gate;
   }
 
-  /** An admin has drained the device, or its agent only tests its connection. The drain for an agent update is not included. */
+  /** An admin has drained the device, or its agent is outdated or only tests its connection. The drain for an agent update is not included. */
   get mustDrain(): boolean {
-    return this.#row.state === 'draining' || this.#isCheckOnly;
+    return this.#row.state === 'draining' || this.isOutdated || this.#isCheckOnly;
   }
 
   assign(assignment: PoolAssignment): void {

@@ -1,15 +1,14 @@
 import type { ToAgent } from '#contract/agent/agent-link.ts';
-import type { UpdateMessage, UpdateProgress, UpdateStateMessage } from '#contract/agent/agent-update.ts';
+import type { UpdateMessage, UpdateProgress, UpdateRequest, UpdateStateMessage } from '#contract/agent/agent-update.ts';
 
-export interface UpdateOrder extends Omit<UpdateMessage, 'type'> {
-  /** Absent: the update waits until every attempt has ended. */
-  readonly graceSeconds?: number | undefined;
-}
+export type UpdateOrder = UpdateRequest & Pick<UpdateMessage, 'package'>;
 
 export interface UpdateEffects {
   readonly command: (message: ToAgent) => void;
   /** `drains` has changed. */
   readonly drainChanged: (graceSeconds: number | undefined) => void;
+  /** The agent has refused this package, or was told to start it. */
+  readonly tried: (release: string) => void;
 }
 
 /**
@@ -24,6 +23,7 @@ export class DeviceUpdate {
   readonly #effects: UpdateEffects;
   #progress: UpdateProgress | undefined;
   #graceSeconds: number | undefined;
+  #release = '';
 
   constructor(effects: UpdateEffects) {
     this.#effects = effects;
@@ -41,9 +41,10 @@ export class DeviceUpdate {
     return this.#progress?.state === 'draining' || this.#progress?.state === 'restarting';
   }
 
-  /** Returns false if another update is in progress. */
+  /** Returns false if an update to another release is in progress. */
   start({ graceSeconds, ...order }: UpdateOrder): boolean {
-    if (this.#progress !== undefined && this.#progress.state !== 'failed') return false;
+    if (this.#progress !== undefined && this.#progress.state !== 'failed') return this.#release === order.package.sha256;
+    this.#release = order.package.sha256;
     this.#progress = { id: order.id, state: 'downloading' };
     this.#graceSeconds = graceSeconds;
     this.#effects.command({ type: 'update', ...order });
@@ -53,8 +54,10 @@ export class DeviceUpdate {
   reported({ id, state, reason = 'the agent reported no reason' }: UpdateStateMessage): void {
     if (this.#progress?.id !== id) return;
     const drained = this.drains;
-    if (state === 'failed') this.#progress = { id, state, reason };
-    else if (this.#progress.state === 'downloading') this.#progress = { id, state: 'draining' };
+    if (state === 'failed') {
+      this.#progress = { id, state, reason };
+      this.#effects.tried(this.#release);
+    } else if (this.#progress.state === 'downloading') this.#progress = { id, state: 'draining' };
     if (this.drains !== drained) this.#effects.drainChanged(this.#graceSeconds);
   }
 
@@ -64,5 +67,6 @@ export class DeviceUpdate {
     const { id } = this.#progress;
     this.#progress = { id, state: 'restarting' };
     this.#effects.command({ type: 'restart', id });
+    this.#effects.tried(this.#release);
   }
 }

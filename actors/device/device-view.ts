@@ -1,6 +1,7 @@
 import type { Capabilities, Gpu } from '#contract/agent/agent-link.ts';
 import { whyNotOffered } from '#contract/agent/gpu-choice.ts';
 import type { UpdateProgress } from '#contract/agent/agent-update.ts';
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
 import { ShownCapabilities, ShownVitals } from '#contract/agent/shown-facts.ts';
 import { isDiskFull, isMeteredOut, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
@@ -127,6 +128,8 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...pickFields(ShownVitals, session.vitals),
     ...(isTemporary(row.principal) && { temporary: true }),
     ...(row.retired && { retired: true }),
+    ...(isOutdated(capabilities) && { outdated: true }),
+    ...(row.state === 'absent' && row.pendingUpdate && { pendingRelease: row.pendingUpdate.package.sha256 }),
     ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
     ...(diskRoomBytes !== undefined && { diskRoomBytes }),

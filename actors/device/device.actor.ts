@@ -13,6 +13,7 @@ import type { DeviceArgs } from './device-args.ts';
 import { createParts, type DeviceParts } from './device-parts.ts';
 import { deviceSummary } from './device-view.ts';
 import { DeviceProtocol } from './device.protocol.ts';
+import { OUTDATED_GRACE_SECONDS } from './draining.ts';
 import { generationHandlers } from './models/generation-commands.ts';
 import { evictAdopted, reassign } from './reassign.ts';
 
@@ -90,7 +91,8 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   turnEnded(session) {
     session.status.turnEnded();
     session.attempts.flush();
-    if (session.availability.isDrained) session.availability.update.drained();
+    // An outdated agent is never drained while it holds votes.
+    if (session.availability.isDrained || session.status.isOutdated) session.availability.update.drained();
     session.args.feed.device(summaryOf(session));
   },
   votesAccepted: ({ attempts }, fences) => attempts.votesAccepted(fences),
@@ -146,11 +148,19 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
     (fence === null ? availability.resources : attempts.held.get(fence)?.resources)?.read() ?? null,
 });
 
-/** Announces the session to the grid, and reconciles the agent's state with what has happened while it was disconnected. */
+/**
+ * Announces the session to the grid, and reconciles the agent's state with what has happened while it was disconnected. Placement and the
+ * model pools never learn of an outdated agent, which only hands back its attempts.
+ */
 function open(parts: DeviceParts): void {
   const { context, args, id, status, downlink, erasures, inference, attempts, renewLease } = parts;
   const { hello, session } = args;
   const { row, gate, draining } = status;
+  if (status.isOutdated) {
+    attempts.adopt(session.attempts);
+    renewLease();
+    return void downlink.send(draining.set(true, OUTDATED_GRACE_SECONDS));
+  }
   for (const scope of hello.scopes ?? []) erasures.holds(scope);
   erasures.check(gate.membership);
   status.limits.tell(downlink.send);

@@ -179,7 +179,7 @@ export const DeviceProtocol = protocol('device', {
    * An admin has changed the device or the pools. The reply comes when the agent has been told to stop the work that it may no longer have.
    */
   assigned: ask<PoolAssignment>(),
-  /** False: another update is in progress. */
+  /** False: an update to another release is in progress. */
   update: ask<UpdateOrder, boolean>(),
   /** Tells the device's agent to send a wake packet to another machine. */
   wake: tell<WakeOrder>(),

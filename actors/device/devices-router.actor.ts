@@ -22,6 +22,7 @@ export const devicesRouterActor = defineActor({
       opened: (opened) => void local.opened(opened),
       beat: (beat) => void local.beat(beat),
       drainOrdered: (order) => void local.drainOrdered(order),
+      updateTried: (tried) => void local.updateTried(tried),
       erased: (confirmed) => void local.erased(confirmed),
       mustErase: (held) => void local.mustErase(held),
       due: (due) => void local.due(due),

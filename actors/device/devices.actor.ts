@@ -3,6 +3,7 @@ import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { MAX_ERASE_ORDERS } from '#contract/agent/erasure-link.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
+import type { DeviceRow } from '#store/rows.ts';
 
 import type { DeviceArgs } from './device-args.ts';
 import { scopeErasureId } from './device-erasures.ts';
@@ -12,6 +13,7 @@ import { DrainOrders } from './draining.ts';
 import type { SessionListener } from './buffered-link.ts';
 import { type AccessServices, objectAccess } from './peers/object-access.ts';
 import { PeerTracker } from './peers/peer-tracker.ts';
+import { pendingOrderOf } from './pending-update.ts';
 import { PoolWatch } from './pool-watch.ts';
 import { type RecordMethods, sessionRecords } from './link-records.ts';
 import { strayLeaseScan } from './attempts/stray-leases.ts';
@@ -33,7 +35,7 @@ type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
 
 export interface DevicesArgs extends Pick<DeviceArgs, 'jobs' | 'placement' | 'models' | 'feed' | 'revive'> {
   readonly services: Services<
-    'openSession' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | 'setSleepNote' | RecordMethods | ErasureMethods
+    'openSession' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | 'setSleepNote' | 'dropPendingUpdate' | RecordMethods | ErasureMethods
   > &
     AccessServices;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
@@ -85,6 +87,13 @@ export const devicesActor = defineActor({
       });
     });
 
+    function offerUpdate(device: DeviceRow, ref: DeviceRef): void {
+      const offered = pendingOrderOf(services, device).then((order) => order && ref.update(order, FORWARDED_ASK));
+      context.pipe(offered, (result) => {
+        if (!result.ok) services.log.warn({ device: device.id, error: result.error }, 'a stored update could not be started');
+      });
+    }
+
     return {
       opened({ session, hello }) {
         const { link } = session;
@@ -112,6 +121,7 @@ export const devicesActor = defineActor({
             live.delete(device.id);
             records.markAbsent(device.id, sessionEpoch);
           });
+          if (device.pendingUpdate !== undefined) offerUpdate(device, ref);
           services.log.info({ device: device.id, name: device.name, sessionEpoch }, 'session opened');
         });
       },
@@ -137,6 +147,14 @@ export const devicesActor = defineActor({
         context.pipe(services.store.confirmErasures(device, ids, context.clock.wall()), (result) => {
           if (!result.ok) services.log.warn({ device, error: result.error }, 'confirmed erasures could not be stored');
         });
+      },
+      updateTried({ device, release }) {
+        context.pipe(
+          services.retrying(() => services.store.dropPendingUpdate(device, release)),
+          (result) => {
+            if (!result.ok) services.log.warn({ device, error: result.error }, 'a stored update could not be removed');
+          },
+        );
       },
       mustErase({ device, scope }) {
         const at = context.clock.wall();

@@ -1,7 +1,7 @@
-import type { UpdateOrder } from '#actors/device/device-update.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { BufferedSession } from '#actors/device/buffered-link.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
+import type { UpdateRequest } from '#contract/agent/agent-update.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { DeviceActivity, ResourceUse } from '#contract/api/history.ts';
@@ -19,6 +19,8 @@ export const DevicesProtocol = protocol('devices', {
   beat: tell<{ device: string; sessionEpoch: number }>(),
   /** A session was ordered to drain, or with null to accept work again. */
   drainOrdered: tell<{ device: string; sessionEpoch: number; graceSeconds: number | null }>(),
+  /** A device has refused this package or starts it now, and must not be offered it again. */
+  updateTried: tell<{ device: string; release: string }>(),
   /** The agent of a live session has confirmed these erasures. */
   erased: tell<{ device: string; ids: readonly string[] }>(),
   /** A device holds data of this scope, which its pools no longer allow. */
@@ -58,8 +60,11 @@ export interface DeviceService {
   cluster(): Promise<ClusterReport>;
   /** Running work gets `graceSeconds` to finish, and is then moved to other devices. */
   drain(device: string, on: boolean, graceSeconds?: number): Promise<DeviceSummary>;
-  /** Starts the update of a connected device that has opted in. Its progress is in the device's summary. */
-  update(device: string, order: UpdateOrder): Promise<DeviceSummary>;
+  /**
+   * Starts the update of a device that has opted in. Its progress is in the device's summary. With `isStored`, a device that is not
+   * connected, or loses its connection, gets the update when it connects.
+   */
+  update(device: string, request: UpdateRequest, isStored: boolean): Promise<DeviceSummary>;
   /** Null if the device is connected to no coordinator. */
   exec(device: string, order: ExecOrder): Promise<ExecAnswer | null>;
   /** The actor of a connected device, on any coordinator. */

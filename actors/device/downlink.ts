@@ -1,5 +1,6 @@
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
-import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { ToAgent } from '#contract/agent/agent-link.ts';
+import { FIXED_COMMANDS } from '#contract/agent/link/greeting.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkSession } from '#runtime/link/server-link.ts';
 
@@ -8,7 +9,8 @@ const MAX_WAITING = 16_384;
 const STALLED_MS = 10_000;
 
 export interface DownlinkOptions {
-  readonly link: LinkSession<FromAgent, ToAgent>;
+  readonly link: LinkSession<unknown, ToAgent>;
+  readonly isOutdated: boolean;
   readonly after: (ms: number, run: () => void) => unknown;
   /** The socket is lost, so the agent cannot read. */
   readonly isSuspended: () => boolean;
@@ -24,7 +26,7 @@ export interface Downlink {
 }
 
 /** The queue of commands for an agent. It closes the link if the agent stops reading, which bounds the queue's memory. */
-export function createDownlink({ link, after, isSuspended }: DownlinkOptions): Downlink {
+export function createDownlink({ link, isOutdated, after, isSuspended }: DownlinkOptions): Downlink {
   const backlog = new Backlog<ToAgent>({ send: (message) => link.send(message), lane: laneOfCommand, maxMessages: MAX_WAITING });
   let watched = false;
   link.onRoom(() => backlog.flush());
@@ -42,6 +44,7 @@ export function createDownlink({ link, after, isSuspended }: DownlinkOptions): D
 
   return {
     send(message) {
+      if (isOutdated && !FIXED_COMMANDS.includes(message.type)) return false;
       const admission = backlog.send(message);
       if (admission === 'full') link.close('the agent does not keep up');
       if (backlog.size > 0 && !watched) watch();

@@ -1,4 +1,5 @@
 import { takesShards } from '#contract/agent/agent-link.ts';
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { deviceMayHave, NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
@@ -46,7 +47,7 @@ export class DeviceRecord {
     this.#principals = new Map([...devices, ...voters].map(({ id, principal }) => [id, principal]));
     this.#enrolled = devices.filter(({ state }) => state !== 'revoked');
     this.#elsewhere = devices.flatMap(({ id, state, capabilities, pools }) =>
-      state === 'present' && capabilities !== null
+      state === 'present' && capabilities !== null && !isOutdated(capabilities)
         ? [{ device: id, kinds: capabilities.kinds, classes: machineClasses(capabilities), pools }]
         : [],
     );

@@ -5,10 +5,12 @@ import type { Demand } from '#actors/placement/demand.ts';
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import { idleNodeOf } from '#actors/placement/idle-node.ts';
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
+import { deviceMayHave } from '#contract/pools/pool-rules.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -32,7 +34,6 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   kind: ({ kind }) => `can run ${kind === 'process' ? 'commands' : `${kind} jobs`}`,
   builder: () => 'is a builder of environments: an admin adds one with `corpgrid builders add DEVICE`',
   exec: () => 'allows `corpgrid exec`, which a session needs',
-  agentVersion: () => 'has an agent that is new enough for this job',
   os: ({ constraints }) =>
     constraints.os?.length === 0
       ? 'can run it: a native module or a merge step needs linux in constraints.os'
@@ -74,6 +75,8 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
     const { id, state, capabilities } = device;
     const node = idleNodes.get(device) ?? idleNodeOf(device, rules);
     if (state === 'revoked' || capabilities === null || node === undefined) continue;
+    // What an outdated agent can do is known only after its update.
+    if (isOutdated(capabilities) && deviceMayHave(rules, device, demand.scope)) return null;
     idleNodes.set(device, node);
     node.membership = { pools: device.pools ?? [], rules };
     const unmet = eligibilityBlock(node, demand, undefined, 0);

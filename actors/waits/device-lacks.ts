@@ -26,7 +26,6 @@ const OBSTACLES: Readonly<Record<CommandObstacle, string>> = {
 /** The advice for the reasons whose `REASON_TEXT` includes none. */
 const FIXES: Readonly<Partial<Record<DeviceReason, string>>> = {
   exec: 'a session needs the full Linux sandbox, and `--exec allow` in `corpgrid agent set` and `corpgrid pools set POOL`',
-  agentVersion: 'upgrade CorpGrid there, or run a new join line',
   os: 'add a machine with the job’s system',
   arch: 'add a machine with the job’s processor',
   sandbox: '`corpgrid doctor` there says what limits it',

@@ -1,5 +1,6 @@
 import { stateWord } from '#contract/api/words/state-words.ts';
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import { lacksInputs, shardsWithoutInput, uploadText } from '#contract/api/upload-status.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
@@ -47,7 +48,7 @@ export function explainPending({
   if (blocks !== null) {
     for (const device of devices) {
       if (connected.has(device.id)) continue;
-      const reason = device.state === 'revoked' ? 'revoked' : deviceMayHave(rules, device, job) ? 'absent' : 'pool';
+      const reason = device.state === 'revoked' ? 'revoked' : deviceMayHave(rules, device, job) ? whyUnlisted(device) : 'pool';
       counts.set(reason, (counts.get(reason) ?? 0) + 1);
     }
   }
@@ -63,6 +64,11 @@ export function explainPending({
     text: sentence(eligible, devices.length, reasons, poolLack(pools, new Set(counts.keys()))) + (eligible > 0 ? '' : remediesText(blocks)),
   };
   return { job: job.id, shard: shard?.index ?? null, pending, hold, text, devices: devices.length, eligible, reasons };
+}
+
+/** Placement knows only the connected devices whose agents are not outdated. */
+function whyUnlisted({ state, capabilities = null }: PendingFacts['devices'][number]): DeviceReason {
+  return state !== 'absent' && isOutdated(capabilities) ? 'agentVersion' : 'absent';
 }
 
 /** Continues the reason for waiting, with what could let a shard start now. */

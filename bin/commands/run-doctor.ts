@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import { checkAgent, findMachineSandbox } from '#bin/doctor/agent.ts';
-import { checkCoordinators, checkMaintenance } from '#bin/doctor/coordinators.ts';
+import { checkAgentLevels, checkCoordinators, checkMaintenance } from '#bin/doctor/coordinators.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
@@ -59,6 +59,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     checkGrids(urls),
     checkCoordinators(connection),
     checkMaintenance(connection),
+    checkAgentLevels(connection),
   ]);
   reportFindings(findings.flat(), options);
 }

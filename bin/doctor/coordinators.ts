@@ -1,6 +1,7 @@
 import { CLUSTER_FIX, reachWords } from '#contract/api/words/coordinator-words.ts';
 import { maintenanceLines } from '#contract/api/words/maintenance-words.ts';
 import { GridError } from '#runtime/errors.ts';
+import { outdatedLines } from '#contract/api/words/outdated-words.ts';
 import type { Connection } from '#sdk/client/credentials.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 
@@ -29,4 +30,12 @@ export async function checkMaintenance({ url, key, pin }: Connection & { readonl
     .maintenance(AbortSignal.timeout(TIMEOUT_MS))
     .then(maintenanceLines, () => []);
   return lines.map(({ subject, text, fix }) => ({ check: subject.toLowerCase(), ...(fix === undefined ? ok(text) : warn(text, fix)) }));
+}
+
+/** Findings on outdated agents. None without a key or a grid. */
+export async function checkAgentLevels({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
+  const lines = await createGridClient({ url, key, pin })
+    .devices(AbortSignal.timeout(TIMEOUT_MS))
+    .then(outdatedLines, () => []);
+  return lines.map(({ text, fix }) => ({ check: 'agents', ...warn(text, fix) }));
 }

@@ -1,3 +1,4 @@
+import { LEVEL, LEVEL_HEADER } from '#contract/level.ts';
 import { tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 
@@ -25,12 +26,18 @@ export async function checkGrid(url: string): Promise<readonly [grid: Verdict, c
   const clock = Number.isNaN(date)
     ? ok('the grid does not report its time')
     : rateSkew('the grid', date + 500 - (before + after) / 2, 500 + (after - before) / 2);
-  return [
-    response.ok
-      ? ok(`${url} answers`)
-      : warn(`${url} answers with ${response.status}`, 'check that --url points to a CorpGrid coordinator'),
-    clock,
-  ];
+  return [rateAnswer(url, response), clock];
+}
+
+function rateAnswer(url: string, response: Response): Verdict {
+  if (!response.ok) return warn(`${url} answers with ${response.status}`, 'check that --url points to a CorpGrid coordinator');
+  const level = Number(response.headers.get(LEVEL_HEADER));
+  if (level === LEVEL) return ok(`${url} answers`);
+  if (level < LEVEL) return warn(`the coordinator at ${url} is older than this installation`, 'upgrade the coordinator');
+  return warn(
+    `this installation is outdated, so ${url} gives its agent no work`,
+    'an admin runs `corpgrid update`; `corpgrid devices` prints the command for each machine',
+  );
 }
 
 /** Two findings for each coordinator: whether it answers, and its clock. */

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { Body, PublicKey, Sha256 } from '../primitives.ts';
+import { Body, type ObjectRef, PublicKey, Sha256 } from '../primitives.ts';
 
 /**
  * The link messages and capabilities of agent updates (docs/operate/upgrades.md). Only agents that report an `Installation` exchange them.
@@ -25,6 +25,20 @@ export const Installation = z.object({
   failedUpdate: z.object({ id: UpdateId, reason: Reason }).optional(),
 });
 export type Installation = z.infer<typeof Installation>;
+
+/** An admin's order to update one device. */
+export interface UpdateRequest {
+  readonly id: string;
+  readonly package: ObjectRef;
+  readonly connectSeconds: number;
+  /** Absent: the update waits until every attempt has ended. */
+  readonly graceSeconds?: number | undefined;
+}
+
+/** An order that is stored until its device has tried it. `from` is the release that it replaces. */
+export interface PendingUpdate extends UpdateRequest {
+  readonly from: string;
+}
 
 /** Download, verify and unpack this package. The agent keeps working meanwhile. */
 export const UpdateMessage = z.strictObject({

@@ -23,10 +23,12 @@ export const DEVICE_STATUSES = [
   'waking',
   'does not wake',
   'cannot write',
+  'outdated',
 ] as const;
 export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
 export function statusOf(device: Partial<DeviceSummary> & Pick<DeviceSummary, 'state' | 'running'>): DeviceStatus {
+  if (device.outdated === true && (device.state === 'present' || device.state === 'draining')) return 'outdated';
   if (device.drained === true) return 'drained';
   if (device.state !== 'present') return device.sleep ?? device.state;
   if (device.cannotWrite !== undefined) return 'cannot write';

@@ -278,6 +278,8 @@ export const DeviceSummary = z.strictObject({
   temporary: z.literal(true).optional(),
   /** The device has left for good, and lists omit it. Its results stay valid. */
   retired: z.literal(true).optional(),
+  /** Its agent has another level than the coordinator, and gets no work until it is updated. */
+  outdated: z.literal(true).optional(),
   /** The device's owner has paused it. */
   paused: Pause.optional(),
   /** The device takes no work until its hours begin. `until` is null if the hours of its user and its pool never overlap. */
@@ -322,6 +324,8 @@ export const DeviceSummary = z.strictObject({
   release: Sha256.optional(),
   /** The key whose signed updates the device accepts; absent if it accepts none. */
   releaseKey: z.string().optional(),
+  /** The SHA-256 of the agent package that it gets when it connects. */
+  pendingRelease: Sha256.optional(),
   update: UpdateProgress.optional(),
   /** The job kinds that the device accepts; null if it has never connected. */
   kinds: z.array(JobKind).nullable(),

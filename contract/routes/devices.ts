@@ -18,6 +18,8 @@ const UpdateOrder = z.strictObject({
   package: z.strictObject({ sha256: Sha256, size: z.number().int().min(1).max(MAX_AGENT_PACKAGE_BYTES) }),
   graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional(),
   connectSeconds: z.number().int().min(1).max(CONNECT_SECONDS.max).default(CONNECT_SECONDS.default),
+  /** Stores the order, so that a device that is not connected gets it when it connects. */
+  whenConnected: z.boolean().optional(),
 });
 const OfApp = z.strictObject({ app: Sha256 });
 

@@ -8,8 +8,6 @@ import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
-const PACKAGE_URL_SECONDS = 3_600;
-
 export function deviceRoutes(serve: Serve, { deviceService, pools, services, host, randomId, models }: GatewayArgs): void {
   serve('GET /api/devices', async ({ scope }) => {
     const [listed, system] = await Promise.all([deviceService.list(), defaultSystem(services)]);
@@ -34,10 +32,9 @@ export function deviceRoutes(serve: Serve, { deviceService, pools, services, hos
   serve('POST /api/devices/:id/undrain', ({ params }) => deviceService.drain(params.id, false));
 
   /** The coordinator only relays the package; the machine checks its signature. */
-  serve('POST /api/devices/:id/update', async ({ params: { id }, body: { package: ref, ...order }, by }) => {
-    await requireObjects(services, { tenant: by.tenant }, [{ path: 'package', ref }], host.clock.wall());
-    const get = await services.objects.presignGet(ref, PACKAGE_URL_SECONDS);
-    return deviceService.update(id, { ...order, id: randomId(), package: { ...ref, get } });
+  serve('POST /api/devices/:id/update', async ({ params: { id }, body: { whenConnected = false, ...request }, by }) => {
+    await requireObjects(services, { tenant: by.tenant }, [{ path: 'package', ref: request.package }], host.clock.wall());
+    return deviceService.update(id, { ...request, id: randomId() }, whenConnected);
   });
 
   serve('GET /api/devices/:id/trust', async ({ params, by }) => {

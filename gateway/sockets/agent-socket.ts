@@ -8,7 +8,8 @@ import { withSharedFeatures } from '#actors/device/shared-features.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
-import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { isOutdated, readFromOutdatedAgent, readHello } from '#contract/agent/link/greeting.ts';
 import { findUnstorableText } from '#contract/unstorable-text.ts';
 import { GridError } from '#runtime/errors.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
@@ -47,10 +48,12 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
   sockets.on('wsClientError', ({ message }, socket) => refuseConnection(socket, new GridError('BAD_REQUEST', message)));
   const remoteAgents = new WeakSet<WebSocket>();
   const nextBatch = burstGate(host, HANDSHAKE_BATCH_MS);
-  const link = createLinkServer<FromAgent, ToAgent>({
+  /** The devices whose newest session is that of an outdated agent. */
+  const outdated = new Set<string>();
+  const link = createLinkServer<FromAgent | null, ToAgent>({
     host,
     key: services.key,
-    decode: readFromAgent,
+    decode: (raw, device) => (outdated.has(device) ? readFromOutdatedAgent(raw) : readFromAgent(raw)),
     lane: laneOfCommand,
     limits: GRID_LINK_LIMITS,
     async authenticate(peer) {
@@ -64,7 +67,7 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
       services.log.warn({ device, error }, 'agent session failed: a protocol violation, or an error in a message handler'),
     onRefused: (device, reason) => services.log.info({ device, reason }, 'agent refused'),
     onSession(session, payload) {
-      const hello = AgentHello.safeParse(payload);
+      const hello = readHello(payload);
       if (!hello.success) {
         services.log.warn({ device: session.peer, error: hello.error }, 'hello refused');
         return session.close("the agent's handshake is incompatible with this coordinator: run the same version of CorpGrid on both");
@@ -75,6 +78,8 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
         services.log.warn({ device: session.peer, field }, 'hello refused');
         return session.close('the hello contains U+0000 or invalid Unicode');
       }
+      if (isOutdated(hello.data.capabilities)) outdated.add(session.peer);
+      else outdated.delete(session.peer);
       // Without the copy, each decoded string would keep the text of the whole hello in memory.
       devices.opened({ session: bufferSession(session), hello: withSharedFeatures(structuredClone(hello.data)) });
     },

@@ -41,7 +41,7 @@ export interface LinkServerOptions<In, Out> {
   readonly host: Host;
   readonly key: KeyPair;
   /** Validates a received message. An exception closes the session with the reason `protocol`. */
-  readonly decode: (raw: unknown) => In;
+  readonly decode: (raw: unknown, peer: string) => In;
   /** Selects a message's lane (lane.ts). The default is `data`. */
   readonly lane?: (message: Out) => Lane;
   readonly authenticate: Authenticate;
@@ -151,7 +151,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
       id: freshId(entropy),
       peer,
       bootId,
-      decode,
+      decode: (raw) => decode(raw, peer),
       lane,
       onFault,
       onEnded() {

@@ -52,5 +52,7 @@ export const Device = defineEntity({
     pools: p.json<string[]>().nullable(),
     /** What is needed to wake the device, or other devices through it. */
     sleep: p.json<object>().columnType('json').nullable(),
+    /** The update that it gets when it connects. */
+    pendingUpdate: p.json<object>().nullable(),
   },
 });

@@ -139,16 +139,18 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
 
 export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key as "publicKey", d.state, d.session_epoch as "sessionEpoch", d.capabilities,
   d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep,
+  d.pending_update as "pendingUpdate",
   d.checks_files_since as "checksFilesSince"`;
 
 export type DeviceRecord = Omit<Selected<DeviceRow>, 'builder' | 'retired'> & { builder: boolean; retired: boolean };
 
-export function deviceRow({ builder, retired, sleep, pools, checksFilesSince, ...row }: DeviceRecord): DeviceRow {
+export function deviceRow({ builder, retired, sleep, pendingUpdate, pools, checksFilesSince, ...row }: DeviceRecord): DeviceRow {
   return {
     ...row,
     ...(builder && { builder }),
     ...(retired && { retired }),
     ...(sleep && { sleep }),
+    ...(pendingUpdate && { pendingUpdate }),
     ...(checksFilesSince && { checksFilesSince }),
     ...poolsField(pools),
   };

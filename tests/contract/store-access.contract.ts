@@ -88,6 +88,18 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await store.findDevice('dev-1')).not.toHaveProperty('sleep');
     });
 
+    it('keeps the pending update of a device until that release is dropped', async () => {
+      const { store } = await Scene.open(open);
+      await store.createEnrolmentToken(token);
+      await store.enrol('token', device(1), 1_000);
+      const update = { id: 'u1', package: { sha256: 'a'.repeat(64), size: 1 }, connectSeconds: 5, from: 'b'.repeat(64) };
+      await store.setPendingUpdate('dev-1', update);
+      await store.dropPendingUpdate('dev-1', update.from);
+      expect((await store.openSession('dev-1', CAPABILITIES, 3_000))?.device.pendingUpdate).toEqual(update);
+      await store.dropPendingUpdate('dev-1', update.package.sha256);
+      expect(await store.findDevice('dev-1')).not.toHaveProperty('pendingUpdate');
+    });
+
     it('records when a device was updated to an agent that checks its files', async () => {
       const { store } = await Scene.open(open);
       await store.createEnrolmentToken(token);

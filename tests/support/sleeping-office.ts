@@ -28,7 +28,7 @@ export async function sleepingOffice(seed: number) {
   await store.createPool('office', ['default'], 0);
   await store.changePoolLimits('office', { wake: 'on' });
   await office.pass(6_000);
-  const sources = { store, ...refs, clock: host.clock };
+  const sources = { store, objects: office.objects, ...refs, clock: host.clock };
   const demand = new PoolDemand(sources, createDeviceService(sources));
   const byMac = new Map<string, { machine: LanMachine; lan: string }>();
 

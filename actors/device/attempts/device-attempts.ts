@@ -357,6 +357,15 @@ export class DeviceAttempts {
     for (const { job, index, fence } of this.#held.all().filter(chosen)) jobs().attempt({ job, index, fence, event, reason, sessionEpoch });
   }
 
+  /** Queues the shards of the held attempts again. Their votes still count if they arrive in a later session. */
+  expireAll(reason: string): void {
+    this.notifyJobs('expired', reason);
+    this.#release(
+      this.#held.all().map(({ fence }) => fence),
+      'none',
+    );
+  }
+
   #tellPlacementOfReturn(): void {
     const jobs = new Set(this.#held.all().flatMap(({ job, isLease }) => (isLease === true ? [] : job)));
     for (const job of jobs) this.#options.placement().returned({ job, device: this.#options.voter.device });

@@ -12,6 +12,7 @@ import { reachWords } from '#contract/api/words/coordinator-words.ts';
 import { cannotWriteText, statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
+import { outdatedLines } from '#contract/api/words/outdated-words.ts';
 import { gib } from '#contract/gib.ts';
 import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
 import { groupBy } from '#contract/group-by.ts';
@@ -53,6 +54,7 @@ function printDevices(devices: readonly DeviceSummary[]): void {
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
   for (const { name, cannotWrite } of devices) if (cannotWrite !== undefined) print(onOneLine(`${name}: ${cannotWriteText(cannotWrite)}`));
+  for (const { text, fix } of outdatedLines(devices)) print(onOneLine(`${text}: ${fix}`));
   printFaults(devices);
   for (const [why, group] of groupBy(devices, (d) => d.whyNotWoken)) {
     const names = group

@@ -23,7 +23,7 @@ export interface UpdateOptions extends GridOptions {
 interface Result {
   readonly device: string;
   readonly name: string;
-  readonly outcome: 'updated' | 'current' | 'skipped' | 'failed' | 'not started';
+  readonly outcome: 'updated' | 'current' | 'stored' | 'skipped' | 'failed' | 'not started';
   readonly reason?: string | undefined;
 }
 
@@ -45,7 +45,6 @@ function createCheck(bytes: Buffer): (device: DeviceSummary) => string | null {
   const verdicts = new Map<string, string | null>();
   return (device) => {
     const { releaseKey } = device;
-    if (!isConnected(device)) return 'it is not connected';
     if (releaseKey === undefined) return 'it did not opt in to updates when it joined';
     if (!verdicts.has(releaseKey)) {
       try {
@@ -64,7 +63,7 @@ type UpdateEnd = readonly [outcome: Result['outcome'], reason?: string];
 /** Skips a device whose download is paused (only then is `reason` set), so that it does not delay the other devices. */
 function skipIfDownloadPaused({ update }: DeviceSummary): UpdateEnd | null {
   if (update?.state !== 'downloading' || update.reason === undefined) return null;
-  return ['skipped', `${update.reason}; its download continues afterwards, so run this command again then`];
+  return ['skipped', `${update.reason}; its update continues afterwards`];
 }
 
 /** Waits for the end of an update. */
@@ -111,37 +110,41 @@ export async function runUpdate(file: string, named: readonly string[], options:
   const refusalOf = createCheck(bytes);
   const queue: DeviceSummary[] = [];
   for (const device of devices) {
-    const refusal = refusalOf(device);
+    const refusal = ids.size > 0 && !isConnected(device) ? 'it is not connected' : refusalOf(device);
     if (device.release === ref.sha256) finish(device, 'current');
     else if (refusal === null) queue.push(device);
     else finish(device, ids.size === 0 ? 'skipped' : 'failed', refusal);
   }
   if (queue.length > 0) await client.upload(ref, { bytes });
 
-  let hasFailed = count('failed') > 0;
-  async function updateOne(device: DeviceSummary): Promise<void> {
-    if (hasFailed) return finish(device, 'not started');
-    // The device may have been switched off since the list was read.
-    const current = await client.device(device.id);
-    if (ids.size === 0 && !isConnected(current)) return finish(device, 'skipped', 'it is not connected');
-    const skipped = skipIfDownloadPaused(current);
-    if (skipped !== null) return finish(device, ...skipped);
-    const started = await client.updateDevice(device.id, { package: ref, graceSeconds, connectSeconds }).catch((error: unknown) => {
+  /** Without names, the order is stored, so that a machine that is switched off gets it when it connects. */
+  const order = { package: ref, graceSeconds, connectSeconds, whenConnected: ids.size === 0 };
+  async function update(device: DeviceSummary): Promise<UpdateEnd> {
+    // The device may have connected, and installed a stored update, since the list was read.
+    if ((await client.device(device.id)).release === ref.sha256) return ['updated'];
+    const started = await client.updateDevice(device.id, order).catch((error: unknown) => {
       if (error instanceof GridError && error.code === 'CONFLICT') return error;
       throw error;
     });
-    const end: UpdateEnd =
-      started instanceof GridError ? ['failed', started.message] : await follow(client, started, ref.sha256, connectSeconds);
+    if (started instanceof GridError) return ['failed', started.message];
+    const hasStarted = isConnected(started) || (started.update !== undefined && started.update.state !== 'failed');
+    if (!hasStarted) return ['stored', 'it is updated when it connects'];
+    return follow(client, started, ref.sha256, connectSeconds);
+  }
+
+  let hasFailed = count('failed') > 0;
+  // Storing an order takes no time, and idle devices should not wait for the shards of others.
+  const rank = (device: DeviceSummary): number => (isConnected(device) ? Math.sign(device.running) : -1);
+  queue.sort((a, b) => rank(a) - rank(b));
+  await mapBounded(queue, parallel, async (device) => {
+    const end: UpdateEnd = hasFailed ? ['not started'] : await update(device);
     hasFailed ||= end[0] === 'failed';
     finish(device, ...end);
-  }
-  // Idle devices go first, so that they do not wait for the shards of others.
-  queue.sort((a, b) => Math.sign(a.running) - Math.sign(b.running));
-  await mapBounded(queue, parallel, updateOne);
+  });
 
-  const acceptedByNone = count('updated') + count('current') === 0;
+  const acceptedByNone = count('updated') + count('current') + count('stored') === 0;
   if (hasFailed || acceptedByNone || (ids.size > 0 && count('skipped') > 0)) process.exitCode = EXIT.failed;
   if (options.json === true) return printJson({ release: ref.sha256, devices: results });
-  const totals = (['updated', 'current', 'skipped', 'failed', 'not started'] as const).filter((outcome) => count(outcome) > 0);
+  const totals = (['updated', 'current', 'stored', 'skipped', 'failed', 'not started'] as const).filter((outcome) => count(outcome) > 0);
   print(totals.map((outcome) => `${count(outcome)} ${outcome}`).join(', ') || 'the grid has no devices');
 }

@@ -23,7 +23,7 @@ export function updateCommands(program: Command): void {
     program
       .command('update')
       .argument('<file>', 'a package from `corpgrid release create`')
-      .argument('[devices...]', 'ids, id prefixes or names (default: all that accept this package)')
+      .argument('[devices...]', 'ids, id prefixes or names (default: all that accept this package, also when they connect later)')
       .description('update agents one after the other; stops at the first one that fails or is rolled back'),
   )
     .option('--parallel <n>', 'how many devices are updated at once', '1')

@@ -90,7 +90,7 @@ export const Capabilities = ShownCapabilities.extend({
   sequences: z.number().int().min(1).max(4096).optional(),
   /** The features that the agent supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */
   features: z.array(z.string().max(40)).max(64).optional(),
-  /** See protocol-level.ts. */
+  /** See contract/level.ts. An outdated agent may state none. */
   level: z.number().int().nonnegative().optional(),
   /** Absent if commands can run, and for agents up to data format 3. A code that a later version adds is read as absent. */
   withoutCommands: CommandObstacle.optional().catch(undefined),

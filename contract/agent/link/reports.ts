@@ -79,16 +79,18 @@ export type FailedFilesOffer = z.infer<typeof FailedFilesOffer>;
 
 const OfferedOutput = z.strictObject({ fence: Fence, shard: z.number().int().nonnegative(), output: ObjectRef });
 
+export const Beat = z.strictObject({
+  type: z.literal('beat'),
+  load: z.number().nonnegative(),
+  memoryFreeBytes: z.number().int().nonnegative(),
+  running: z.number().int().nonnegative(),
+  /** Absent if unchanged. */
+  vitals: Vitals.optional(),
+});
+
 /** Agent to coordinator. */
 export const FromAgent = z.discriminatedUnion('type', [
-  z.strictObject({
-    type: z.literal('beat'),
-    load: z.number().nonnegative(),
-    memoryFreeBytes: z.number().int().nonnegative(),
-    running: z.number().int().nonnegative(),
-    /** Absent if unchanged. */
-    vitals: Vitals.optional(),
-  }),
+  Beat,
   VoteMessage,
   VotesMessage,
   z.strictObject({

@@ -8,7 +8,7 @@ export function deviceRoutes({ call }: RouteCalls) {
     cluster: () => call('GET /api/cluster'),
     maintenance: (signal?: AbortSignal) => call('GET /api/maintenance', { signal }),
     coordinators: (signal?: AbortSignal) => call('GET /api/coordinators', { signal }),
-    devices: () => call('GET /api/devices'),
+    devices: (signal?: AbortSignal) => call('GET /api/devices', { signal }),
     device: (id: string) => call('GET /api/devices/:id', { params: { id } }),
     changeDevice: (id: string, change: DeviceChange) => call('PUT /api/devices/:id', { params: { id }, body: change }),
     deviceActivity: (id: string) => call('GET /api/devices/:id/activity', { params: { id } }),

@@ -37,7 +37,17 @@ function deviceFinder(db: Database): Store['findDevice'] {
   };
 }
 
-type Methods = Pick<Store, 'findDevice' | 'listDevices' | 'retireDevices' | 'setSleepNote' | 'renewSessions' | 'setDeviceState'>;
+type Methods = Pick<
+  Store,
+  | 'findDevice'
+  | 'listDevices'
+  | 'retireDevices'
+  | 'setSleepNote'
+  | 'setPendingUpdate'
+  | 'dropPendingUpdate'
+  | 'renewSessions'
+  | 'setDeviceState'
+>;
 
 export function deviceMethods(db: Database): Methods {
   return {
@@ -64,6 +74,14 @@ export function deviceMethods(db: Database): Methods {
         update devices set sleep = ${note ? JSON.stringify(note) : null}::json where id = ${device} and session_epoch = ${sessionEpoch} returning id
       `.execute(db);
       return rows.length === 1;
+    },
+    async setPendingUpdate(device, update) {
+      await sql`update devices set pending_update = ${update ? JSON.stringify(update) : null}::jsonb where id = ${device}`.execute(db);
+    },
+    async dropPendingUpdate(device, release) {
+      await sql`update devices set pending_update = null where id = ${device} and pending_update #>> '{package,sha256}' = ${release}`.execute(
+        db,
+      );
     },
     /** Renews all sessions in one statement. It runs in a transaction to get retries, because multi-row updates can deadlock. */
     async renewSessions(sessions, at) {

@@ -15,6 +15,8 @@ type Devices = Pick<
   | 'listDevices'
   | 'retireDevices'
   | 'setSleepNote'
+  | 'setPendingUpdate'
+  | 'dropPendingUpdate'
   | 'openSession'
   | 'renewSessions'
   | 'setDeviceState'
@@ -85,6 +87,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         });
       }),
     setSleepNote: sleepNoteSetter(connection, tables),
+    ...pendingUpdateMethods(connection, tables),
     listDevices: (ids) =>
       connection.read('listDevices', () =>
         [...(ids ? new Set(ids.flatMap((id) => tables.devices.get(id) ?? [])) : tables.devices.values())]
@@ -186,4 +189,22 @@ function sleepNoteSetter(connection: Connection, tables: Tables): Store['setSlee
 
 function isCurrent(device: MemoryDevice | undefined, sessionEpoch: number): device is MemoryDevice {
   return device?.row.sessionEpoch === sessionEpoch && device.row.state !== 'revoked';
+}
+
+function pendingUpdateMethods(connection: Connection, tables: Tables): Pick<Store, 'setPendingUpdate' | 'dropPendingUpdate'> {
+  const change = (name: string, id: string, next: (stored: DeviceRow['pendingUpdate']) => DeviceRow['pendingUpdate']): Promise<void> =>
+    connection.transaction(name, async (tx) => {
+      await tx.statement();
+      await tx.lock('device', [id], 'no key update');
+      const device = tables.devices.get(id);
+      if (device === undefined) return;
+      const { pendingUpdate: stored, ...row } = device.row;
+      const pendingUpdate = structuredClone(next(stored));
+      tx.set<MemoryDevice>(device, { row: { ...row, ...(pendingUpdate && { pendingUpdate }) } });
+    });
+  return {
+    setPendingUpdate: (id, update) => change('setPendingUpdate', id, () => update),
+    dropPendingUpdate: (id, release) =>
+      change('dropPendingUpdate', id, (stored) => (stored?.package.sha256 === release ? undefined : stored)),
+  };
 }

@@ -17,6 +17,7 @@ export const STATUS_GLYPHS: Readonly<Record<DeviceStatus, CellKind>> = {
   metered: 'retrying',
   'disk full': 'retrying',
   'cannot write': 'retrying',
+  outdated: 'retrying',
   draining: 'draining',
   drained: 'draining',
   asleep: 'waiting',

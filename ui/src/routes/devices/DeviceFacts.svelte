@@ -2,12 +2,14 @@
   import { limitWords, whoseLimits } from '#contract/agent/machine-limits.ts';
   import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts';
   import type { DeviceSummary } from '#contract/api/live.ts';
+  import { updateAdvice } from '#contract/api/words/outdated-words.ts';
 
   import { useNow } from '../../app/context.ts';
   import FigureBand from '../../parts/FigureBand.svelte';
   import Fold from '../../parts/Fold.svelte';
   import { ago, bytes, clock, count, counted, DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
   import { kindsLabel, loadText, ownerLabel, sandboxLabel, systemLabel, withUnit } from './device-labels.ts';
 
   /** Why a device takes no work, its main figures, and the rest folded away. What it has not reported is left out. */
@@ -63,6 +65,12 @@
   );
 </script>
 
+{#if device.outdated && device.state !== 'revoked' && !device.retired}
+  <Notice tone="warn">
+    <p>Its agent is outdated, and gets no work. <Sentence text={updateAdvice(device)} /></p>
+    {#if device.update?.state === 'failed'}<p>Its last update failed: {device.update.reason}</p>{/if}
+  </Notice>
+{/if}
 {#if hindrance}<Notice tone="note"><p>{hindrance}</p></Notice>{/if}
 {#if figures.length > 0}<FigureBand {figures} />{/if}
 <div>
