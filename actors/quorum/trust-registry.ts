@@ -1,5 +1,6 @@
 import { accessBlock, type AccessNeeds } from '#contract/agent/access-order.ts';
 import { takesShards } from '#contract/agent/agent-link.ts';
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
 import type { JobSystems } from '#contract/jobs/job-systems.ts';
 import { kernelLanguagesOf } from '#contract/jobs/kernels/kernel-needs.ts';
@@ -81,9 +82,9 @@ function isConnected({ state }: RosterDevice): boolean {
   return state === 'present' || state === 'draining';
 }
 
-/** A draining device gets no shards to decide. */
-function takesWork({ state }: RosterDevice): boolean {
-  return state === 'present';
+/** A draining or outdated device gets no shards to decide. */
+function takesWork({ state, capabilities }: RosterDevice): boolean {
+  return state === 'present' && !isOutdated(capabilities);
 }
 
 interface PageSources {

@@ -2,6 +2,7 @@ import { stateWord } from '#contract/api/words/state-words.ts';
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
 import { isOutdated } from '#contract/agent/link/greeting.ts';
 import { lacksInputs, shardsWithoutInput, uploadText } from '#contract/api/upload-status.ts';
+import { updateAdvice } from '#contract/api/words/outdated-words.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
@@ -55,6 +56,7 @@ export function explainPending({
   function textOf(reason: DeviceReason): string {
     if (reason === 'sandbox' && devices.some(({ capabilities }) => capabilities?.ownSandbox))
       return 'have a sandbox that may not run this job';
+    if (reason === 'agentVersion') return `${REASON_TEXT[reason]}: ${updatesText(devices)}`;
     return reason === 'pool' ? outsideText(pools) : REASON_TEXT[reason];
   }
   const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: textOf(reason) }));
@@ -69,6 +71,11 @@ export function explainPending({
 /** Placement knows only the connected devices whose agents are not outdated. */
 function whyUnlisted({ state, capabilities = null }: PendingFacts['devices'][number]): DeviceReason {
   return state !== 'absent' && isOutdated(capabilities) ? 'agentVersion' : 'absent';
+}
+
+function updatesText(devices: PendingFacts['devices']): string {
+  const outdated = devices.filter((device) => device.state !== 'revoked' && whyUnlisted(device) === 'agentVersion');
+  return [...new Set(outdated.map(({ capabilities }) => updateAdvice(capabilities?.installation ?? {})))].join('; on others, ');
 }
 
 /** Continues the reason for waiting, with what could let a shard start now. */

@@ -12,6 +12,7 @@ import {
   type VoteMessage,
 } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
+import { LEVEL } from '#contract/level.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -103,6 +104,7 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
 function capabilitiesOf(hostname: string, slots: number): Capabilities {
   return {
     agentVersion: 'bench',
+    level: LEVEL,
     hostname,
     os: 'linux',
     arch: 'x64',

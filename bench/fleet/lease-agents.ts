@@ -6,6 +6,7 @@ import { WebSocket } from 'ws';
 
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { ToAgent, type FromAgent, type AttemptSpec } from '#contract/agent/agent-link.ts';
+import { LEVEL } from '#contract/level.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { realHost } from '#runtime/host.ts';
@@ -79,6 +80,7 @@ class Agent {
       hello: () => ({
         capabilities: {
           agentVersion: 'bench',
+          level: LEVEL,
           hostname: name,
           os: 'linux',
           arch: 'x64',

@@ -71,7 +71,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   suspended: 'lost their connection a moment ago',
   kind: 'cannot run this kind of job',
   builder: 'are not builders of environments (an admin adds one with `corpgrid builders add DEVICE`)',
-  agentVersion: 'run an agent that is too old for this job',
+  agentVersion: 'are outdated',
   os: 'have another operating system',
   arch: 'have another processor architecture',
   environment: 'cannot mount the job’s environment: run `corpgrid doctor` there',

@@ -1,5 +1,5 @@
+import { isOutdated } from '#contract/agent/link/greeting.ts';
 import type { ErasureDetail, ErasureMachine, ErasureSummary } from '#contract/api/erasures.ts';
-import { LEVEL } from '#contract/level.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ErasureRow } from '#store/erasures.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -13,7 +13,7 @@ type Devices = ReadonlyMap<string, DeviceRow>;
 function openStateOf(device: DeviceRow | undefined): Pick<ErasureMachine, 'state' | 'cause'> {
   if (device === undefined || device.state === 'revoked') return { state: 'unable', cause: 'revoked' };
   if (device.retired) return { state: 'unable', cause: 'retired' };
-  if (device.capabilities !== null && device.capabilities.level !== LEVEL) return { state: 'unable', cause: 'old-agent' };
+  if (isOutdated(device.capabilities)) return { state: 'unable', cause: 'old-agent' };
   return device.state === 'present' || device.state === 'draining' ? { state: 'waiting' } : { state: 'waiting', cause: 'offline' };
 }
 

@@ -2,6 +2,7 @@ import { expect, onTestFinished } from 'vitest';
 
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { LEVEL } from '#contract/level.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { JobRow, ShardRow, VoteRow } from '#store/rows.ts';
@@ -32,6 +33,7 @@ export type OpenStore = () => Promise<StoreUnderTest>;
 export const JOB = 'c0ffee00-0000-4000-8000-000000000001';
 export const CAPABILITIES: Capabilities = {
   agentVersion: '1.0.0',
+  level: LEVEL,
   hostname: 'desk',
   os: 'linux',
   arch: 'x64',

@@ -5,6 +5,7 @@ import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { ToAgent, AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
 import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
 import { CHAT_REVISION_2, GIVEN_FIELDS, REPLY_REVISION_2 } from '#contract/inference/inference-features.ts';
+import { LEVEL } from '#contract/level.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
@@ -94,6 +95,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     return {
       capabilities: {
         agentVersion: 'scripted',
+        level: LEVEL,
         hostname: name,
         os: 'linux',
         arch: 'x64',

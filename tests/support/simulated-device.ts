@@ -5,6 +5,7 @@ import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMe
 import type { PeerCommand } from '#contract/agent/peer-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
+import { LEVEL } from '#contract/level.ts';
 import { fenceText, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { batchVotes } from '#contract/receipts/vote-batch.ts';
@@ -34,6 +35,7 @@ export interface OwnCapabilities {
 
 const CAPABILITIES = {
   agentVersion: 'simulated',
+  level: LEVEL,
   hostname: 'simulated',
   os: 'linux',
   arch: 'x64',

@@ -142,7 +142,7 @@ export class Machine {
       ...offers.map((name, n) => ({ name, contextSize: 512, sequences: 4, file: { sha256: String(n).repeat(64), size: 1.5 * 1024 ** 3 } })),
     ];
     const capabilities: Capabilities = {
-      agentVersion: 'simulated', hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,
+      agentVersion: 'simulated', level: LEVEL, hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,
       kinds: ['inference'], gpus: [], models: whole.map(({ file, ...one }) => ({ ...one, ...file })), ...(site && { site }),
       features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
     }; // prettier-ignore

@@ -4,7 +4,11 @@ import type { DeviceSummary } from '../live.ts';
 const MAX_NAMES = 5;
 
 /** How to update the agent of an outdated device. */
-export function updateAdvice({ release, releaseKey, pendingRelease }: DeviceSummary): string {
+export function updateAdvice({
+  release,
+  releaseKey,
+  pendingRelease,
+}: Pick<DeviceSummary, 'release' | 'releaseKey' | 'pendingRelease'>): string {
   if (pendingRelease !== undefined) return 'switch the machine on, and it installs the stored update';
   if (releaseKey !== undefined)
     return 'run `corpgrid release create agent.release --key-dir DIR`, and then `corpgrid update agent.release`';

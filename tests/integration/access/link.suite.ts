@@ -7,6 +7,7 @@ import { WebSocket } from 'ws';
 import { AgentHello, commandsOf, FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { EnrolReply } from '#contract/agent/enrolment.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
+import { LEVEL } from '#contract/level.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
@@ -25,7 +26,7 @@ async function faultyAgent(scene: Scene, givenHello?: unknown) {
   const received: ToAgent[] = [];
   const name = `faulty-${device}`;
   const capabilities = {
-    agentVersion: 'faulty', hostname: name, site: name, os: 'linux', arch: 'x64', cores: 4, memoryBytes: 2 ** 40, slots: 4, gpus: [], sandbox: 'limited',
+    agentVersion: 'faulty', level: LEVEL, hostname: name, site: name, os: 'linux', arch: 'x64', cores: 4, memoryBytes: 2 ** 40, slots: 4, gpus: [], sandbox: 'limited',
     kinds: ['wasm', 'inference'], features: ['generation-2', 'unsorted-draws', 'thoughts', 'native-templates', 'continued-prompts', 'control-tokens', 'batches', 'checkpoints', 'attempt-reports', 'drain'],
     models: [{ name, sha256: 'cd'.repeat(32), size: 1, contextSize: 4_096 }],
   }; // prettier-ignore

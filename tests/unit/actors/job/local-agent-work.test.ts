@@ -11,11 +11,13 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { CROSS_BUILDS, ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { LEVEL } from '#contract/level.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 const vitals = { ...UNKNOWN_VITALS, power: 'mains' } as const;
 const LINUX: Capabilities = {
   agentVersion: '0',
+  level: LEVEL,
   hostname: 'pc',
   os: 'linux',
   arch: 'x64',

@@ -6,6 +6,7 @@ import { addClaim, type ResourceClaim } from '#actors/services/scheduling/machin
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { LEVEL } from '#contract/level.ts';
 import type { Assignment, Candidate, Lease } from '#store/claims.ts';
 
 export const FINE: Vitals = { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] };
@@ -13,6 +14,7 @@ export const FINE: Vitals = { power: 'mains', owner: 'unwatched', celsius: null,
 export function node(device: string, capabilities: Partial<Capabilities> = {}, vitals: Partial<Vitals> = {}): FleetNode {
   const machine: Capabilities = {
     agentVersion: '1',
+    level: LEVEL,
     hostname: device,
     os: 'linux',
     arch: 'x64',

@@ -13,6 +13,7 @@ import type { SessionRef } from '#agent/link/link.protocol.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { AgentHello, FromAgent, AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import { LEVEL } from '#contract/level.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { createSystem } from '#runtime/actor/system.ts';
@@ -116,6 +117,7 @@ export async function openScene({
     args: {
       capabilities: {
         agentVersion: 'test',
+        level: LEVEL,
         hostname: 'test',
         os: 'linux',
         arch: 'x64',
