@@ -4,7 +4,6 @@ import type { JobDescription } from '#contract/api/job-description.ts';
 import type { AttemptDetail, DeviceSummary, JobSummary, ShardCounts, ShardDetail, VoteDetail } from '#contract/api/live.ts';
 import type { View } from '#contract/jobs/view.ts';
 import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
-import { LEVEL } from '#contract/level.ts';
 import { merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
 import {
   leafHashOf,
@@ -85,7 +84,6 @@ export function inventDevice(n: number, over: Partial<DeviceSummary> = {}): Inve
     gpus: n % 4 === 3 ? [inventGpu(0, 9), inventGpu(1, 3)] : [],
     models: n % 4 === 3 ? [{ name: 'qwen2.5-0.5b-instruct', state: 'ready', memoryBytes: 620 * 1024 ** 2 }] : [],
     agentVersion: '0.1.0',
-    level: LEVEL,
     lastSeenAt: START - (n % 5) * 900,
     enrolledAt: START - 30 * 24 * HOUR + n * 1000,
     ...over,

@@ -53,6 +53,7 @@ const VITALS = { power: 'mains', owner: 'unwatched', celsius: null, diskFreeByte
 function helloOf(
   capabilities: OwnCapabilities & {
     agentVersion: string;
+    level: number;
     hostname: string;
     os: NonNullable<OwnCapabilities['os']>;
     arch: 'x64';
