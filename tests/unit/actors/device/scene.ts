@@ -7,6 +7,7 @@ import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { AgentHello, Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { LEVEL } from '#contract/level.ts';
 import { NO_RULES } from '#contract/pools/pool-rules.ts';
 import type { AttemptRow } from '#store/rows.ts';
 import type { Stage } from '#tests/support/actors.ts';
@@ -65,7 +66,7 @@ export function session(
   const output: ServingDevice[] = [];
   const shown: DeviceSummary[] = [];
   const ended: AttemptEvent[] = [];
-  const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
+  const capabilities = { level: LEVEL, kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
   const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), heldGpus, epochs } as unknown as AgentHello; // a machine of few words
   const row = { id: 'dev-one', name: 'one', principal: 'dev-one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
