@@ -5,6 +5,7 @@ import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
 import { type Fence, fenceText, type ObjectRef, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { JobRow } from '#store/rows.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 import { createWorkspaceSaves, type WorkspaceServices } from './workspace-saves.ts';
 
@@ -71,7 +72,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   let waiting = 0;
   let refusals = 0;
   const serially = oneAtATime();
-  const saveWorkspace = job.spec.workspace && createWorkspaceSaves(services, job, epoch);
+  const saveWorkspace = policyOf(job.spec).savesWork ? createWorkspaceSaves(services, job, epoch) : undefined;
 
   /** Moves the attempt's upload into the store. False if there is none of this size. */
   async function promote({ sha256, size }: OfferedCheckpoint): Promise<boolean> {

@@ -2,6 +2,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Lease } from '#store/claims.ts';
+import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 import { failedFilesPermits, type FailedFilesServices } from './failed-files.ts';
 import { type AttemptsArgs, ShardAttempts } from './shard-attempts.ts';
@@ -104,7 +105,7 @@ export const shardActor = defineActor({
         context.answerLater<number>((reply) => {
           const ofShard = live.of(index);
           // The agent of a session saves its workspace, and then releases the attempt itself.
-          const saving = job.spec.workspace === undefined ? [] : ofShard.filter(({ state }) => state === 'leased');
+          const saving = policyOf(job.spec).savesWork ? ofShard.filter(({ state }) => state === 'leased') : [];
           for (const { device, fence } of saving) device.endSession({ fence, restarts: true });
           if (saving.length > 0) return reply.resolve(saving.length);
           attempts.release(ofShard, 'a user restarted the shard', () => reply.resolve(ofShard.length));

@@ -70,7 +70,7 @@ interface ExecutionContext extends Required<Pick<PreparedAttempt, 'buildCache' |
   readonly record: PreparedProcess['record'];
   readonly checkpoints: Pick<DriverCheckpoints, 'made' | 'started'>;
   readonly workspaceUpload: WorkspaceUpload;
-  readonly possibleLosses: PreparedSession['possibleLosses'];
+  readonly possibleLosses: () => number;
   /** Tells the grid that no other attempt shall start from this checkpoint. */
   readonly refuse: (from: Body, reason: string) => void;
 }
@@ -170,10 +170,11 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
   if (!files.isPiped) await files.writeInput(command, transfer, bundles);
   const input = files.isPiped ? undefined : await FileSnapshot.take(inputPath);
   const restoreSession =
-    order?.session &&
+    order?.session?.workspace &&
     args.user &&
     sessionRestorer(
       command,
+      order.session.workspace,
       { ...args.user, idleSeconds: order.session.idleSeconds },
       { ...context, folder, mayDiscardResult: args.confirmEnd !== undefined },
     );

@@ -7,7 +7,7 @@ import { fetchTree, type Tree } from '#agent/bundle/extract-tree.ts';
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { Environment, Layer, PreparedProcess, PreparedSession } from '#agent/drivers/driver.ts';
+import type { Environment, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import { stampOf } from '#agent/drivers/process/overlay-layers.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
@@ -16,7 +16,7 @@ import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
 import { captureIn } from '#contract/environments/capture.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
-import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
+import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 
@@ -143,14 +143,12 @@ export function preparedProcessOf(
     patterns === undefined || failedPath === undefined
       ? undefined
       : (files, note) => collectPartialOutputs({ ...files, ...search, maxBytes, outputPath: failedPath, note, outgoing });
-  const save: PreparedSession['save'] = (files, file, note) =>
-    collectPartialOutputs({ ...files, ...search, maxBytes: Math.min(maxBytes, SINGLE_UPLOAD_LIMIT), outputPath: file, note });
   const isCommand = argv !== undefined && build === undefined;
   const prepared = { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns };
   return {
     ...prepared,
     ...(isCommand && { warn }),
-    ...(session && { session: { ...session, save }, layers: layers.concat(restored ?? []) }),
+    ...(session && { session, layers: layers.concat(restored ?? []) }),
   };
 }
 

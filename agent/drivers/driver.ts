@@ -202,11 +202,7 @@ export interface PreparedSession {
   readonly changedTimeLimit?: () => number | undefined;
   /** Called regularly with whether other work may use the session's cores. */
   readonly lendCores?: (lends: boolean) => void;
-  /** A number that grows whenever the grid may have missed a checkpoint, which is then made again. */
-  readonly possibleLosses: () => number;
-  readonly workspace?: SessionWorkspace | undefined;
-  /** Without a workspace: writes the outputs of the frozen program to `file`, if there are any. @throws if they cannot be collected */
-  readonly save: (files: TreeFiles, file: string, note: (text: string) => void) => Promise<void>;
+  readonly workspace: SessionWorkspace;
 }
 
 /** The saved work of a session. Its restored files are the last of the process's layers. */

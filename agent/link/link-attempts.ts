@@ -405,7 +405,7 @@ export class SessionAttempts {
       },
       resume: () => void ref.resume(),
       // The release of a session saves its workspace.
-      leavesCheckpoint: command.checkpoint !== undefined && command.process?.session?.workspace === undefined,
+      leavesCheckpoint: command.checkpoint !== undefined && command.process?.session === undefined,
       release: (reason) => {
         if (this.has(command.fence)) this.release(command, attempt.hasCheckpoint ? `${reason}; it left a checkpoint` : reason);
       },

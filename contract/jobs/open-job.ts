@@ -10,7 +10,7 @@ export const OpenSettings = z.strictObject({
   idleSeconds: z.number().int().min(5).max(86_400).default(300),
   /**
    * The job takes calls, which go straight to a leased worker, instead of appended shards. `emptyInput` is an input for which the worker
-   * does nothing: an agent too old for worker leases runs that in place of a lease.
+   * does nothing: it runs in place of a lease that is no longer needed.
    */
   calls: z.strictObject({ emptyInput: z.string().max(1_000).default('') }).optional(),
 });

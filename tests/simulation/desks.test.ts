@@ -73,12 +73,6 @@ describe('a suspended attempt', () => {
     expect(await office.store.attemptsOf(job, null)).toMatchObject([{ state: graceSeconds === undefined ? 'voted' : 'released' }]);
   });
 
-  it('is released after two minutes by an older agent', async () => {
-    const { office, job } = await interrupted(HOUR, {}, { capabilities: { level: 0 } });
-    await office.pass(121 * SECOND);
-    expect(await reasons(office, job)).toEqual(['its machine was reclaimed by its user']);
-  });
-
   it.each([{ copies: false }, { maxParallel: 1 }])('moves once a restart is likely to be sooner, with %j', async (limit) => {
     const { office, desk } = await interrupted(20 * MINUTE, limit);
     const server = await office.add({ isServer: true });

@@ -57,12 +57,11 @@ describe('a job without a given memory limit', () => {
   });
 
   it.each([
-    [3, {}, {}],
-    [9, { level: 0 }, {}],
-    [9, {}, { limits: { memoryMiB: 2048 } }],
-  ])('runs 36 tiny shards on 16 cores and 8 GiB in %i rounds, with the agent %j and the job %j', async (minutes, agent, fields) => {
+    [3, {}],
+    [9, { limits: { memoryMiB: 2048 } }],
+  ])('runs 36 tiny shards on 16 cores and 8 GiB in %i rounds, with the job %j', async (minutes, fields) => {
     const grid = await gridOf(() => 10);
-    const machine = await grid.machine(8, 16, agent);
+    const machine = await grid.machine(8, 16);
     expect(await grid.outcome(await grid.run(36, fields))).toMatchObject({ state: 'done', minutes, reasons: [] });
     expect(new Set(limits(machine))).toEqual(new Set([2048]));
   });

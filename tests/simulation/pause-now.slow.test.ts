@@ -10,16 +10,12 @@ const asked = async <T>(office: OfficeGrid, reply: Promise<T>): Promise<T> => (a
 it('keeps the shards of a paused job for more than a week, lends their slots, and resumes them without a copy', async () => {
   const office = await officeGrid(1, 12 * HOUR);
   await office.add({ isServer: true });
-  await office.add({ isServer: true, capabilities: { level: 1 } });
+  await office.add({ isServer: true });
   const job = await office.submit(2, 2 * HOUR);
   await office.pass(HOUR);
   await asked(office, office.jobService.control(job, 'pause', null));
   const { suspension } = await asked(office, office.jobService.suspend(job, null));
-  expect(suspension).toEqual({
-    suspended: 1,
-    continuing: 1,
-    text: expect.stringContaining('1 continues, because agents of version 0.2.0'),
-  });
+  expect(suspension).toEqual({ suspended: 2, continuing: 0, text: '2 shards are suspended' });
   expect(await office.finish(await office.submit(1, MINUTE), MINUTE)).toBeLessThan(2 * MINUTE);
   await office.pass(170 * HOUR);
   await asked(office, office.jobService.control(job, 'resume', null));

@@ -15,7 +15,6 @@ interface Who {
   readonly site?: string;
   readonly trusted?: boolean;
   readonly serves?: boolean;
-  readonly features?: string[];
 }
 
 /** The pools `office`, `annex` and `lab` have peers and `quiet` has none. Only `lab` does not admit the job's tenant. */
@@ -36,8 +35,8 @@ async function scene(stage: Stage, constraints: object = {}) {
     void grid.refs.devices.refreshPools(undefined, { timeoutMs: 1_000 });
     await stage.host.advance(50);
   }
-  async function add(name: string, { pools = ['office'], serves = false, features = [], ...who }: Who = {}) {
-    const device = await grid.addDevice(name, () => null, { features, ...who });
+  async function add(name: string, { pools = ['office'], serves = false, ...who }: Who = {}) {
+    const device = await grid.addDevice(name, () => null, who);
     await move(device, pools);
     if (serves) device.send({ type: 'serving', addresses: ['10.0.0.1:7071'] });
     await stage.host.advance(50);
@@ -74,7 +73,6 @@ it('gives a ticket only to a device that could get the job, in the source’s si
     const other = grid.objects.keep(Buffer.from('of another tenant'));
     expect(await hold(receiver, 'fetching', { object: other.sha256 })).toEqual([]);
     expect(seedsOf(source)).toEqual([]);
-    expect((await add('released', { features: [] })).peering).toEqual([]);
 
     await move(source, ['lab']);
     await move(receiver, ['office', 'lab']);

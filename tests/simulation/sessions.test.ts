@@ -128,10 +128,9 @@ describe('a changed time limit', () => {
     expect(await change(grid, running, 7_200)).toContain('has already run for 9');
   });
 
-  it('is refused for other jobs, and on an agent of version 0.3.0', async () => {
-    const grid = await team({ slots: 2, level: 2 });
+  it('is refused for other jobs', async () => {
+    const grid = await team({ slots: 2 });
     expect(await change(grid, await grid.run('ann', 1, HOUR), 60)).toContain('only the time limit of a session');
-    expect(await change(grid, await open(grid, 'ann'), 60)).toContain('too old');
   });
 });
 

@@ -150,7 +150,6 @@ describe('an attempt whose GPU is needed', () => {
 
 it.each([
   ['pool', { slots: 2, pool: { makeRoom: 'off' } }, {}],
-  ['agentVersion', { slots: 2, level: 1 }, {}],
   ['effects', { slots: 2 }, { network: { allow: [HOST] } }],
   ['effects', { slots: 2 }, { network: { grid: true } }],
   ['share', { slots: 1 }, {}],

@@ -1,9 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 
-import { LEASE_TERMS, MAX_LEASE_BYTES, WORKER_LEASES } from '#contract/agent/lease-link.ts';
+import { LEASE_TERMS, MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import { WORKERS } from '#contract/jobs/worker.ts';
 
 import { calmGrid } from './worlds/calm-grid.ts';
 
@@ -16,17 +14,15 @@ const PLACEMENT_MS = 100;
 interface Setting {
   readonly devices?: number;
   readonly shardMs?: number;
-  readonly isReleased?: boolean;
   readonly replyTimes?: () => readonly number[];
 }
 
-async function gridOf({ devices = 1, isReleased = false, shardMs = CALL_MS, replyTimes }: Setting = {}) {
-  const features = [PROCESS_TREE, WORKERS, 'gives-way', ...(isReleased ? [] : [WORKER_LEASES])];
+async function gridOf({ devices = 1, shardMs = CALL_MS, replyTimes }: Setting = {}) {
   const grid = await calmGrid(
     1,
     devices,
     ({ input, process }) => (process === undefined ? shardMs : Buffer.from(input[0]?.bytes ?? []).toString() === 'long' ? 3_000 : CALL_MS),
-    () => ({ capabilities: { kinds: ['wasm', 'process'], slots: 1, features }, replyTimes }),
+    () => ({ capabilities: { kinds: ['wasm', 'process'], slots: 1 }, replyTimes }),
   );
   const { host, coordinator, database } = grid;
   for (const agent of grid.agents) agent.start();
@@ -97,12 +93,6 @@ it('serves calls without a commit, takes a new lease when one has expired, and g
   await host.advance(2.5 * LEASE_TERMS.ms);
   expect(job.shards()).toEqual(['provisional', 'provisional', 'provisional', 'leased']);
   expect(ended.filter(({ stored }) => stored)).toEqual([]);
-});
-
-it('makes a shard of each call for a released agent', async () => {
-  const job = await (await gridOf({ isReleased: true })).openJob();
-  for (const text of ['a', 'b', 'c']) expect(await job.call(text)).toMatchObject({ text, stored: true });
-  expect(job.shards()).toHaveLength(4);
 });
 
 it('ends a lease for a call that is too large for it', async () => {

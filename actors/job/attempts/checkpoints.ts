@@ -1,6 +1,5 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { maxSavedBytes } from '#contract/data/job-sizes.ts';
-import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -37,20 +36,17 @@ export async function withCheckpoint(source: CheckpointSource, lease: Lease, com
   const rule = job.spec.checkpoint;
   if (rule === undefined) return command;
   const { process } = command;
-  if (job.spec.workspace !== undefined && process?.session !== undefined) {
+  if (process?.session !== undefined) {
     const saved = (await workspaceOf(source, job, source.at))?.objects ?? [];
     const wasLost = (await store.attemptsOf(job.id, { from: 0, to: 1 })).some(({ state }) => state === 'suspect' || state === 'expired');
+    const { save, outputs } = await lastSaveOf(store, job.id);
     const workspace = {
       start: await Promise.all(saved.map((object) => addressedBody(object, objects))),
-      isRestart: wasLost || (await lastSaveOf(store, job.id)).save !== undefined,
+      isRestart: wasLost || (save ?? outputs) !== undefined,
       keepsHome: job.spec.continue === true,
       maxBytes: maxSavedBytes(job.spec),
     };
     return { ...command, checkpoint: rule, process: { ...process, session: { ...process.session, workspace } } };
-  }
-  if (policyOf(job.spec).savesWork) {
-    const saved = (await lastSaveOf(store, job.id)).outputs?.object;
-    return { ...command, checkpoint: { ...rule, ...(saved && { from: await addressedBody(saved, objects) }) } };
   }
   const rows = (await store.checkpointsOf(job.id, lease.index)).filter((row) => mayContinue(row, lease.device, source));
   for (const { object, steps, device } of rows.toSorted((a, b) => b.steps - a.steps)) {

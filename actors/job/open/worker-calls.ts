@@ -15,8 +15,6 @@ import { checkAuthor, closedRefusal } from './refusals.ts';
 
 /** A call, or its end, is kept this long for the next request of its client. */
 const KEEP_CALL_MS = 60_000;
-/** After a machine has run a lease as an ordinary shard, no lease is requested for this long. */
-const WITHOUT_LEASES_MS = 30_000;
 
 interface Call extends Pick<CallOrder, 'id' | 'shard'> {
   request: Reply<CallState | null> | null;
@@ -63,7 +61,7 @@ const attemptOf = (lease: Lease | undefined, fence: Fence | undefined): Attempt 
  *   a call    waiting ──a lease is open and free──▶ sent ──`reply`──▶ ended
  *             sent ──the attempt fails, or votes for an output──▶ ended, with the outcome of the lease's shard
  *             sent ──the attempt ends in another way──▶ waiting
- *             waiting ──it has files or is large, or the agents have no leases──▶ a shard of its own ──that finishes──▶ ended
+ *             waiting ──it has files or is large──▶ a shard of its own ──that finishes──▶ ended
  */
 export class WorkerCalls {
   readonly #parts: JobParts;
@@ -74,8 +72,6 @@ export class WorkerCalls {
   /** This map and the next are keyed by the index of their shards. */
   readonly #leases = new Map<number, Lease>();
   readonly #ownShards = new Map<number, Call>();
-  /** Monotonic, ms. */
-  #noLeasesUntil = Number.NEGATIVE_INFINITY;
   #isAppendPlanned = false;
 
   constructor(parts: JobParts, open: OpenJob) {
@@ -175,11 +171,10 @@ export class WorkerCalls {
     const attempt = attemptOf(lease, fence);
     if (attempt?.isOpen === true && attempt.call !== null && fitsLease(attempt.call) && how !== 'empty') {
       this.#endAfterLogsStored(attempt.call, { index, repliedSeconds: attempt.repliedSeconds });
-    } else if (attempt === lease.current && !attempt.isOpen) {
+    } else if (attempt === lease.current && !attempt.isOpen && how === 'failed') {
       // A worker that cannot start fails a call, as it would fail that call's shard.
       const [first] = this.#waiting;
-      if (how !== 'failed') this.#noLeasesUntil = this.#parts.context.clock.now() + WITHOUT_LEASES_MS;
-      else if (first !== undefined) this.#endAfterLogsStored(first, { index });
+      if (first !== undefined) this.#endAfterLogsStored(first, { index });
     }
     this.#reset(lease);
     this.#dispatch();
@@ -190,7 +185,7 @@ export class WorkerCalls {
     const { job } = this.#parts;
     this.#isAppendPlanned = false;
     const first = job.shards.states.length;
-    const wanted = this.#callsWithoutLease().map((call, n) => ({ call, index: first + n, isLease: this.#needsLease(call) }));
+    const wanted = this.#callsWithoutLease().map((call, n) => ({ call, index: first + n, isLease: fitsLease(call) }));
     if (wanted.length === 0) return;
     const inputBase64 = Buffer.from(job.row.spec.open?.calls?.emptyInput ?? '').toString('base64');
     try {
@@ -242,15 +237,11 @@ export class WorkerCalls {
     this.#isAppendPlanned = this.#parts.context.self.appendForCalls() === 'accepted';
   }
 
-  #needsLease(call: Call): boolean {
-    return fitsLease(call) && this.#parts.context.clock.now() >= this.#noLeasesUntil;
-  }
-
   /** The waiting calls for which no lease is about to open. */
   #callsWithoutLease(): Call[] {
     if (this.#waiting.length === 0) return [];
     let openingLeases = [...this.#leases.values()].filter(({ current }) => current?.isOpen !== true).length;
-    return this.#waiting.filter((call) => !this.#needsLease(call) || (openingLeases -= 1) < 0);
+    return this.#waiting.filter((call) => !fitsLease(call) || (openingLeases -= 1) < 0);
   }
 
   /** The lease has no attempt any more, and its call waits again. */

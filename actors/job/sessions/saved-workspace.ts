@@ -32,7 +32,7 @@ interface Outputs {
   readonly attempt: number;
 }
 
-/** A session's last save, and the outputs that are at least as new: those of its failed program, or a checkpoint without a workspace. */
+/** A session's last save, and the outputs that are at least as new: those of its failed program, or a stored checkpoint of version 0.3.0. */
 export async function lastSaveOf(store: WorkspaceStores['store'], job: string): Promise<{ save?: CheckpointRow; outputs?: Outputs }> {
   const [checkpoints, reports] = await Promise.all([store.checkpointsOf(job, 0), store.attemptReports(job, { from: 0, to: 1 })]);
   const [last] = checkpoints.toSorted((a, b) => b.at - a.at);

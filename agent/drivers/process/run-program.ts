@@ -1,7 +1,6 @@
 import { unlinkSync } from 'node:fs';
 import { devNull } from 'node:os';
 
-import { savedOutputs } from '#agent/sessions/legacy/saved-outputs.ts';
 import { writesFingerprint } from './sessions/file-writes.ts';
 import { watchInstalls } from './sessions/install-hints.ts';
 import { MemoryGuard } from './memory-guard.ts';
@@ -80,11 +79,11 @@ export async function runProgram(
     );
   for (const { relative, place } of borrowed.tree.unplaced ?? [])
     noteWriterFor(needs.request)(`warning: this machine cannot put an input at ${relative}, so the command finds it only as ${place}`);
-  if (process?.session?.workspace?.home !== undefined && environmentOf(borrowed.tree, needs.request, needs.gpus)['HOME'] !== HOME_PATH)
+  if (process?.session?.workspace.home !== undefined && environmentOf(borrowed.tree, needs.request, needs.gpus)['HOME'] !== HOME_PATH)
     noteWriterFor(needs.request)(`warning: the job sets HOME, but the next session gets only the working directory and ${HOME_PATH}`);
   const ran = await supervise(host, borrowed, needs, store);
   const hasSucceeded = ran.cause === null && isSuccess(ran.end, needs.request);
-  const saveLast = (hasResult: boolean) => process?.session?.workspace?.saveLast(borrowed.tree.files(), hasResult, needs.request.signal);
+  const saveLast = (hasResult: boolean) => process?.session?.workspace.saveLast(borrowed.tree.files(), hasResult, needs.request.signal);
   if (ran.hasStarted) await saveLast(hasSucceeded);
   if (ran.cause === 'stopped') return { ok: false, reason: 'stopped', seconds: ran.seconds };
   if (!ran.hasStarted && borrowed.isWarm) return null;
@@ -134,7 +133,7 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
     return failed(startFailure(end.startError, request.process?.argv && commandOf(request).argv[0], hintContext));
   if (!isSuccess(end, request)) {
     // Everyone in the tenant sees a failure, but not the log of a session that keeps its home folder.
-    const quotable = request.process?.session?.workspace?.home === undefined ? ran : { stderr: '' };
+    const quotable = request.process?.session?.workspace.home === undefined ? ran : { stderr: '' };
     return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, quotable, limits, hintContext));
   }
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
@@ -214,8 +213,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       isPaused: () => suspension.isPaused(),
     });
     const note = (text: string): void => output.note(text);
-    const workspace = session?.workspace?.start(tree.files(), noteWriterFor(request));
-    const saved = workspace ?? (order && session ? savedOutputs(session, tree.files(), order.folder, note) : store);
+    const workspace = session?.workspace.start(tree.files(), noteWriterFor(request));
+    const saved = workspace ?? store;
     if (order !== undefined && saved !== undefined)
       checkpointTaker = takeCheckpoints(host, {
         order,
@@ -237,7 +236,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
         end: finish,
       });
     suspension.attach(tree);
-    request.started?.({ ...suspension, save: checkpointTaker?.save, ...(session && { finish, shown }), ...(workspace && { evict }) });
+    request.started?.({ ...suspension, save: checkpointTaker?.save, ...(session && { finish, shown, evict }) });
     order?.started?.(() => checkpointTaker?.request());
   }
 
@@ -248,7 +247,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       ...commandOf(request),
       env: environmentOf(tree, request, gpus),
       entries: [...borrowed.own.entries.values(), ...(borrowed.captured ? [borrowed.captured.workFolder] : [])],
-      deleted: session?.workspace?.deleted,
+      deleted: session?.workspace.deleted,
       stdinPath: request.input === undefined ? request.inputPath : devNull,
       stdoutPath: output.stdoutPath,
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.

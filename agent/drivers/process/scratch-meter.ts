@@ -41,7 +41,7 @@ export function createScratchMeter(
   stdoutPath?: string,
 ): ScratchMeter {
   const { limits, isOverDiskLimit } = needs;
-  const home = needs.request?.process?.session?.workspace?.restoredHome ?? { bytes: 0, files: 0 };
+  const home = needs.request?.process?.session?.workspace.restoredHome ?? { bytes: 0, files: 0 };
   const added = { bytes: own.bytes + home.bytes + home.files * BLOCK_BYTES, files: own.entries.size + home.files };
   const inputs = { bytes: shared.bytes + added.bytes, files: shared.entries.size + added.files };
   const max = { bytes: inputs.bytes + limits.scratchMiB * MIB, files: inputs.files + limits.files };

@@ -44,7 +44,7 @@ export interface WorkspaceParts {
   readonly folder: string;
   readonly upload: Pick<WorkspaceUpload, 'store'>;
   readonly now: () => number;
-  /** See `PreparedSession.possibleLosses`. */
+  /** See `CheckpointUploader.possibleLosses`. */
   readonly possibleLosses: () => number;
 }
 
@@ -190,7 +190,7 @@ async function encodeList(list: ChangeList, { contents }: PackTarget): Promise<O
 }
 
 /** A text that changes when something below these folders changes. */
-export async function fingerprintOf(folders: readonly string[]): Promise<string> {
+async function fingerprintOf(folders: readonly string[]): Promise<string> {
   const hash = createHash('sha256');
   for (const folder of folders)
     await walkFolder(folder, (name, { ino, size, mtimeMs, ctimeMs }) => {

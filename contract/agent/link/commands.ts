@@ -60,7 +60,7 @@ const ProcessSpec = z.strictObject({
   fileSet: Body.optional(),
   outputs: z.array(z.string()).optional(),
   okExitCodes: OkExitCodes,
-  /** Without `workspace`, the attempt's checkpoints are file sets of its outputs. */
+  /** `workspace` is added together with `checkpoint`, so every session that an agent gets has both. */
   session: z.strictObject({ idleSeconds: IdleSeconds, workspace: WorkspaceOrder.optional() }).optional(),
   /** The first `sharedBundles` bundles are the job's, and the others the shard's own. */
   worker: WorkerSettings.extend({

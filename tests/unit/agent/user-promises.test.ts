@@ -30,9 +30,7 @@ it('a suspended shard keeps its memory for a week, and no longer', async () => {
     release: (reason) => releases.push(reason),
     suspend() {},
     resume() {},
-    checkpointNow() {},
     leavesCheckpoint: false,
-    resultTimeoutMs: undefined,
   }).update('wanted');
   await host.advance(7 * 86_400_000 - 1);
   expect(releases).toEqual([]);

@@ -9,21 +9,20 @@ const held = [1, 2].map((seq) => ({ fence: { epoch: 1, seq }, job: 'job', index:
 const fences = held.map(({ fence }) => fence);
 const from = (message: FromAgent) => ({ message, consumed() {} });
 
-it.each([
-  [2, ['reclaim', 'displace'], ['released', 'failed']],
-  [1, [], ['failed', 'failed']],
-])('excuses only the release that it has ordered from an agent of level %i', (level, orders, events) =>
+it('excuses only the release that it has ordered', () =>
   withSystem(async (stage) => {
-    const { device, sent, ended } = session(stage, { held, has: { level }, features: level === 2 ? ['displacements'] : [] });
+    const { device, sent, ended } = session(stage, { held });
     await stage.host.settle();
     sent.length = 0;
     device.displace({ suspended: [], released: [fences[0]] });
     for (const { fence, job, index: shard } of held)
       device.fromAgent(from({ type: 'attemptReleased', fence, job, shard, reason: 'it made room for other work' }));
     await stage.host.settle();
-    expect([sent.map(({ type }) => type), ended.map(({ event }) => event)]).toEqual([orders, events]);
-  }),
-);
+    expect([sent.map(({ type }) => type), ended.map(({ event }) => event)]).toEqual([
+      ['reclaim', 'displace'],
+      ['released', 'failed'],
+    ]);
+  }));
 
 it('frees the lease of a displaced attempt whose command has not arrived', () =>
   withSystem(async (stage) => {

@@ -12,17 +12,14 @@ describe('the stop of an attempt that was leased at epoch 5', () => {
   it.each([
     {
       name: 'is sent with the epoch of its sender, and frees the slot',
-      features: ['stop-epochs'],
       seen: 6,
       epoch: 6,
       output: [{ epoch: 6 }],
     },
-    { name: 'frees no slot when its sender has lost the partition', features: ['stop-epochs'], seen: 6, epoch: 5, output: [] },
-    { name: 'is sent without an epoch to an older agent', features: [], seen: 5, epoch: 6, output: [{}] },
-    { name: 'frees no slot of an older agent that would not obey it', features: [], seen: 6, epoch: 6, output: [] },
-  ])('$name', async ({ features, seen, epoch, output }) => {
+    { name: 'frees no slot when its sender has lost the partition', seen: 6, epoch: 5, output: [] },
+  ])('$name', async ({ seen, epoch, output }) => {
     await withSystem(async (stage) => {
-      const { device, sent } = session(stage, { features, held: [attempt], epochs: { 3: seen }, has: { kinds: ['wasm'], slots: 1 } });
+      const { device, sent } = session(stage, { held: [attempt], epochs: { 3: seen }, has: { kinds: ['wasm'], slots: 1 } });
       device.stopAttempt({ ...stop, epoch });
       await stage.host.settle();
       expect(sent.filter(({ type }) => type === 'stop')).toEqual(output.map((more) => ({ type: 'stop', ...stop, ...more })));

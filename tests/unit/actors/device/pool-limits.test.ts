@@ -1,9 +1,8 @@
 import { expect, it } from 'vitest';
 
 import { PoolLimits } from '#actors/device/pool-limits.ts';
-import type { AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
+import type { ToAgent } from '#contract/agent/agent-link.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
-import { featuresOfLevel } from '#contract/agent/protocol-level.ts';
 import { type Membership, NO_RULES, UNPOOLED } from '#contract/pools/pool-rules.ts';
 
 import { VITALS } from './scene.ts';
@@ -15,10 +14,10 @@ const inOffice = (limits: MachineLimits): Membership => ({
   rules: { ...NO_RULES, limits: new Map([['office', limits]]) },
 });
 
-it('sends a current agent its pool’s limits once, and leaves the hours to its clock when it has repeated them', () => {
+it('sends an agent its pool’s limits once, and leaves the hours to its clock when it has repeated them', () => {
   const sent: ToAgent[] = [];
   const send = (message: ToAgent): boolean => sent.push(message) > 0;
-  const limits = new PoolLimits(true, { ...VITALS, limits: [{ cores: 1 }] }, inOffice(NIGHTS));
+  const limits = new PoolLimits({ ...VITALS, limits: [{ cores: 1 }] }, inOffice(NIGHTS));
   limits.tell(send);
   limits.tell(send);
   const repeated = { ...VITALS, limits: [{ cores: 1 }, { ...NIGHTS, pool: 'office' }] };
@@ -30,26 +29,9 @@ it('sends a current agent its pool’s limits once, and leaves the hours to its 
   expect(sent).toEqual([[repeated.limits[1]], []].map((sets) => ({ type: 'limits', limits: sets })));
 });
 
-it('sends an older agent no limit that it would not repeat', () => {
-  const sent: ToAgent[] = [];
-  const office = inOffice({ cores: 1, bandwidthMbit: 20, metered: 'allow', modelsInUse: 'forbid' });
-  new PoolLimits(true, VITALS, office).tell((message) => sent.push(message) > 0);
-  expect(sent).toEqual([{ type: 'limits', limits: [{ cores: 1, pool: 'office' }] }]);
-});
-
-it('applies a pool’s limits to an older agent without sending it anything new', () => {
-  const sent: ToAgent[] = [];
-  const limits = new PoolLimits(false, VITALS, inOffice(NIGHTS));
-  limits.tell((message) => sent.push(message) > 0);
-  expect(sent).toEqual([]);
+it('applies a pool’s limits itself until the agent has repeated them', () => {
+  const limits = new PoolLimits(VITALS, inOffice(NIGHTS));
   expect(limits.beat(undefined, MONDAY_NOON)).toMatchObject({ outsideHours: true });
   const closes = { at: MONDAY_NOON + 19 * 3_600_000, until: MONDAY_NOON + 31 * 3_600_000 };
   expect(limits.beat(undefined, MONDAY_NOON + 8 * 3_600_000)).toEqual({ ...VITALS, closes, limits: [{ ...NIGHTS, pool: 'office' }] });
-  expect(limits.restrict({ through: ['owner', 'battery'] } as AttemptSpec).through).toEqual(['battery']);
-});
-
-it('asks only agents that know the limit to stay awake', () => {
-  const limitsAt = (level: number) =>
-    new PoolLimits(true, VITALS, inOffice({ stayAwake: 'on' }), new Set(featuresOfLevel(level))).vitals(0).limits;
-  expect([limitsAt(0), limitsAt(1)]).toEqual([undefined, [{ stayAwake: 'on', pool: 'office' }]]);
 });

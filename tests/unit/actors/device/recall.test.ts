@@ -9,19 +9,19 @@ const attempt = (seq: number) => ({ fence: { epoch: 1, seq }, job: 'job', index:
 const [RUNNING, VOTED] = [attempt(1), attempt(2)];
 
 describe('a job that finds leases without votes', () => {
-  it.each([
-    { name: 'asks the agent to resend the acknowledged votes, after their acknowledgement', feature: 'recall', asks: true },
-    { name: 'does not ask an older agent, which would end the session', feature: 'drain', asks: false },
-  ])('$name', async ({ feature, asks }) => {
+  it('asks the agent to resend the acknowledged votes, after their acknowledgement', async () => {
     await withSystem(async (stage) => {
-      const { device, sent } = session(stage, { features: [feature], held: [RUNNING, VOTED] });
+      const { device, sent } = session(stage, { held: [RUNNING, VOTED] });
       await stage.host.settle();
       sent.length = 0;
       device.votesAccepted([VOTED.fence]);
       device.recall([RUNNING.fence, VOTED.fence]);
       await stage.host.advance(100);
       const fences = [VOTED.fence];
-      expect(sent).toEqual([{ type: 'votesAccepted', fences }, ...(asks ? [{ type: 'recall', fences }] : [])]);
+      expect(sent).toEqual([
+        { type: 'votesAccepted', fences },
+        { type: 'recall', fences },
+      ]);
     });
   });
 });

@@ -15,8 +15,7 @@ import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
 const [JOB, RETRY, THIRD] = [1, 2, 3].map((n) => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e9${n}`) as [string, string, string];
 const BY = { tenant: 'default', name: 'test', role: 'submitter' } as const;
-const CURRENT = { kinds: ['process' as const] };
-const RELEASED = { kinds: ['process' as const] };
+const COMMANDS = { kinds: ['process' as const] };
 
 const says = (text: string): ReturnType<Answer> => ({ output: Buffer.from(text) });
 
@@ -70,7 +69,7 @@ scenario('a command continues past failed shards, and retries inherit results wh
       ran.push(index);
       return broken.has(index) ? fails(command, device) : says(`ok ${index}`);
     },
-    CURRENT,
+    COMMANDS,
   );
   const failed = await grid.run({ run: ['work', '{index}'], shards: { array: '10-15' } });
   expect(failed).toMatchObject({ state: 'failed', counts: { provisional: 4, failed: 2 } });
@@ -108,7 +107,7 @@ async function failedWithOldFiles(grid: Awaited<ReturnType<typeof sceneOf>>, fie
       ran.push(`${command.shard} ${files}`);
       return command.shard === 1 && (files === 'old' || command.limits.memoryMiB < 2) ? fails(command, device) : says(files);
     },
-    CURRENT,
+    COMMANDS,
   );
   const job = { run: ['work', '{index}'], shards: { array: '0-2' }, ...fields };
   await grid.run({ ...job, bundles: old });
@@ -169,11 +168,11 @@ scenario('a failed attempt may upload one object within the output limit', async
   const offers = [2 ** 20 + 1, 5, 6].map((size, n) => ({ sha256: String(n).repeat(64), size }));
   await grid.addDevice(
     'only',
-    ({ fence, failedFiles }, device) => {
-      for (const files of failedFiles === true ? offers : []) device.send({ type: 'offerFailedFiles', fence, files });
+    ({ fence }, device) => {
+      for (const files of offers) device.send({ type: 'offerFailedFiles', fence, files });
       return null;
     },
-    { ...CURRENT, features: [...CURRENT.features] },
+    COMMANDS,
   );
   await grid.run({ run: ['work'], outputs: ['*.log'], limits: { memoryMiB: 1, outputMiB: 1 } }, 1_000);
   await stage.host.settle();
@@ -197,7 +196,7 @@ for (const [title, offer, failedFiles, kept] of [
       started.push(command);
       return null;
     };
-    const device = await grid.addDevice('only', answer, { ...CURRENT, features: [...CURRENT.features] });
+    const device = await grid.addDevice('only', answer, COMMANDS);
     await grid.run({ run: ['work'], outputs: ['*.log'], limits: { memoryMiB: 1, outputMiB: 1 } }, 1_000);
     for (const command of started.splice(0)) {
       const { fence } = command;
@@ -215,12 +214,12 @@ for (const [title, offer, failedFiles, kept] of [
 
 scenario('a retry does not seal an inherited result whose device was revoked while it ran', async (grid, stage) => {
   const answer: Answer = (command, device) => (command.shard === 0 ? says('wrong') : command.job === JOB ? fails(command, device) : null);
-  const bad = await grid.addDevice('bad', answer, CURRENT);
+  const bad = await grid.addDevice('bad', answer, COMMANDS);
   await grid.run({ run: 'work', shards: { count: 2 } });
   await grid.jobService.retry(JOB, RETRY, BY, true);
   await grid.store.setDeviceState(bad.id, null, 'revoked', stage.host.clock.wall());
   (await grid.asked(grid.refs.devices.find(bad.id, { timeoutMs: 1_000 })))?.revoke();
-  await grid.addDevice('good', () => says('right'), CURRENT);
+  await grid.addDevice('good', () => says('right'), COMMANDS);
   await stage.host.advance(20_000);
   const reason = expect.stringMatching(/^shard 0: .*revoked/) as string;
   expect(await grid.asked(grid.jobService.summary(RETRY, null))).toMatchObject({ state: 'failed', reasons: [{ reason }] });
@@ -232,7 +231,7 @@ scenario('a retry does not seal an inherited result whose device was revoked whi
 scenario('a module can opt in, and its merge shard runs once a retry has completed the others', async (grid, stage) => {
   let isBroken = true;
   const answer: Answer = (command, device) => (isBroken && command.shard === 1 ? fails(command, device) : says(`${command.input.length}`));
-  for (const name of ['a', 'b']) await grid.addDevice(name, answer, CURRENT);
+  for (const name of ['a', 'b']) await grid.addDevice(name, answer, COMMANDS);
   const { script: module } = grid;
   const failed = await grid.run({
     kind: 'process',
@@ -253,7 +252,7 @@ scenario('a module can opt in, and its merge shard runs once a retry has complet
 
 scenario('a job that stops at its first failure has no receipts, and its retry keeps the accepted shards', async (grid, stage) => {
   let isBroken = true;
-  await grid.addDevice('only', (command, device) => (isBroken && command.shard === 2 ? fails(command, device) : says('ok')), CURRENT);
+  await grid.addDevice('only', (command, device) => (isBroken && command.shard === 2 ? fails(command, device) : says('ok')), COMMANDS);
   const failed = await grid.run({ run: 'work', shards: { count: 9 }, onFailure: 'stop', maxParallel: 1 });
   expect(failed).toMatchObject({ state: 'failed', counts: { provisional: 2, failed: 1 } });
   await expect(grid.receiptsOf(JOB)).rejects.toMatchObject({ code: 'NOT_FOUND' });
@@ -264,7 +263,7 @@ scenario('a job that stops at its first failure has no receipts, and its retry k
 });
 
 scenario('failing inputs do not pause the machine for the other shards', async (grid) => {
-  await grid.addDevice('only', (command, device) => fails(command, device), CURRENT);
+  await grid.addDevice('only', (command, device) => fails(command, device), COMMANDS);
   expect(await grid.run({ run: 'work', shards: { count: 40 } }, 6_000)).toMatchObject({ state: 'failed', counts: { failed: 40 } });
 });
 
@@ -274,7 +273,7 @@ scenario('a job ends although the answer to the commit that failed a shard was l
     await commit(changes);
     throw Object.assign(new Error('connection reset'), { code: 'ECONNRESET' });
   });
-  await grid.addDevice('only', (command, device) => fails(command, device), CURRENT);
+  await grid.addDevice('only', (command, device) => fails(command, device), COMMANDS);
   expect(await grid.run({ run: 'work' })).toMatchObject({ state: 'failed', counts: { failed: 1 } });
 });
 
@@ -292,46 +291,39 @@ scenario('a job whose filled-in command could exhaust the memory of the coordina
 
 scenario('a fault of the machine does not use up the only attempt', async (grid) => {
   let faults = 4;
-  await grid.addDevice('only', (command, device) => (faults-- > 0 ? fails(command, device, 'machine') : says('ok')), CURRENT);
+  await grid.addDevice('only', (command, device) => (faults-- > 0 ? fails(command, device, 'machine') : says('ok')), COMMANDS);
   expect(await grid.run({ run: 'work' })).toMatchObject({ state: 'done' });
 });
 
-scenario('a released agent gets no command, and gets a released job in the form that it knows', async (grid, stage) => {
-  const commands: AttemptSpec[] = [];
-  await grid.addDevice('old', (command) => (commands.push(command), says('ok')), RELEASED);
-  expect(await grid.run({ run: 'work' }, 3_000)).toMatchObject({ state: 'running', counts: { pending: 1 } });
-  expect((await grid.asked(grid.jobService.why(JOB, null, null))).text).toContain('too old');
-  await grid.submit(RETRY, 1, 1, { changes: { kind: 'process', module: grid.script } });
-  await stage.host.advance(3_000);
-  expect(commands.map(({ job, process, reports }) => [job, process, reports])).toEqual([[RETRY, undefined, undefined]]);
-});
-
-scenario('votes from the old and the new sandbox do not count against each other', async (grid) => {
-  await grid.addDevice('old', () => says('sum=0'), { ...RELEASED, owner: 'old' });
-  for (const name of ['a', 'b', 'c']) await grid.addDevice(name, () => says('sum=24'), { ...CURRENT, owner: name, trusted: name === 'c' });
-  const summary = await grid.run({ kind: 'process', module: grid.script, shards: { count: 30 }, trust: { maxError: 0.01 } }, 60_000);
+scenario('votes from different platforms do not count against each other', async (grid) => {
+  await grid.addDevice('mac', () => says('sum=0'), { ...COMMANDS, os: 'darwin', owner: 'mac' });
+  for (const name of ['a', 'b', 'c']) await grid.addDevice(name, () => says('sum=24'), { ...COMMANDS, owner: name, trusted: name === 'c' });
+  const summary = await grid.run(
+    { run: 'work', constraints: { os: ['linux', 'darwin'] }, shards: { count: 30 }, trust: { maxError: 0.01 } },
+    60_000,
+  );
   expect(summary).toMatchObject({ state: 'done' });
   expect(summary.warning).toBeUndefined();
-  const [old] = await grid.store.reputations({ device: 'dev-old0000000' });
-  expect(old?.results).toBeGreaterThan(0);
-  expect(old).toMatchObject({ strikes: 0, quarantine: null });
+  const [mac] = await grid.store.reputations({ device: 'dev-mac0000000' });
+  expect(mac?.results).toBeGreaterThan(0);
+  expect(mac).toMatchObject({ strikes: 0, quarantine: null });
 });
 
 const NOT_DETERMINISTIC = expect.stringMatching(/differ between machines.*not deterministic.*quorum: 1/) as string;
 const random: Answer = (_command, device) => says(device.id);
 
 scenario('a command whose replicas disagree fails with the fix', async (grid) => {
-  for (const name of ['a', 'b']) await grid.addDevice(name, random, CURRENT);
+  for (const name of ['a', 'b']) await grid.addDevice(name, random, COMMANDS);
   expect(await grid.run({ run: 'work', quorum: 2 })).toMatchObject({ state: 'failed', reasons: [{ reason: NOT_DETERMINISTIC }] });
 });
 
 scenario('a module whose replicas disagree waits with a warning', async (grid) => {
-  for (const name of ['a', 'b']) await grid.addDevice(name, random, CURRENT);
+  for (const name of ['a', 'b']) await grid.addDevice(name, random, COMMANDS);
   expect(await grid.run({ kind: 'process', module: grid.script })).toMatchObject({ state: 'running', warning: NOT_DETERMINISTIC });
 });
 
 scenario('a quorum that a minority of different results makes unreachable waits with a warning', async (grid) => {
-  for (const name of ['a', 'b', 'c']) await grid.addDevice(name, () => says(name === 'c' ? 'y' : 'x'), CURRENT);
+  for (const name of ['a', 'b', 'c']) await grid.addDevice(name, () => says(name === 'c' ? 'y' : 'x'), COMMANDS);
   expect(await grid.run({ kind: 'process', module: grid.script, quorum: 3 })).toMatchObject({
     state: 'running',
     warning: NOT_DETERMINISTIC,
@@ -339,24 +331,24 @@ scenario('a quorum that a minority of different results makes unreachable waits 
 });
 
 scenario('a trusted device does not settle a disagreement without a word', async (grid) => {
-  for (const name of ['a', 'b']) await grid.addDevice(name, random, { ...CURRENT, trusted: name === 'a' });
+  for (const name of ['a', 'b']) await grid.addDevice(name, random, { ...COMMANDS, trusted: name === 'a' });
   expect(await grid.run({ run: 'work', quorum: 2 })).toMatchObject({ state: 'done', warning: NOT_DETERMINISTIC });
 });
 
 scenario('the coordinator refuses outputs with unsafe names', async (grid, stage) => {
-  await grid.addDevice('bad', () => ({ output: uncheckedFileSet([{ ...entriesOf({ a: 'x' })[0], path: '../a' }], 'x') }), CURRENT);
+  await grid.addDevice('bad', () => ({ output: uncheckedFileSet([{ ...entriesOf({ a: 'x' })[0], path: '../a' }], 'x') }), COMMANDS);
   expect(await grid.run({ run: 'work', outputs: ['*'] }, 3_000)).toMatchObject({ state: 'running' });
   expect(grid.devices[0]?.settled).toMatchObject([{ outcome: 'refused', reason: expect.stringContaining('contains ".."') }]);
-  await grid.addDevice('good', () => ({ output: fileSetOf({ a: 'x' }) }), CURRENT);
+  await grid.addDevice('good', () => ({ output: fileSetOf({ a: 'x' }) }), COMMANDS);
   await stage.host.advance(3_000);
   expect(await grid.jobService.summary(JOB, null)).toMatchObject({ state: 'done', hasOutputs: true });
 });
 
 scenario('logs and progress arrive while a shard runs, from its own device only, and after it was cancelled', async (grid, stage) => {
   const commands: AttemptSpec[] = [];
-  const device = await grid.addDevice('only', (command) => (commands.push(command), null), CURRENT);
+  const device = await grid.addDevice('only', (command) => (commands.push(command), null), COMMANDS);
   await grid.run({ run: 'work', shards: { count: 2 } }, 2_000);
-  const outsider = await grid.addDevice('other', () => null, CURRENT);
+  const outsider = await grid.addDevice('other', () => null, COMMANDS);
   await stage.host.advance(100);
   const [{ fence, shard }] = commands as [AttemptSpec];
   const log = (offset: number, text: string) => ({
@@ -392,7 +384,7 @@ scenario('the fields of a failure come from its agent, or from the words of a re
     device.send({ type: 'attemptFailed', fence, job, shard, fault: 'program', ...told });
     return null;
   };
-  await grid.addDevice('only', answer, CURRENT);
+  await grid.addDevice('only', answer, COMMANDS);
   const job = await grid.run({ run: 'work', shards: { count: 2 } });
   expect(job.failure).toEqual({ shard: 0, message: '2 of 2 shards failed; shard 0: it crashed' });
   expect((await grid.jobService.shardReports(JOB, { from: 0, to: 2 }, null)).map((report) => report.failure)).toEqual([

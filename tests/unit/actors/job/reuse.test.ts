@@ -179,23 +179,6 @@ function inputsOf(grid: Scene, count: number) {
   return { bundles: [{ object: grid.objects.keep(bytes), readOnly: true }] };
 }
 
-it('inputs that an older agent would turn into links wait for a newer agent, and the job says so', () =>
-  withSystem(async (stage) => {
-    const grid = await sceneOf(stage);
-    expect((await grid.run('1', inputsOf(grid, 256))).ran).toEqual(['1']);
-    await grid.addDevice('mac', { os: 'darwin' });
-    const waiting = [await grid.run('1-9', inputsOf(grid, 257))];
-    waiting.push(await grid.run('1', { ...inputsOf(grid, 1), constraints: { os: ['darwin'] } }));
-    for (const { id, ran } of waiting) {
-      expect(ran).toEqual([]);
-      expect((await grid.jobService.why(id, null, null)).text).toContain('too old for this job');
-    }
-    for (const os of ['linux', 'darwin']) await grid.addDevice(`new-${os}`, { os, level: 1 });
-    await stage.host.advance(5_000);
-    for (const { id } of waiting) expect(await grid.jobService.summary(id, null)).toMatchObject({ state: 'done' });
-    await grid.close();
-  }));
-
 scenario('says so when it reuses the result of an agent that does not notice damaged files', async (grid) => {
   await grid.addDevice('current', { site: 'new', level: 2 });
   await grid.addDevice('older', { site: 'old', level: 1 });

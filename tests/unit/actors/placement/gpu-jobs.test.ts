@@ -1,9 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { commandFor } from '#actors/device/agent-features.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
 import { roomBlock, eligibilityBlock } from '#actors/placement/hard-filters.ts';
-import type { AttemptSpec, Gpu } from '#contract/agent/agent-link.ts';
+import type { Gpu } from '#contract/agent/agent-link.ts';
 import { gpuTraitsOf } from '#contract/agent/gpu-choice.ts';
 import { captureVariable } from '#contract/environments/capture.ts';
 import { cudaOfImage, cudaOfLock } from '#contract/environments/cuda-version.ts';
@@ -19,25 +18,15 @@ const native = (...languages: string[]): object => ({ kernel: { ...LAUNCH, block
 const kernelJob = (fields: object): ReturnType<typeof job> => job('j', { kind: 'kernel', kernel: LAUNCH, ...fields } as object);
 
 describe('a kernel job', () => {
-  /** The features of the agent of commit 89efb181. */
-  const RELEASED = `generation-2 batches checkpoints drain gives-way receipts receipts-2 text-audits adapters long-grammars unsorted-draws
-    thoughts many-stops control-tokens stop-epochs recall added-biases tenant-caches input-lists`.split(/\s+/);
-  const AGENTS = [RELEASED, ['kernels-2', 'kernel-wgsl'], ['kernels-2', 'kernel-ptx']];
-  const OLD = 'agentVersion';
+  const AGENTS = [['kernel-wgsl'], ['kernel-ptx']];
 
   it.each([
-    ['of the first release', {}, [null, null, 'kind']],
-    ['with checkpoints', { checkpoint: {} }, [OLD, null, 'kind']],
-    ['with a merge step', { merge: { module: { sha256: '0'.repeat(64), size: 1 }, kernel: LAUNCH } }, [OLD, null, 'kind']],
-    ['with named buffers', { kernel: { ...LAUNCH, buffers: [{ name: 'a', bytes: 4 }] } }, [OLD, null, 'kind']],
-    ['with scalars', { kernel: { ...LAUNCH, scalars: [{ name: 'a', type: 'u32' }] }, args: ['a=1'] }, [OLD, null, 'kind']],
-    ['with a block', { kernel: { ...LAUNCH, block: [1] } }, [OLD, null, 'kind']],
-    ['with shared memory', { kernel: { ...LAUNCH, sharedBytes: 16 } }, [OLD, null, 'kind']],
-    ['that names its language', { kernel: { ...LAUNCH, languages: ['wgsl'] } }, [OLD, null, 'kind']],
-    ['in Metal', native('metal'), [OLD, 'kind', 'kind']],
-    ['in PTX', native('ptx'), [OLD, 'kind', null]],
-    ['in CUDA C++', native('cu'), [OLD, 'kind', 'kind']],
-    ['in PTX and WGSL', native('ptx', 'wgsl'), [OLD, null, null]],
+    ['without a language', {}, [null, 'kind']],
+    ['that names its language', { kernel: { ...LAUNCH, languages: ['wgsl'] } }, [null, 'kind']],
+    ['in Metal', native('metal'), ['kind', 'kind']],
+    ['in PTX', native('ptx'), ['kind', null]],
+    ['in CUDA C++', native('cu'), ['kind', 'kind']],
+    ['in PTX and WGSL', native('ptx', 'wgsl'), [null, null]],
   ])('%s goes only to agents that can run it', (_what, fields, expected) => {
     const { demand } = kernelJob(fields);
     expect(AGENTS.map((features) => eligibilityBlock(node('a', { kinds: ['kernel'], features }), demand, undefined, 0))).toEqual(expected);
@@ -45,7 +34,7 @@ describe('a kernel job', () => {
 
   it('is granted a GPU on which one of its sources runs', () => {
     const granted = (...languages: string[]): unknown => {
-      const machine = node('a', { kinds: ['kernel'], features: ['kernels-2', 'kernel-ptx', 'kernel-wgsl'], gpus: [RADEON, L4] });
+      const machine = node('a', { kinds: ['kernel'], features: ['kernel-ptx', 'kernel-wgsl'], gpus: [RADEON, L4] });
       return charge(machine, kernelJob({ ...native(...languages), resources: { gpu: { vramMiB: 100 } } }).demand).gpus;
     };
     expect([granted('ptx'), granted('ptx', 'wgsl')]).toEqual([[{ index: 1, memoryMiB: 100 }], [{ index: 0, memoryMiB: 100 }]]);
@@ -63,9 +52,8 @@ describe('a job that reserves a whole GPU', () => {
 
   it('gets a card whose driver reports no size, and has it alone', () => {
     const card = { ...RADEON, memoryBytes: 0 };
-    expect(charge(node('released', { level: 1, gpus: [card] }), whole.demand).gpus).toEqual([]);
-    expect(charge(node('mixed', { level: 2, gpus: [card, L4] }), whole.demand).gpus).toMatchObject([{ index: 1 }]);
-    const machine = { ...node('a', { level: 2, gpus: [card] }), freeSlots: 2 };
+    expect(charge(node('mixed', { gpus: [card, L4] }), whole.demand).gpus).toMatchObject([{ index: 1 }]);
+    const machine = { ...node('a', { gpus: [card] }), freeSlots: 2 };
     expect(roomBlock(machine, whole.demand)).toBeNull();
     const state = stateOf();
     state.openJob(whole);
@@ -82,9 +70,7 @@ describe('a job that reserves a whole GPU', () => {
     const shards = [candidate('j')];
     const leases = leasesOf(shards, state.place(shards, { at: 0, random: () => 0, limit: 10 }));
     state.settle(leases);
-    const command = { ...state.held.grant(leases[0]), limits: { outputMiB: 1 } } as AttemptSpec;
-    expect(commandFor(command, new Set(['gpu-grants'])).gpus).toEqual([{ index: 0, memoryMiB: 24 * 1024 }]);
-    expect(commandFor(command, new Set())).not.toHaveProperty('gpus');
+    expect(state.held.grant(leases[0]).gpus).toEqual([{ index: 0, memoryMiB: 24 * 1024 }]);
   });
 });
 

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import { buildSpec } from '#actors/services/environments/build-job.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { ModelMemory } from '#actors/device/models/model-memory.ts';
 import { charge, readVitals, refund } from '#actors/placement/fleet-node.ts';
@@ -33,55 +32,20 @@ describe('hard placement filters', () => {
     expect(reputation(['a', {}, { owner: 'present' }], { constraints: { owner: 'any' } })).toBeNull();
   });
 
-  it('keep a command of more than 1,024 words from released agents, which would refuse the message', () => {
-    const block = (words: number, takesLongCommands: boolean) => {
-      const { demand } = job('j', { kind: 'process', module: undefined, run: Array.from({ length: words }, () => 'a') });
-      return eligibilityBlock({ ...node('a', { kinds: ['process'] }), hasProcessTree: true, takesLongCommands }, demand, undefined, 0);
-    };
-    expect([block(1024, false), block(1025, false), block(1025, true)]).toEqual([null, 'agentVersion', null]);
-  });
-
-  it('give a command to the systems that have its shell, and keep quotes for cmd.exe from released agents', () => {
+  it('give a command to the systems that have its shell', () => {
     const blocks = (run: string | string[]) => {
       const { demand } = job('j', { kind: 'process', module: undefined, run, constraints: { os: ['linux', 'win32'] } });
-      const linux = { ...node('a', { kinds: ['process'] }), hasProcessTree: true };
-      const nodes = [linux, { ...linux, os: 'win32' as const }, { ...linux, os: 'win32' as const, passesCmdQuotes: true }];
+      const linux = node('a', { kinds: ['process'] });
+      const nodes = [linux, { ...linux, os: 'win32' as const }];
       return nodes.map((each) => eligibilityBlock(each, demand, undefined, 0));
     };
-    expect(blocks('echo a')).toEqual([null, 'os', 'os']);
-    expect(blocks(['python', '-c', 'print("a")'])).toEqual([null, null, null]);
-    expect(blocks(['./job.cmd'])).toEqual([null, 'os', 'os']);
-    expect(blocks(['cmd', '/c', 'python', '-c', 'print("a")'])).toEqual(['os', null, null]);
-    expect(blocks(['cmd', '/c', 'python', '-c', 'print("{shard}")'])).toEqual(['os', 'agentVersion', null]);
-    expect(blocks(['cmd', '/c', 'my tool.exe', 'a'])).toEqual(['os', null, null]);
-    expect(blocks(['cmd', '/c', 'my tool.exe', 'a b'])).toEqual(['os', 'agentVersion', null]);
-    expect(blocks(['go.bat', 'a b'])).toEqual(['os', null, null]);
-    expect(blocks(['cmd', '/c', 'type {file}'])).toEqual(['os', null, null]);
-    expect(blocks(['cmd', '/c', 'type "a b.txt"'])).toEqual(['os', 'agentVersion', null]);
-  });
-
-  it('keep a build with pipOverrides from released builders, which would refuse the message', () => {
-    const block = (request: object, takesPipOverrides: boolean) => {
-      const demand = demandOf(
-        buildSpec({ request, platform: 'linux-x64' }, [JobSpec.parse({ version: 1, name: 'j', run: ['true'], shards: { count: 1 } })], []),
-      );
-      const builder = { ...node('a', { kinds: ['process'] }), hasProcessTree: true, isBuilder: true, canBuild: true, takesPipOverrides };
-      return eligibilityBlock(builder, demand, undefined, 0);
-    };
-    const overridden = { pip: ['a'], pipOverrides: ['b==1'] };
-    expect([block({ pip: ['a'] }, false), block(overridden, false), block(overridden, true)]).toEqual([null, 'agentVersion', null]);
-  });
-
-  it('keep a job with persistent workers from agents without that feature', () => {
-    const { demand } = job('j', {
-      kind: 'process',
-      module: undefined,
-      run: ['serve'],
-      worker: { startSeconds: 1, idleSeconds: 1 },
-      quorum: 1,
-    });
-    const block = (...features: string[]) => eligibilityBlock(node('a', { kinds: ['process'], features }), demand, undefined, 0);
-    expect([block('process-tree'), block('process-tree', 'workers')]).toEqual(['agentVersion', null]);
+    expect(blocks('echo a')).toEqual([null, 'os']);
+    expect(blocks(['python', '-c', 'print("a")'])).toEqual([null, null]);
+    expect(blocks(['./job.cmd'])).toEqual([null, 'os']);
+    expect(blocks(['cmd', '/c', 'python', '-c', 'print("a")'])).toEqual(['os', null]);
+    expect(blocks(['cmd', '/c', 'my tool.exe', 'a'])).toEqual(['os', null]);
+    expect(blocks(['go.bat', 'a b'])).toEqual(['os', null]);
+    expect(blocks(['cmd', '/c', 'type {file}'])).toEqual(['os', null]);
   });
 
   it('allow commands on macOS and Windows only if the job names them, and native modules never', () => {
@@ -89,7 +53,7 @@ describe('hard placement filters', () => {
     const blocks = (spec: object) =>
       (['linux', 'darwin', 'win32'] as const).map((os) => {
         const { demand } = job('j', spec);
-        return eligibilityBlock({ ...node('a', { os, kinds: ['wasm', 'process'] }), hasProcessTree: true }, demand, undefined, 0);
+        return eligibilityBlock(node('a', { os, kinds: ['wasm', 'process'] }), demand, undefined, 0);
       });
     const constraints = { os: ['linux', 'darwin'] };
     expect(blocks({})).toEqual([null, null, null]);

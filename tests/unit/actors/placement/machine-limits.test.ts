@@ -28,10 +28,10 @@ it('names the limit that keeps a job from a machine, and applies the stricter of
 
 it('places a session only where it can be entered, and never interrupts it', () => {
   const demand = { ...job('j', {}).demand, policy: policyOf({ publish: [8888] }) };
-  const current = { ...node('a'), os: 'linux', runsSessions: true };
+  const current = { ...node('a'), os: 'linux' };
   const forbidding = { ...current, vitals: limitedBy(FINE, [{ pool: 'office', exec: 'forbid' }], MONDAY_NOON) };
-  const nodes = [current, { ...current, runsSessions: false }, { ...current, os: 'darwin' }, forbidding];
-  expect(nodes.map((each) => eligibilityBlock(each, demand, undefined, 0))).toEqual([null, 'agentVersion', 'exec', 'exec']);
+  const nodes = [current, { ...current, os: 'darwin' }, forbidding];
+  expect(nodes.map((each) => eligibilityBlock(each, demand, undefined, 0))).toEqual([null, 'exec', 'exec']);
   expect(interruptionBar(current, demand)).toBe('session');
 });
 

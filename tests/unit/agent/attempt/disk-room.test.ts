@@ -52,6 +52,7 @@ it('an input that would fill the owner’s disk fails its attempt before the dow
         command,
         owner: {
           checkpoint: () => undefined,
+          report: () => undefined,
           vacated: () => undefined,
           finished: () => undefined,
           failed: (failure) => resolve(failure.reason),

@@ -46,6 +46,7 @@ async function outputOf(
         command,
         owner: {
           checkpoint: ({ event }) => void events.push(event),
+          report: () => undefined,
           vacated: () => undefined,
           finished: () => undefined,
           failed: (failure) => resolve(failure.reason),

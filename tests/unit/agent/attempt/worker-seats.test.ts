@@ -15,7 +15,13 @@ function scene() {
   });
   function take(job: string, { cores = 1, memoryMiB = 100, gpu = -1 } = {}) {
     const gpus = gpu < 0 ? undefined : [{ index: gpu, memoryMiB: 500 }];
-    return seats.take({ job, gpus, limits: { memoryMiB }, process: { cores, worker: { idleSeconds: 5 } } } as AttemptSpec);
+    return seats.take({
+      job,
+      gpus,
+      about: { cores, memoryMiB },
+      limits: { memoryMiB },
+      process: { cores, worker: { idleSeconds: 5 } },
+    } as AttemptSpec);
   }
   /** Starts an attempt whose driver leaves a worker. */
   function work(...args: Parameters<typeof take>) {

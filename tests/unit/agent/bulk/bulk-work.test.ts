@@ -55,12 +55,15 @@ it.each<[string, Partial<Vitals>, Disturbance[], string]>([
   ['metered, beside its coordinator', { metered: true, worksOnBattery: true }, [], 'full full full -'],
 ])('has the rules for inputs, checkpoints, results and models: %s', (_name, more, through, expected) => {
   const vitals = { ...AWAY, ...more };
-  const speeds = [inputRule, outputRule, resultRule].map((rule) => rule({ through, longSuspensions: true })(vitals, true));
+  const speeds = [inputRule, outputRule, resultRule].map((rule) => rule({ through })(vitals, true));
   expect([...speeds, modelBarOf(vitals) ?? '-'].join(' ')).toBe(expected);
 });
 
 it('slows down neither a last checkpoint, nor a server outside its hours', () => {
-  expect([outputRule({}, () => true)(PAUSED, true), resultRule()({ ...PAUSED, outsideHours: true }, false)]).toEqual(['full', 'full']);
+  expect([outputRule({ through: [] }, () => true)(PAUSED, true), resultRule()({ ...PAUSED, outsideHours: true }, false)]).toEqual([
+    'full',
+    'full',
+  ]);
 });
 
 it.each<[string, Vitals, number, number]>([
@@ -148,9 +151,9 @@ it('hashing waits for the user, and ends with its attempt', async () => {
   expect(bulk.describe()).toEqual([]);
 });
 
-it('a metered link slows down neither a server, nor the results for an older coordinator, nor hashing', async () => {
+it('a metered link slows down neither a server nor hashing', async () => {
   const metered: Vitals = { ...AWAY, metered: true };
-  expect([resultRule()(metered, false), resultRule({ through: [] })(metered, true)]).toEqual(['full', 'full']);
+  expect(resultRule()(metered, false)).toBe('full');
   const { bulk } = desk(metered);
   expect(await bulk.take(bulk.pace('', resultRule()), 'disk', 1e9, signal)).toBe(1e9);
 });

@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { LAST_CHECKPOINT_MS, SHORT_SUSPENSION_MS } from '#agent/link/preemption.ts';
+import { LAST_CHECKPOINT_MS } from '#agent/link/preemption.ts';
 import type { SessionRef } from '#agent/link/link.protocol.ts';
-import { type FromAgent, resultTimeoutMs, type ToAgent } from '#contract/agent/agent-link.ts';
+import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 
 import { fence, openScene, run, vote, type Scene } from './scene.ts';
@@ -140,7 +140,7 @@ describe('a drain', () => {
     await expect.poll(() => reported.at(-1)).toEqual({ type: 'drained' });
   });
 
-  it('without a grace period gets no reply, which an older coordinator would not understand', async () => {
+  it('without a grace period gets no reply', async () => {
     const { events, reported, began } = await openScene();
     await events.onMessage({ type: 'drain', on: true });
     await events.onMessage(run(1));
@@ -199,9 +199,9 @@ describe('a full disk', () => {
 describe('a machine that is being reclaimed', () => {
   const present: Vitals = { ...UNKNOWN_VITALS, owner: 'present' };
 
-  it('suspends its attempts while it is in use, and releases them after two minutes in total', async () => {
+  it('suspends its attempts while it is in use, and keeps them', async () => {
     const { session, machine, events, suspensions, reported, pass } = await openScene();
-    await events.onMessage({ ...run(1), through: [] });
+    await events.onMessage(run(1));
     machine.vitals = present;
     await pass(6_000);
     expect(suspensions).toEqual([1]);
@@ -209,55 +209,34 @@ describe('a machine that is being reclaimed', () => {
     await pass(6_000);
     expect(suspensions).toEqual([1, -1]);
     machine.vitals = present;
-    await pass(SHORT_SUSPENSION_MS - 12_000);
-    expect([suspensions, released(reported)]).toEqual([[1, -1, 1], []]);
-    await pass(12_000);
-    expect([released(reported), await running(session)]).toEqual([[1], 0]);
+    await pass(600_000);
+    expect([suspensions, released(reported), await running(session)]).toEqual([[1, -1, 1], [], 1]);
   });
 
-  it('does not count cooling time towards that limit', async () => {
+  it('suspends its attempts until it has cooled down', async () => {
     const { machine, events, suspensions, reported, pass } = await openScene();
-    await events.onMessage({ ...run(1), through: [] });
+    await events.onMessage(run(1));
     const becomes = async (celsius: number, ms: number): Promise<void> => {
       machine.vitals = { ...UNKNOWN_VITALS, celsius };
       await pass(ms);
     };
     const rounds = 4;
     for (let round = 0; round < rounds; round++) {
-      await becomes(96, SHORT_SUSPENSION_MS / 4);
+      await becomes(96, 30_000);
       // At this temperature it would overheat again at once.
-      await becomes(90, SHORT_SUSPENSION_MS / 4);
+      await becomes(90, 30_000);
       await becomes(80, 6_000);
     }
     expect([suspensions, released(reported)]).toEqual([Array.from({ length: rounds }, () => [1, -1]).flat(), []]);
-    // A machine that other programs heat is unsuitable for it.
-    await becomes(96, SHORT_SUSPENSION_MS + 6_000);
-    expect(released(reported)).toEqual([1]);
   });
 
-  it('checkpoints an attempt that cooled down too long to finish in time', async () => {
-    const { machine, events, asked, reported, pass } = await openScene();
-    const checkpoint = { everySeconds: 60 };
-    const timeoutMs = resultTimeoutMs(run(1).limits);
-    await events.onMessage({ ...run(1), through: [], checkpoint });
-    await events.onMessage({ ...run(2), through: [] });
-    for (let passed = 0; passed < timeoutMs - 41_000; passed += 20_000) {
-      machine.vitals = { ...UNKNOWN_VITALS, celsius: passed % 40_000 === 0 ? 96 : 80 };
-      await pass(20_000);
-    }
-    expect([asked, released(reported)]).toEqual([[], []]);
-    await pass(40_000);
-    expect([asked, released(reported)]).toEqual([[1], []]);
-  });
-
-  it('leaves attempts running if their job allows it or the grid would not take them back', async () => {
+  it('leaves attempts running if their job allows it', async () => {
     const { session, machine, events, suspensions, reported, pass } = await openScene();
     machine.vitals = present;
     await events.onMessage({ ...run(1), through: ['owner'] });
-    await events.onMessage(run(2));
     await events.onMessage({ ...run(3), through: ['battery'] });
-    await pass(SHORT_SUSPENSION_MS + 6_000);
-    expect([suspensions, released(reported), await running(session)]).toEqual([[3], [3], 2]);
+    await pass(6_000);
+    expect([suspensions, released(reported), await running(session)]).toEqual([[3], [], 2]);
   });
 });
 
@@ -273,7 +252,7 @@ describe('a machine that its owner has paused', () => {
     machine.vitals = paused;
     await pass(5_100);
     expect([suspensions, released(reported)]).toEqual([[1, 2, 3], [1]]);
-    expect(heartbeats.flatMap(({ vitals }) => vitals?.paused ?? [])).toEqual([{ until: null }]);
+    expect(heartbeats.findLast(({ vitals }) => vitals !== undefined)?.vitals?.paused).toEqual({ until: null });
     session.checkpoint({ type: 'checkpoint', fence: fence(3), event: 'stored', checkpoint: { sha256: 'c'.repeat(64), size: 1 }, steps: 1 });
     await pass(100);
     // That checkpoint may be one from before the pause.
@@ -288,7 +267,7 @@ describe('a machine that its owner has paused', () => {
   it('keeps an attempt whose result is being hashed and reports it as suspended, until the agent stops', async () => {
     const { session, machine, events, reported, hello, pass } = await openScene();
     events.onOpen({ resumed: false });
-    for (const seq of [1, 2]) await events.onMessage({ ...run(seq), through: [], longSuspensions: true });
+    for (const seq of [1, 2]) await events.onMessage(run(seq));
     session.vacated(fence(1));
     machine.vitals = paused;
     await pass(5_100);
@@ -321,12 +300,12 @@ describe('a machine that its owner has paused', () => {
     const load: ToAgent = { type: 'loadModel', model: 'm', sha256: 'a'.repeat(64) };
     machine.vitals = paused;
     await pass(5_100);
-    await events.onMessage({ ...run(1), through: [] });
+    await events.onMessage(run(1));
     await events.onMessage(load);
     expect([began, machine.unloads, reported.map((m) => m.type)]).toEqual([[], 1, ['attemptReleased', 'modelState']]);
     machine.vitals = UNKNOWN_VITALS;
     await pass(5_100);
-    await events.onMessage({ ...run(2), through: [] });
+    await events.onMessage(run(2));
     await events.onMessage(load);
     expect([began, machine.unloads, reported.length]).toEqual([[2], 1, 2]);
   });

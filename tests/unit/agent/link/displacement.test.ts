@@ -8,7 +8,6 @@ import { fence, openScene, run } from './scene.ts';
 const attempt = (seq: number, more: Partial<AttemptSpec> = {}): AttemptSpec => ({
   ...run(seq),
   through: [],
-  longSuspensions: true,
   ...more,
 });
 

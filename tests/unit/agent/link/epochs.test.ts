@@ -32,7 +32,7 @@ describe('after a partition has changed its owner', () => {
     await events.onMessage(runAt(2, 2));
     await events.onMessage(runAt(1, 1));
     expect(reported).toEqual([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, reason: LOWER_EPOCH }]);
-    await events.onMessage({ ...runAt(1, 3), codes: true });
+    await events.onMessage(runAt(1, 3));
     expect(reported.at(-1)).toMatchObject({ fence: fence(3), cause: { code: 'stale-epoch' } });
   });
 });

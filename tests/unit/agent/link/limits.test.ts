@@ -62,15 +62,14 @@ it('suspends a job with owner: any as soon as the user forbids it', async () => 
   expect(suspensions).toEqual([1, -1]);
 });
 
-it('gives up its shards and models outside its hours, and takes none', async () => {
-  const { limit, events, machine, reported, pass } = await limitedScene(attempt(1, 1));
+it('suspends its shards and gives up its models outside its hours, and takes none', async () => {
+  const { limit, events, machine, reported, suspensions, pass } = await limitedScene(attempt(1, 1));
   await limit({ hours: '19:00-07:00' });
   await events.onMessage(attempt(2, 1));
   await events.onMessage({ type: 'loadModel', model: 'tiny', sha256: 'a'.repeat(64) });
   await pass(50);
-  expect(machine.unloads).toBe(1);
+  expect([machine.unloads, suspensions]).toEqual([1, [1]]);
   expect(reported).toMatchObject([
-    { type: 'attemptReleased', fence: fence(1) },
     { type: 'attemptReleased', fence: fence(2), reason: 'its machine is outside its hours' },
     { type: 'modelState', state: 'failed', reason: 'its machine is outside its hours' },
   ]);

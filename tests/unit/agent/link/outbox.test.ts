@@ -116,7 +116,7 @@ it('an output that every URL rejects is given up, and the grid is told why', asy
 });
 
 /** An outbox that has offered three small outputs. `take` returns the messages since its last call. */
-async function holdingBatch(areAccepted = true) {
+async function holdingBatch() {
   const folder = await temporaryFolder('outbox');
   const journal = await openJournal(folder, log, { clock: { wall: () => 0 } });
   const fences = [1, 2, 3].map((seq) => ({ epoch: 1, seq }));
@@ -140,12 +140,9 @@ async function holdingBatch(areAccepted = true) {
     send: ({ type, fence, others }) =>
       sent.push(`${type} ${fence.seq}${others ? ` with [${others.map((each) => each.fence.seq)}]` : ''}`) > 0,
     isConnected: () => true,
-    batches: {
-      areAccepted: () => areAccepted,
-      upload(_outputs, _put, signal) {
-        signal.addEventListener('abort', upload.reject);
-        return upload.promise;
-      },
+    uploadBatch(_outputs, _put, signal) {
+      signal.addEventListener('abort', upload.reject);
+      return upload.promise;
     },
   });
   outbox.send();
@@ -160,10 +157,6 @@ it('the votes of a batch are sent only when it is stored', async () => {
   upload.resolve();
   await settled();
   expect(take()).toEqual(['vote 1', 'vote 2', 'vote 3']);
-});
-
-it('a coordinator of version 0.3.0 gets one offer for each output', async () => {
-  expect((await holdingBatch(false)).take()).toEqual(['offer 1', 'offer 2', 'offer 3']);
 });
 
 it('the outputs of a refused batch are offered alone', async () => {

@@ -1,10 +1,8 @@
-import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
 import type { OnlyReport } from '#agent/attempt/attempt.protocol.ts';
-import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
 import { fence, openScene, run, vote } from './scene.ts';
@@ -65,44 +63,18 @@ const usage = { exitCode: 0, seconds: 1, peakMemoryBytes: 5 };
 const [stdout, stderr] = (['stdout', 'stderr'] as const).map((stream) => ({ stream, offset: 0, bytes: new Uint8Array([1]) }));
 const report: OnlyReport = { message: { type: 'attemptReport', fence: fence(1), logs: [stdout, stderr], usage }, stdoutIsOutput: true };
 
-it.each([
-  ['in its vote, without the stdout that is its result', true, [{ ...vote(1), report: { logs: [stderr], usage, stdoutIsOutput: true } }]],
-  ['apart from its vote to a released coordinator', undefined, [report.message, vote(1)]],
-] as const)('sends the report of a short attempt %s', async (_name, voteReports, expected) => {
+it('sends the report of a short attempt in its vote, without the stdout that is its result', async () => {
   const { session, events, reported } = await openScene();
   events.onOpen({ resumed: false });
-  await events.onMessage({ ...run(1), reports: true, ...(voteReports && { voteReports }) });
+  await events.onMessage(run(1));
   session.finished({ vote: vote(1), report });
-  await expect.poll(() => reported).toEqual(expected);
-});
-
-const laterUsage = { ...usage, laterField: 1 };
-
-it.each([
-  [{ voteReports: true, anyUsage: true }, laterUsage],
-  [{ anyUsage: true }, laterUsage],
-  [{ voteReports: true }, usage],
-  [{}, usage],
-] as const)('sends a coordinator that accepts %j the usage %j', async (accepts, expected) => {
-  const { session, events, reported, folder } = await openScene();
-  events.onOpen({ resumed: false });
-  await events.onMessage({ ...run(1), reports: true, ...accepts });
-  session.finished({ vote: vote(1), report: { ...report, message: { ...report.message, usage: laterUsage } } });
-  await expect.poll(() => reported.at(-1)?.type).toBe('vote');
-  expect(reported[0]).toHaveProperty('voteReports' in accepts ? 'report.usage' : 'usage', expected);
-  expect(() => readFromAgent(reported[0])).not.toThrow();
-
-  // Version 0.2.0 must be able to read the journal.
-  const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
-  const stored = files.map(({ parentPath, name }) => readFileSync(path.join(parentPath, name), 'latin1')).join('');
-  expect(stored.includes('peakMemoryBytes')).toBe('voteReports' in accepts);
-  expect(stored.includes('laterField')).toBe(false);
+  await expect.poll(() => reported).toEqual([{ ...vote(1), report: { logs: [stderr], usage, stdoutIsOutput: true } }]);
 });
 
 it('does not lose the logs and exit code of a short attempt when the agent restarts before its vote is settled', async () => {
   const before = await openScene();
   before.events.onOpen({ resumed: false });
-  await before.events.onMessage({ ...run(1), reports: true, voteReports: true });
+  await before.events.onMessage(run(1));
   const finished = { ...vote(1), bytes: stdout.bytes };
   before.session.finished({ vote: finished, report });
   await expect.poll(() => before.reported).toHaveLength(1);

@@ -95,10 +95,11 @@ it('each machine of a mixed fleet gets the environment of its own platform', () 
 
 it('the build for Windows starts without a Windows device, on a builder that can do it', () =>
   onGrid(async (grid, stage) => {
-    await grid.add('old', 'linux', FEATURES);
+    await grid.add('native', 'linux', FEATURES);
     const id = await grid.submit({ ...SIX, constraints: { os: 'windows' } });
-    expect((await grid.jobService.why(id, null, null)).text).toContain('too old');
-    await grid.add('new', 'linux');
+    await stage.host.advance(5_000);
+    expect((await grid.store.findJob(id))?.state).toBe('queued');
+    await grid.add('cross', 'linux');
     await waitUntil('it is built', () => stage.host.advance(1_000).then(async () => (await grid.store.findJob(id))?.state === 'running'));
     await grid.add('windows', 'win32');
     expect((await grid.ended(id)).state).toBe('done');
