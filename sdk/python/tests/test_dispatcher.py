@@ -32,7 +32,13 @@ def done(outcome: Outcome, value: object) -> dict[str, Any]:
 
 
 ONE = done(Outcome.VALUE, 1)
-FAILED_STARTS = [done(Outcome.INITIALIZER_RAISED, OSError("no GPU")), {"state": "failed", "reason": "worker failed to start: no GPU"}]
+
+
+def failed(message: str, **fields: object) -> dict[str, Any]:
+    return {"state": "failed", "reason": "other words", "failure": {"cause": "other", "message": message, **fields}}
+
+
+FAILED_STARTS = [done(Outcome.INITIALIZER_RAISED, OSError("no GPU")), failed("no GPU", worker="start")]
 
 
 class Grid:
@@ -158,7 +164,7 @@ def test_an_error_while_reading_a_result_fails_only_its_call(
 
 def test_a_call_that_ran_twice_is_delivered_once(grid: Grid, executor: corpgrid.Executor) -> None:
     delivered: queue.Queue[int] = queue.Queue()
-    lost = {"state": "failed", "reason": "worker failed: the program ended with SIGKILL"}
+    lost = failed("the program ended with SIGKILL", cause="signal", signal="SIGKILL", worker="shard")
     for value, failures in ((1, [lost]), (2, [])):
         executor.submit(abs, value).add_done_callback(lambda future: delivered.put(future.result()))
         for result in (*failures, done(Outcome.VALUE, value)):
@@ -178,7 +184,8 @@ def test_a_detached_map_is_closed_at_once_and_collected_in_order(grid: Grid, mon
         if name.startswith("jobs?"):
             own = {"id": "1", "name": "night", "submittedAt": 0, "submittedBy": "ann", "tenant": "lab", "open": {"closed": True}}
             newer = {**own, "id": "2", "submittedBy": "bob", "state": "done"}
-            return [newer, own] if "jobs" in sent else [newer]
+            mine = [own] if "jobs" in sent else []
+            return mine if "mine=true" in name else [newer, *mine]
         if path == "/api/jobs/2/description":
             return {"command": ["data"], "env": {"DETACHED_CALLS": "1 0 1 other"}}
         if name == "description":
@@ -243,18 +250,16 @@ def test_failed_starts_after_a_result_are_repeated_a_bounded_number_of_times(gri
         assert isinstance(future.exception(), corpgrid.StartError) == (results[-1] is not ONE)
 
 
-@pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize(("signal", "item", "runs"), [("SIGSEGV", 0, 1), ("SIGKILL", 0, 4), ("SIGSEGV", None, 4)])
 def test_a_call_is_repeated_unless_it_has_crashed_its_worker(
-    grid: Grid, executor: corpgrid.Executor, is_released: bool, signal: str, item: int | None, runs: int
+    grid: Grid, executor: corpgrid.Executor, signal: str, item: int | None, runs: int
 ) -> None:
     message = f"the program ended with {signal}"
     marked = {} if item is None else {"item": item}
     failure = {"cause": "signal", "message": message, "worker": "shard", "signal": signal, **marked}
-    released = {"reason": f"worker failed{' at item 0' if marked else ''}: {message}"}
     future = executor.submit(abs, 1)
     for _ in range(runs):
-        grid.end_next({"state": "failed", **(released if is_released else {"reason": "other words", "failure": failure})})
+        grid.end_next({"state": "failed", "reason": "other words", "failure": failure})
     error = future.exception()
     assert isinstance(error, corpgrid.WorkerError)
     assert error.failure == failure
@@ -270,24 +275,15 @@ def test_the_calls_that_were_batched_with_a_stopped_one_are_sent_again(grid: Gri
             stopped, other = executor.submit(abs, 1), executor.submit(abs, 1)
         shard = grid.appended.get()
         assert executor.cancel(stopped)
-        grid.end(shard, {"state": "failed", "reason": "its client stopped it"})
+        grid.end(shard, failed("its client stopped it"))
         grid.end_next(ONE)
         assert (type(stopped.exception()), other.result()) == (CancelledError, 1)
     assert grid.appended.empty()
 
 
-def test_durable_false_is_refused_with_detach_and_by_an_old_coordinator(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> None:
-    def request(method: str, path: str, *_: object, **__: object) -> Any:
-        if method == "POST":
-            raise corpgrid.GridError("BAD_SPEC", "unknown field calls", path="spec.open")
-        return []
-
-    monkeypatch.setattr(grid, "request", request)
-    with corpgrid.Executor(1, durable=False) as executor:
-        with pytest.raises(ValueError, match="detach"):
-            executor.map(abs, [1], detach="sweep")
-        with pytest.raises(corpgrid.GridError, match="too old for durable=False"):
-            executor.submit(abs, 1).result()
+def test_durable_false_is_refused_with_detach(grid: Grid) -> None:
+    with corpgrid.Executor(1, durable=False) as executor, pytest.raises(ValueError, match="detach"):
+        executor.map(abs, [1], detach="sweep")
     with pytest.raises(TypeError, match="durable"):
         corpgrid.Executor(durable="no")  # type: ignore[arg-type]
 

@@ -7,7 +7,7 @@ from corpgrid._failures import Failure, options_fix
 
 def test_an_exceeded_limit_names_its_own_option() -> None:
     reason = "the program exceeded its scratch limit of 64 MiB: raise it with --scratch or limits.scratchMiB"
-    error = Failure({"reason": reason}, "desk").call_error()
+    error = Failure({"reason": reason, "failure": {"cause": "limit", "message": reason}}, "desk").call_error()
     assert error.fix == 'In Python, --scratch is Executor(job={"limits": {"scratchMiB": N}}).'
 
 

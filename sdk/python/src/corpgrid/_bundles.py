@@ -22,15 +22,13 @@ _PART_WEIGHT = 2**20
 _ENTRY_WEIGHT = 2**10
 
 
-def upload_bundles(
-    connection: Connection, files: Mapping[str, Path], links: Mapping[str, str] | None = None, is_whole: bool = False
-) -> list[dict[str, Any]]:
-    """The `bundles` of a job spec for any number of the user's files. With `is_whole`, they have no parts, as up to version 0.3.0."""
+def upload_bundles(connection: Connection, files: Mapping[str, Path], links: Mapping[str, str] | None = None) -> list[dict[str, Any]]:
+    """The `bundles` of a job spec for any number of the user's files."""
     names, bundles = sorted(files), []
     for start in range(0, len(names), _MAX_ENTRIES):
         own = {name: files[name] for name in names[start : start + _MAX_ENTRIES]}
         own_links = {path: target for path, target in (links or {}).items() if target in own}
-        bundles.append({"object": upload_file_set(connection, own, own_links)} if is_whole else _upload_bundle(connection, own, own_links))
+        bundles.append(_upload_bundle(connection, own, own_links))
     return bundles
 
 
@@ -91,8 +89,6 @@ def _upload_bundle(connection: Connection, files: Mapping[str, Path], links: Map
         keys.append(key_of({name[start:]: statuses[name] for name in names if name in files}, own_links, folder))
     known = read_scans()
     missing = connection.find_missing([known[key] for key in keys if key in known])
-    if missing is None:  # A coordinator up to version 0.3.0 takes no parts.
-        return {"object": upload_file_set(connection, files, links)}
     references = []
     used = {key: known[key] for key in keys if key in known and known[key]["sha256"] not in missing}
     flusher = Flusher()

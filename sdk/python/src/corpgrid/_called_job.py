@@ -26,6 +26,7 @@ class CalledJob(OpenJob):
     """To the dispatcher it is an open job whose shards are the calls. A thread for each call in progress waits for its response."""
 
     max_batches = 256
+    _units = "calls"
 
     def __init__(self, connection: Connection, on_outage: Callable[[GridError], object]) -> None:
         super().__init__(connection, on_outage)
@@ -44,13 +45,7 @@ class CalledJob(OpenJob):
         return self._leases >= 0.99 * MAX_SHARDS
 
     def submit(self, spec: Mapping[str, Any]) -> None:
-        try:
-            super().submit({**spec, "open": {"calls": {}}})
-        except GridError as error:
-            if (error.path or "").split(".")[-1] != "open":
-                raise
-            fix = "Upgrade the coordinator, or leave out durable=False."
-            raise GridError(error.code, "The coordinator is too old for durable=False.", path="durable", fix=fix) from None
+        super().submit({**spec, "open": {"calls": {}}})
 
     def append(self, first: int, shards: list[tuple[bytes, list[Reference]]], is_awaited: bool = False) -> None:
         # Once a call is sent, the end of the job fails it. Before that, another job can take it.
@@ -90,11 +85,6 @@ class CalledJob(OpenJob):
 
     def _stored_index(self, result: Mapping[str, Any]) -> int:
         return int(result["stored_as"])
-
-    def stop_shard(self, shard: int) -> bool:
-        with contextlib.suppress(GridError):
-            self._connection.request("POST", f"{self._path}/calls/{shard}/stop", {}, timeout=5)
-        return True
 
     def close(self) -> None:
         """Waits briefly for the end of the leases, because a worker's log arrives later than its replies."""

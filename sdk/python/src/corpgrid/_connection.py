@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 from ._blocks import ACCEPTS_BLOCKS, ENCODING_HEADER, IS_IN_BLOCKS, LinkSpeed, copy_blocks, to_blocks
 from ._chunks import ChunkedUpload, Content, Part, changed, size_of
 from ._credentials import find_credentials, origin_of
-from ._errors import BusyError, ForbiddenError, GridError, NotFoundError, TooLargeError, UnreachableError, error_of_problem, grid_error
+from ._errors import BusyError, ForbiddenError, GridError, TooLargeError, UnreachableError, error_of_problem, grid_error
 from ._failover import STANDBY_HEADER, Coordinators, interrupt
 from ._object_batch import MAX_BATCH_BYTES, cut_into_batches, join_batch
 from ._sockets import Channel, expect_acknowledgement, open_channel, proxy_for
@@ -61,7 +61,6 @@ class Connection:
         self._coordinators = Coordinators(self._credentials.urls, self._credentials.pins)
         self._authorization = {"authorization": f"Bearer {self._credentials.key}"}
         self._has_answered = False
-        self._takes_batches = True
         self._uplink = LinkSpeed()
         self._downlink = LinkSpeed()
         self._closed = threading.Event()
@@ -119,25 +118,18 @@ class Connection:
         """Sends the objects and chunks that the grid lacks, also through a restart of the coordinator. Small objects share requests."""
         try:
             for batch in cut_into_batches({each.sha256: each for each in contents}.values(), lambda each: each.size):
-                if self._takes_batches and batch[0].size <= MAX_BATCH_BYTES:
-                    try:
-                        self._through_damage(functools.partial(self._upload_batch, batch))
-                        continue
-                    except NotFoundError:  # A coordinator up to version 0.3.0.
-                        self._takes_batches = False
-                for content in batch:
-                    self._upload_alone(content)
+                if batch[0].size <= MAX_BATCH_BYTES:
+                    self._through_damage(functools.partial(self._upload_batch, batch))
+                else:
+                    self._upload_alone(batch[0])
         except GridError as error:
             if error.code == "HASH_MISMATCH":
                 raise changed("the data") from error
             raise
 
-    def find_missing(self, references: Sequence[Mapping[str, Any]]) -> set[str] | None:
-        """The hashes of the objects that the grid lacks. None for a coordinator up to version 0.3.0."""
-        try:
-            return set(self._when_free(lambda: self.request("POST", "/api/objects/missing", {"objects": references}))["missing"])
-        except NotFoundError:
-            return None
+    def find_missing(self, references: Sequence[Mapping[str, Any]]) -> set[str]:
+        """The hashes of the objects that the grid lacks."""
+        return set(self._when_free(lambda: self.request("POST", "/api/objects/missing", {"objects": references}))["missing"])
 
     def _upload_batch(self, batch: Sequence[Content]) -> None:
         if missing := self.request("POST", "/api/objects/missing", {"objects": [each.reference for each in batch]})["missing"]:
@@ -145,25 +137,22 @@ class Connection:
             self._send_measured("POST", "/api/objects/batch", {**self._authorization, **_BINARY}, body)
 
     def _upload_whole(self, content: Content) -> None:
-        if self.find_missing([content.reference]) != set():
+        if self.find_missing([content.reference]):
             target = f"/api/objects/{content.sha256}?size={content.size}"
             self._send_measured("PUT", target, {**self._authorization, **_BINARY}, content.read(0, content.size), may_compress=False)
 
     def _upload_alone(self, content: Content) -> None:
-        def begin() -> Any:
-            offer = self.request("POST", "/api/objects", content.reference)
-            if offer["state"] != "present" and "chunked" not in offer:
-                self._send("PUT", offer["put"]["url"], offer["put"]["headers"], content.read(0, content.size), TRANSFER_TIMEOUT_SECONDS)
-            return offer
-
-        while "chunked" in (offer := self.retrying(begin)) and not self._upload_chunks(offer, content):
-            pass
+        """For an object above `MAX_BATCH_BYTES`, which the grid takes in chunks."""
+        while True:
+            offer = self.retrying(lambda: self.request("POST", "/api/objects", content.reference))
+            if offer["state"] == "present" or self._upload_chunks(offer, content):
+                return
 
     def _upload_chunks(self, offer: Mapping[str, Any], content: Content) -> bool:
         """Returns False if the URL has expired meanwhile."""
 
         def send(method: str, target: str, body: bytes | memoryview | None) -> Any:
-            if method == "PUT" and body is not None and offer.get("takesBlocks"):
+            if method == "PUT" and body is not None:
                 return jsonlib.loads(self._send_measured(method, target, _BINARY, body))
             return jsonlib.loads(self._send(method, target, {} if body is None else _BINARY, body, TRANSFER_TIMEOUT_SECONDS))
 

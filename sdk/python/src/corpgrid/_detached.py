@@ -41,39 +41,28 @@ def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, 
     caller = connection.request("GET", "/api/whoami")
     for is_own in (True, False):
         for job in connection.request("GET", f"/api/jobs?limit=1000&name={quote(name, safe='')}{'&mine=true' if is_own else ''}"):
-            # Version 0.2.0 ignores `mine`.
-            is_wanted = (job["submittedBy"] == caller["name"]) == is_own
-            if is_wanted and (job["name"], job["tenant"]) == (name, caller["tenant"]) and "open" in job:
+            if (job["name"], job["tenant"]) == (name, caller["tenant"]) and "open" in job:
                 description = connection.request("GET", f"/api/jobs/{job['id']}/description")
                 if description.get("env", {}).get(_MARK):
                     return job, description, is_own
     return None
 
 
-def start(connection: Connection, spec_of: Callable[[bool], Mapping[str, Any]], name: str, calls: list[Call]) -> None:
-    """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results.
-
-    `spec_of(True)` has bundles without parts, as a map has that was detached with version 0.3.0.
-    """
-    spec = spec_of(False)
+def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call]) -> None:
+    """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results."""
     size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
     shards = [shard_of(calls[at : at + size], is_whole=True) for at in range(0, len(calls), size)]
-
-    def mark_of(work: Mapping[str, Any]) -> str:
-        # A script that is run again may write its files again, so their times do not count.
-        bundles = work["bundles"][1:] if "fileTimes" in work else work["bundles"]
-        digest = hashlib.sha256(json.dumps([bundles, work.get("env"), work.get("environment")], sort_keys=True).encode())
-        for data, _ in shards:
-            digest.update(data)
-        return f"{_FORMAT} {len(calls)} {size} {digest.hexdigest()}"
-
-    mark = mark_of(spec)
+    # A script that is run again may write its files again, so their times do not count.
+    bundles = spec["bundles"][1:] if "fileTimes" in spec else spec["bundles"]
+    digest = hashlib.sha256(json.dumps([bundles, spec.get("env"), spec.get("environment")], sort_keys=True).encode())
+    for data, _ in shards:
+        digest.update(data)
+    mark = f"{_FORMAT} {len(calls)} {size} {digest.hexdigest()}"
     if (found := _find(connection, name)) is not None:
         earlier, stored, is_own = found
         state = earlier["state"]
         is_usable = is_own and earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
-        has_parts = any("parts" in bundle for bundle in spec["bundles"])
-        if is_usable and (stored["env"][_MARK] == mark or (has_parts and stored["env"][_MARK] == mark_of(spec_of(True)))):
+        if is_usable and stored["env"][_MARK] == mark:
             return
         if is_usable:
             fix = f"Get their results with Executor().collect({name!r}). To run these calls, choose another name, or first use "

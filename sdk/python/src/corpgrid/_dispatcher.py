@@ -189,11 +189,7 @@ class Dispatcher:
             if job is not None:
                 job.stopping.update(shards)
         if job is not None:
-            self._stop_shards(job, shards)
-
-    def _stop_shards(self, job: OpenJob, shards: list[int]) -> None:
-        if not job.stop_shards(shards):
-            self._console.note("a cancelled call keeps running, because the coordinator is too old to stop it")
+            job.stop_shards(shards)
 
     def settings(self, is_thorough: bool) -> Packed:
         """For the next calls. They get new workers if the program has loaded edited code, or has changed the files that it sends."""
@@ -202,11 +198,11 @@ class Dispatcher:
             self._is_outdated = True
         return session.settings
 
-    def current_spec(self, is_whole: bool = False) -> dict[str, Any]:
+    def current_spec(self) -> dict[str, Any]:
         """With all that the program has imported by now, for a job that cannot be replaced later."""
         session = self.session()
         earlier, session.defers = session.spec, False
-        session.describe(is_whole)
+        session.describe()
         if session.spec != earlier:
             self._is_outdated = True
         return session.spec
@@ -406,7 +402,7 @@ class Dispatcher:
             self._explain_wait(answer["waiting"])
         else:
             self._console.running(is_starting=bool(job.batches) and not answer["results"] and not answer["ended"])
-            self._stop_shards(job, list(job.stopping))
+            job.stop_shards(list(job.stopping))
         if answer["results"] and len(self._options.systems) > 1:
             for line in job.first_warnings():
                 self._console.note(f"warning: {printable(line)}")

@@ -16,7 +16,6 @@ from typing import Any
 
 from ._console import printable
 from ._errors import StartError, WorkerError
-from ._legacy.failure_texts import failure_in_text
 from ._worker.messages import RESTART_STATUS
 from ._worker.system import TIMEOUT_STATUS
 
@@ -50,7 +49,7 @@ class Failure:
     def __init__(self, result: Mapping[str, Any], device: str) -> None:
         self._result = result
         self._device = device
-        self._fields: Mapping[str, Any] = result.get("failure") or failure_in_text(result.get("reason") or "")
+        self._fields: Mapping[str, Any] = result["failure"]
         self.item: int | None = self._fields.get("item")
         """The call that the worker marked last."""
         self.was_killed = self._fields.get("signal") in _KILLED

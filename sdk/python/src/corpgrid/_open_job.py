@@ -17,7 +17,7 @@ from urllib.parse import quote
 from ._batches import Call
 from ._chunks import Content
 from ._connection import Connection
-from ._errors import BusyError, GridError, NotFoundError, UnreachableError
+from ._errors import BusyError, GridError, UnreachableError
 from ._files.missed import MissedFiles
 from ._kept import START_BYTES, KeptOutput
 from ._object_batch import HEAD, cut_into_batches, split_batch
@@ -76,6 +76,8 @@ def _download_size(result: Mapping[str, Any]) -> int:
 
 class OpenJob:
     max_batches = 5000
+    _units = "shards"
+    """What the routes call a batch."""
     missed: MissedFiles
     """The dispatcher sets it for its jobs."""
 
@@ -112,13 +114,7 @@ class OpenJob:
         self._inline_query = f"inlineBytes={MIN_KEPT_BYTES}&"
 
     def submit(self, spec: Mapping[str, Any]) -> None:
-        try:
-            self._request("POST", "/api/jobs", {"id": self.id, "spec": spec})
-        except GridError as error:
-            if "fileTimes" not in spec or "fileTimes" not in f"{error.path} {error.message}":
-                raise
-            # A coordinator up to data format 3 refuses this field. The worker then sets the times itself.
-            self.submit({name: value for name, value in spec.items() if name != "fileTimes"})
+        self._request("POST", "/api/jobs", {"id": self.id, "spec": spec})
         self.state = JobState.OPEN
 
     def append(self, first: int, shards: list[tuple[bytes, list[Reference]]], is_awaited: bool = False) -> None:
@@ -154,7 +150,7 @@ class OpenJob:
         return []
 
     def record(self) -> Mapping[str, Any] | None:
-        """What the sandboxes have observed so far. None during an outage, and from version 0.2.0, which lacks the route."""
+        """What the sandboxes have observed so far. None during an outage."""
         with contextlib.suppress(GridError):
             return dict(self._connection.request("GET", f"{self._path}/record"))
         return None
@@ -174,7 +170,7 @@ class OpenJob:
             received = BytesIO()
             if len(wanted) > 1:
                 route = f"{self._path}/output-batch?shards={','.join(str(self._stored_index(result)) for result in wanted)}"
-                # `output` then downloads each alone, which names the problem, and works with a coordinator up to version 0.3.0.
+                # `output` then downloads each alone, which names the problem.
                 with contextlib.suppress(GridError):
                     self._connection.download_into(received, route, sum(HEAD.size + _download_size(result) for result in wanted))
             downloaded = split_batch(received.getvalue())
@@ -232,20 +228,14 @@ class OpenJob:
                     return
                 yield from page["entries"]
 
-    def stop_shards(self, shards: list[int]) -> bool:
-        """Stops those that are unfinished, and returns False if any keeps running."""
-        refused = [shard for shard in shards if shard in self.batches and not self.stop_shard(shard)]
-        self.stopping.difference_update(refused, [shard for shard in shards if shard not in self.batches])
-        return not refused
-
-    def stop_shard(self, shard: int) -> bool:
-        """It has no effect until a device has the shard. Returns False if the coordinator is a release that cannot do it."""
-        was_stored = shard < self.stored
-        try:
-            self._connection.request("POST", f"{self._path}/shards/{shard}/stop", {}, timeout=5)
-        except GridError as error:
-            return not (was_stored and isinstance(error, NotFoundError))
-        return True
+    def stop_shards(self, shards: list[int]) -> None:
+        """Stops those that are unfinished. That has no effect until a device has the shard, so the dispatcher repeats it."""
+        for shard in shards:
+            if shard in self.batches:
+                with contextlib.suppress(GridError):
+                    self._connection.request("POST", f"{self._path}/{self._units}/{shard}/stop", {}, timeout=5)
+            else:
+                self.stopping.discard(shard)
 
     def detach(self) -> None:
         """Closes the job, which then needs no client. Unlike `close`, it raises if that fails."""
@@ -272,7 +262,7 @@ class OpenJob:
         described: list[dict[str, Any]] = []
         uploads: list[Content] = []
         for data, files in shards:
-            shard = {"bundles": [{"object": file, "readOnly": True} for file in files]} if files else {}
+            shard = {"bundles": [{"object": file} for file in files]} if files else {}
             if len(data) <= inline_limit:
                 described.append({**shard, "inputBase64": base64.b64encode(data).decode()})
             else:

@@ -29,8 +29,6 @@ from ._remarks import Remarks
 from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Layout, Outcome, Settings
 from ._worker.objects import is_own_module
 
-_MOUNTED_BYTES = 256 * 2**20
-"""An agent of version 0.1.0 mounts larger `files` read-only instead of copying them for each worker."""
 _CHEAP_SECONDS = 0.005
 
 
@@ -74,8 +72,7 @@ class Session:
             self._options = dataclasses.replace(self._options, systems=(system,))
         self.workers = self._options.max_workers or self._options.workers_on(devices)
 
-    def describe(self, is_whole: bool = False) -> None:
-        """`is_whole` as in `upload_bundles`."""
+    def describe(self) -> None:
         options = self._options
         with self._lock:
             self._modules = set(sys.modules)
@@ -89,10 +86,8 @@ class Session:
             self.packer.roots = tuple(client for client, _ in layout.roots)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])
-            bundles = upload_bundles(self.connection, files, links, is_whole)
+            bundles = upload_bundles(self.connection, files, links)
             versions = {name: version for name, file in files.items() if (version := self._versions[file])}
-            if sum(size for size, _, _ in versions.values()) > _MOUNTED_BYTES:
-                bundles = [{**bundle, "readOnly": True} for bundle in bundles]
             if versions:
                 listed = pickle.dumps([(name, modified) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})

@@ -143,7 +143,7 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
         yield f'before a failure, the sandbox grade "own" refused to write {named(denied)}. {fix}'
     if record["unwatched"]:
         yield (
-            "a worker was not watched for missing files. That needs Linux 5.8, agent 0.3.0 or later, and permission to use ptrace, "
+            "a worker was not watched for missing files. That needs Linux 5.8 and permission to use ptrace, "
             "and fails with WSL's mirrored networking: `corpgrid doctor` on the machine names the cause"
         )
     if "bound" in subjects("incomplete", True):

@@ -1,6 +1,6 @@
 """Finds the files that calls write, and their searches for files that may find too little.
 
-The record of the sandbox lacks the patterns of searches, arrives after the results, and exists only on Linux since version 0.3.0.
+The record of the sandbox lacks the patterns of searches, arrives after the results, and exists only on Linux.
 """
 
 from __future__ import annotations

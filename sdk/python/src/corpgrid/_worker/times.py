@@ -1,7 +1,6 @@
 """Gives files the modification times that they have on the client."""
 
 import os
-import sys
 from collections.abc import Iterable
 
 
@@ -9,7 +8,4 @@ def set_times(times: Iterable[tuple[str, int]]) -> None:
     """Takes nanoseconds. It skips the files whose times the agent has set, because changing a file in an overlay copies it."""
     for path, time in times:
         if abs(os.stat(path).st_mtime_ns - time) > 2000:
-            try:
-                os.utime(path, ns=(time, time))
-            except OSError as error:  # An agent of version 0.1.0 mounts large files read-only.
-                print(f"corpgrid: {path} does not have its modification time: {error.strerror}. Update the agent.", file=sys.stderr)
+            os.utime(path, ns=(time, time))
