@@ -56,7 +56,7 @@ export async function planCompute(
     plan,
     usableGpus,
     confinement,
-    ownSandbox: own && { ...own, givesGpus: true, serves: options.isLocal === true ? 'admins' : 'tenant' },
+    ownSandbox: own && { ...own, serves: options.isLocal === true ? 'admins' : 'tenant' },
   };
 }
 

@@ -19,7 +19,7 @@ export const MIB = 1024 * 1024;
 export const INLINE_LIMIT = 4096;
 /** The maximum size of an object. */
 export const OBJECT_LIMIT = 1024 * 1024 * MIB;
-/** The maximum size of an object for agents and clients up to data format 3, and of an upload in one request. */
+/** The maximum size of an upload in one request. */
 export const SINGLE_UPLOAD_LIMIT = 4096 * MIB;
 export const MAX_SHARDS = 1_000_000;
 export const MAX_INLINE_SHARDS = 20_000;

@@ -86,8 +86,6 @@ export interface FinishedQuery {
   readonly tenant: string | null;
   readonly delivered: Delivered;
   readonly waitMs: number;
-  /** A coordinator up to data format 3 would pass `outcomes` on to its client. */
-  readonly takesOutcomes?: boolean;
 }
 
 export interface FinishedShards extends Pick<ResultsPage, 'shards' | 'unfinished' | 'state' | 'closed' | 'notes'> {

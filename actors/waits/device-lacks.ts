@@ -38,7 +38,6 @@ const FIXES: Readonly<Partial<Record<DeviceReason, string>>> = {
 
 const OWN_SANDBOX_FIXES: Readonly<Record<OwnSandboxBar, string>> = {
   needs: 'add a machine with the full sandbox',
-  gpus: 'upgrade CorpGrid there',
   admins: 'submit it as a new job with such a key',
   tenant: 'an admin makes one with `corpgrid pools create POOL --tenants TENANT` and `corpgrid devices set DEVICE --pools POOL`',
 };

@@ -6,10 +6,7 @@ import type { Disk } from '#runtime/os/disk-space.ts';
 import { NoRoomError, reserveOf } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
 
-/**
- * The caches, by the folder that each has in the agent's state folder. Agents up to version 0.3.0 cannot erase `builds`, but delete unknown
- * names in `bundles` when they start.
- */
+/** The caches, by the folder that each has in the agent's state folder. */
 export const CACHE_FOLDERS = {
   builds: 'bundles/builds',
   bundles: 'bundles',

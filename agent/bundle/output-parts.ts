@@ -13,7 +13,7 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
  *   NAME          has the size of the whole output, with a hole for each part
  *   NAME+OFFSET   the bytes from that offset on
  *
- * The outputs of agents of version 0.1.0 have no parts.
+ * The outputs that version 0.1.0 has left in a state folder have no parts.
  */
 
 /** The smallest file that becomes a part. An output that is small enough for a batch therefore has no parts. */

@@ -22,7 +22,7 @@ export interface AgentStatus {
   readonly running: readonly (({ readonly kind: 'shard' } & RunningShard) | ({ readonly kind: 'model' } & LoadedModel))[];
   /** The models that are loaded or loading, busy or not. */
   readonly models: readonly LoadedModel[];
-  /** The agent's own downloads, uploads and work on files. Absent if it is stopped or has version 0.1.0. */
+  /** The agent's own downloads, uploads and work on files. Absent if it is stopped. */
   readonly transfers?: SessionActivity['transfers'];
   readonly disk: {
     /** The caches and the files of running shards. */

@@ -38,7 +38,7 @@ export function erasureMatcher(orders: readonly EraseOrder[]): (job: string, sco
   return (job, scope) => names.has(job) || names.has(scopeText(scope));
 }
 
-/** The tenants whose prompts these orders are about. Their pools are ignored, because coordinators up to 0.3.0 send prompts without them. */
+/** The tenants whose prompts these orders are about. Their pools are ignored, because a stored holding may not name them. */
 export function tenantsOf(orders: readonly EraseOrder[]): string[] {
   return orders.flatMap((order) => ('scope' in order ? [order.scope.tenant] : []));
 }

@@ -2,7 +2,7 @@ import type { JobSpec } from '../jobs/job-spec.ts';
 import { MIB } from '../primitives.ts';
 import type { Gpu } from './link/hello.ts';
 
-/** Which of the GPUs that an agent reports are of the type and size that a job asks for. It needs nothing that version 0.2.0 does not report. */
+/** Which of the GPUs that an agent reports are of the type and size that a job asks for. */
 
 export interface GpuTraits {
   /** The vendor and the name, without case, spaces and punctuation. */

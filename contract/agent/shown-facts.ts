@@ -7,16 +7,16 @@ import { LimitSets } from './machine-limits.ts';
 
 /**
  * The facts that `DeviceSummary` has exactly as the agent reported them. Everyone who can list the devices sees them, in every tenant.
- * Each is optional, because an agent may predate it. A coordinator drops the fields that it does not know.
+ * Each is optional, because the stored capabilities of a device may predate it.
  */
 
 /** The part of `Capabilities`, which the agent reads at its start. It is stored, so an absent device has it too. */
 export const ShownCapabilities = z.object({
   /** The machine's site, if one is configured. */
   site: Label.optional(),
-  /** The sandbox grade that its self-test found; absent if it runs no jobs, or its agent is too old to report a grade. */
+  /** The sandbox grade that its self-test found; absent if it runs no jobs. */
   sandbox: SandboxGrade.optional(),
-  /** The agent runs programs in the grade `own`. `sandbox` is then `weak`, because version 0.1.0 refuses any new grade there. */
+  /** The agent runs programs in the grade `own`. `sandbox` is then `weak`. */
   ownSandbox: OwnSandbox.optional(),
 });
 

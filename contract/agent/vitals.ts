@@ -28,7 +28,7 @@ export const Vitals = ShownVitals.extend({
   measuredCelsius: z.number().min(-100).max(500).optional(),
   /** Free bytes where attempts write; null when unknown. */
   diskFreeBytes: z.number().int().nonnegative().nullable(),
-  /** What the files of jobs may take there if the caches are emptied. Absent if unknown, and for agents up to data format 3. */
+  /** What the files of jobs may take there if the caches are emptied. Absent if unknown. */
   diskRoomBytes: z.number().int().nonnegative().optional(),
   /** The memory in use on each GPU by all programs, in the order of `capabilities.gpus`; null where unknown. */
   gpuUsedBytes: z.array(z.number().int().nonnegative().nullable()).max(64),
@@ -38,7 +38,7 @@ export const Vitals = ShownVitals.extend({
   gpuWatts: z.array(z.number().nonnegative().nullable()).max(64).optional(),
   /** Replaces `unused` of each GPU once a model has tried to install its engine; null for a GPU that runs models. */
   gpuUnused: z.array(z.string().max(500).nullable()).max(64).optional(),
-  /** Absent unless paused. During a pause `owner` is `present`, for coordinators that do not know this field. */
+  /** Absent unless paused. During a pause `owner` is `present`. */
   paused: Pause.optional(),
   /** The cause of `paused` is not a command of the user, but the hours in `limits`. */
   outsideHours: z.literal(true).optional(),
@@ -48,7 +48,7 @@ export const Vitals = ShownVitals.extend({
   closes: z.object({ at: z.number().nonnegative(), until: z.number().nonnegative() }).optional(),
   /** The agent has delivered everything, and ends now. */
   isDone: z.literal(true).optional(),
-  /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */
+  /** The fence numbers of the suspended attempts, and of delayed uploads of results. */
   suspended: z.array(z.number().int().nonnegative()).max(8192).optional(),
   /** The attempts that are suspended on the order `displace`. */
   displaced: z.array(z.number().int().nonnegative()).max(8192).optional(),
@@ -61,7 +61,7 @@ export const Vitals = ShownVitals.extend({
     .array(SavedUse.extend({ model: Label }))
     .max(MAX_REPORTED_SAVED)
     .optional(),
-  /** Replaces the upstreams' models in `capabilities.models`. Absent if there have been none, and for agents up to version 0.3.0. */
+  /** Replaces the upstreams' models in `capabilities.models`. Absent if there have been none. */
   upstreams: z.array(UpstreamReport).max(MAX_OFFERED_MODELS).optional(),
   /** The cache keys of the environments that the machine used last; absent if it has none. */
   environments: z.array(z.string().max(32)).max(MAX_REPORTED_ENVIRONMENTS).optional(),

@@ -146,7 +146,7 @@ export function recordNotes({ observations, unwatched, watchSeconds, seconds }: 
     denied[0] &&
       `shard ${denied[0].shard} failed after the sandbox grade "own" refused to write ${subjects(denied, 3)}. \`corpgrid doctor\` on its machine says how to get the full sandbox`,
     unwatched > 0 &&
-      `${unwatched === 1 ? '1 shard was' : `${unwatched} shards were`} not watched for missing files, or a restart lost the record. Watching needs Linux 5.8, agent 0.3.0 or later, and permission to use ptrace, and fails with WSL’s mirrored networking: \`corpgrid doctor\` on the machine names the cause`,
+      `${unwatched === 1 ? '1 shard was' : `${unwatched} shards were`} not watched for missing files, or a restart lost the record. Watching needs Linux 5.8 and permission to use ptrace, and fails with WSL’s mirrored networking: \`corpgrid doctor\` on the machine names the cause`,
     bounded && `shard ${bounded.shard} used too many paths to check them all, so it may have missed a file without a warning`,
     hidden && `a process of shard ${hidden.shard} could not be watched, so the files that it missed are not named`,
     isSlowed &&

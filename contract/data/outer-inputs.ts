@@ -7,7 +7,7 @@ import { parseJson } from '../json-value.ts';
 
 /**
  * An outer input, such as `../data`, lies outside the working directory. A shard has it in its working directory like any input, and also
- * read-only at its relative path. The list is a variable of the job, so votes sign it, `cache` compares it, and version 0.2.0 accepts it.
+ * read-only at its relative path. The list is a variable of the job, so votes sign it and `cache` compares it.
  */
 
 const VARIABLE = 'GRID_OUTER_INPUTS';

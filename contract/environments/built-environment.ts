@@ -13,7 +13,7 @@ export const EnvironmentLayout = z.enum(['prefix', 'root']);
 export type EnvironmentLayout = z.infer<typeof EnvironmentLayout>;
 
 export const ENVIRONMENT_PATH = '/corpgrid/env';
-/** Where a `root` with a network sees the machine's /etc/ssl/certs, on agents of version 0.3.0 or later. */
+/** Where a `root` with a network sees the machine's /etc/ssl/certs. */
 export const AUTHORITIES_PATH = '/corpgrid/authorities';
 /** The folder of the working directory that has the metadata and the commands of a job's own Python projects. */
 export const PROJECT_FOLDER = '.corpgrid-python';

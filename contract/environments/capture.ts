@@ -39,7 +39,7 @@ export const Capture = z.object({
 });
 export type Capture = z.infer<typeof Capture>;
 
-/** What a shard need not report, and what a file set cannot hold. All paths are absolute. Version 0.4.0 has no index. */
+/** What a shard need not report, and what a file set cannot hold. All paths are absolute. A stored job of version 0.4.0 has no index. */
 export const CaptureIndex = z.object({
   /** The folders in which every entry of the user's disk is sent or has a stand-in. */
   complete: z.array(z.string()),

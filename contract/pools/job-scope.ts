@@ -6,14 +6,13 @@ import { scopeOfJob, type WorkScope } from './pool-rules.ts';
 export interface JobScope extends WorkScope {
   readonly needsTrust: boolean;
   /** Present if the job runs a native program. It decides whether a device with the reduced sandbox (grade `own`) may run the job. */
-  readonly program?: { readonly isByAdmin: boolean; readonly needsFullSandbox: boolean; readonly needsGpu?: boolean };
+  readonly program?: { readonly isByAdmin: boolean; readonly needsFullSandbox: boolean };
 }
 
 export function jobScopeOf(job: { readonly tenant: string; readonly spec: JobSpec }): JobScope {
   const { spec } = job;
   const scope = { ...scopeOfJob(job), needsTrust: (spec.secrets?.length ?? 0) > 0 || spec.constraints?.trusted === true };
-  const needsGpu = spec.resources?.gpu !== undefined;
   return spec.kind === 'process'
-    ? { ...scope, program: { isByAdmin: spec.byAdmin === true, needsFullSandbox: needsFullSandbox(spec), needsGpu } }
+    ? { ...scope, program: { isByAdmin: spec.byAdmin === true, needsFullSandbox: needsFullSandbox(spec) } }
     : scope;
 }

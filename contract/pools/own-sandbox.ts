@@ -13,15 +13,13 @@ export const OwnSandbox = z.object({
   serves: z.enum(['admins', 'tenant']),
   /** Whether the sandbox restricts access to the machine's files, which needs Linux's Landlock. */
   protectsFiles: z.boolean(),
-  /** Absent for version 0.2.0, which gives commands no GPU in this grade. */
-  givesGpus: z.boolean().optional(),
 });
 export type OwnSandbox = z.infer<typeof OwnSandbox>;
 
 /** The tenant of the keys that `corpgrid up` creates. */
 export const OPERATOR_TENANT = 'default';
 
-export type OwnSandboxBar = 'needs' | 'gpus' | OwnSandbox['serves'];
+export type OwnSandboxBar = 'needs' | OwnSandbox['serves'];
 
 /** Why a device with this sandbox may not run the job; null if it may. `mayHave` applies too. */
 export function ownSandboxBar(
@@ -31,7 +29,6 @@ export function ownSandboxBar(
 ): OwnSandboxBar | null {
   if (own === undefined || program === undefined) return null;
   if (program.needsFullSandbox) return 'needs';
-  if (program.needsGpu === true && own.givesGpus !== true) return 'gpus';
   if (own.serves === 'admins') return program.isByAdmin && tenant === OPERATOR_TENANT ? null : 'admins';
   const admitted = pools.flatMap((pool) => rules.admitted.get(pool) ?? []);
   return admitted.length > 0 && admitted.every((one) => one === tenant && one !== ALL_TENANTS) ? null : 'tenant';
@@ -42,7 +39,6 @@ export const FULL_SANDBOX_HINT = '`corpgrid doctor` on that machine says how to 
 /** Each text continues "the sandbox grade own, which". */
 export const OWN_SANDBOX_BARS: Readonly<Record<OwnSandboxBar, string>> = {
   needs: 'cannot give a command a container image, a shared folder, a network or the grid’s models',
-  gpus: 'gives commands no GPU in version 0.2.0',
   admins: `runs only what an admin’s key submits for the tenant ${OPERATOR_TENANT}`,
   tenant: 'runs commands only in a pool of a single tenant',
 };

@@ -153,7 +153,7 @@ export class ChunkListWriter {
 }
 
 /**
- * The list of a stored model, from the SHA-256 of each `chunkBytes` of it. Stored models and agents up to data format 3 have this form.
+ * The list of a stored model, from the SHA-256 of each `chunkBytes` of it.
  *
  * @throws ChunkError if the number of hashes does not fit the size
  */

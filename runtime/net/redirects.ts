@@ -1,5 +1,2 @@
-/**
- * The request header with which a client accepts a redirect to another origin. Agents up to data format 2 with a certificate pin cannot
- * follow one.
- */
+/** The request header with which a client accepts a redirect to another origin. A client with a certificate pin may be unable to. */
 export const FOLLOWS_REDIRECTS = 'x-corpgrid-redirect';

@@ -8,14 +8,7 @@ import { nullIfMissing, readIfPresent } from './missing-file.ts';
 import { isAlive, startedAt } from './processes.ts';
 import { rename } from './rename.ts';
 
-const OwnerSchema = z.union([
-  z.object({ pid: z.int(), startedAt: z.string().nullable() }),
-  // Agents from before the first release wrote only their pid.
-  z
-    .int()
-    .positive()
-    .transform((pid) => ({ pid, startedAt: null })),
-]);
+const OwnerSchema = z.object({ pid: z.int(), startedAt: z.string().nullable() });
 
 /**
  * Makes this process the owner of a folder until the returned function is called.

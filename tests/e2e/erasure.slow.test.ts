@@ -172,10 +172,13 @@ describe('erasure', () => {
     expect(await cli('tenants', 'set', tenant, '--no-erase-after-job')).toContain('2h');
   });
 
-  it('lists a released agent as unable to confirm, and erases its data after its update', async () => {
-    const old = await start('old', { program: installRelease('a82aa617') });
+  it('lists an outdated agent as unable to confirm, and erases its data after its update', async () => {
+    const current = await start('old');
     const { job, canary } = await submit('old', 'cat ./*.csv');
     await job.wait();
+    await current.stop();
+    const old = await start('old', { program: installRelease('1e7e9e61d') });
+    await waitUntil('it is outdated', async () => (await client.devices()).some(({ agentVersion }) => agentVersion === '0.5.0'));
     await job.delete();
     expect(statesOf(await client.erasures.wait(job.id))).toEqual([['old', 'unable', 'old-agent']]);
     expect(filesWith('old', canary)).not.toEqual([]);

@@ -9,8 +9,6 @@ import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { shellImageFiles, submitCommand, untilDone, uploadEnvironment } from '#tests/support/environment-jobs.ts';
 import { packFiles } from '#tests/support/environments.ts';
 import { type AgentProcess, type AgentStart, type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
-import { waitUntil } from '#tests/support/wait-until.ts';
 
 /** Environments that no builder made, from their upload through placement and the agent's cache to the receipt. */
 
@@ -95,11 +93,8 @@ it('keeps a job waiting until an agent can mount its environment', async () => {
   const image = await uploadEnvironment(grid.client, await packFiles(grid.folder, shellImageFiles(), { layout: 'root' }), 'root');
   const reasonsOf = async ({ id }: JobSummary): Promise<string[]> => (await grid.client.why(id)).reasons.map(({ reason }) => reason);
 
-  await join('released', { program: installRelease('89efb181') });
   const inPrefix = await greet(await greeting('new'));
   const inImage = await submitCommand(grid.client, ['/bin/sh', '-c', 'echo /bin/*'], { builtEnvironment: image });
-  await waitUntil('the released agent is ruled out', async () => (await reasonsOf(inPrefix)).some((reason) => reason !== 'absent'));
-  expect(await grid.client.why(inPrefix.id)).toMatchObject({ eligible: 0, pending: 1 });
 
   await join('without-images', { own: true });
   expect(await resultOf(inPrefix)).toEqual({ output: 'new world\n', device: 'without-images' });

@@ -7,10 +7,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import { connect } from '#sdk/index.ts';
-import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
+import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
-import { CORPGRID } from '#tests/support/run-corpgrid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 
 /** File times, uncollected files and URLs, through each way to submit a command. */
@@ -132,41 +130,5 @@ describe('a grid of current agents', () => {
       stderr: expect.stringContaining('URL'),
     });
     expect(existsSync(path.join(folder, 'gs:'))).toBe(false);
-  });
-});
-
-describe('a grid with a released agent', () => {
-  let released: string;
-  beforeAll(async () => {
-    released = installRelease('889ad600');
-    grid = await startGrid({ program: released });
-    await untilPresent(grid, [(await grid.startAgent('old', { program: released })).device]);
-  }, 600_000);
-  afterAll(() => endWithoutLeak(grid));
-
-  it('runs a job as before under the released coordinator, and with a warning under the current one', async () => {
-    const { corpgrid, read } = await staleFolder();
-    const warned = { code: 0, stderr: expect.stringMatching(/warning: .* make takes any uploaded target for up to date/) };
-    expect(await corpgrid('run', ...MAKE)).toMatchObject(warned);
-    await grid.coordinator.stop();
-    await grid.restartCoordinator({ program: CORPGRID });
-    expect(await corpgrid('run', ...MAKE)).toMatchObject({ code: 0, stderr: expect.stringMatching(UNCHANGED) });
-    expect(await read()).toBe('old');
-    expect(await corpgrid('run', '--', 'make')).toMatchObject(warned);
-    expect(await corpgrid('run', '--', 'make', '-B')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warning') });
-  });
-
-  it('gives a job only to the current agent, unless its quorum needs both', async () => {
-    await untilPresent(grid, [(await grid.startAgent('new')).device]);
-    const { corpgrid, read } = await staleFolder();
-    const where = await corpgrid('run', '--array', '1-6', '--', 'find', '.', '-name', 'data.txt', '-newer', 'report.txt');
-    expect(where.stdout).toBe('./data.txt\n'.repeat(6));
-    expect(await corpgrid('run', '--quorum', '2', ...MAKE)).toMatchObject({ code: 0, stderr: expect.stringMatching(UNCHANGED) });
-    expect(await read()).toBe('old');
-
-    await untilPresent(grid, [(await grid.startAgent('newer')).device]);
-    expect(await corpgrid('run', '--quorum', '2', ...MAKE)).toMatchObject({ code: 0 });
-    expect(await read()).toBe('new');
-    expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   });
 });

@@ -226,14 +226,6 @@ describe('exec on a grid', () => {
     expect([attempts.map(({ state }) => state), votes.length]).toEqual([['released', 'released', 'voted', 'voted'], 2]);
     expect((await job.verify()).warnings.join()).not.toContain('entered');
   });
-
-  it('is refused by a released agent, whose shard goes on', async () => {
-    await grid.corpgrid('drain', 'desk');
-    await grid.startAgent('old', { program: installRelease(RELEASE) });
-    const job = await waitingJob();
-    await expect(job.exec()).rejects.toMatchObject({ code: 'CONFLICT', message: expect.stringContaining('too old') });
-    expect(await job.status()).not.toHaveProperty('entered');
-  });
 });
 
 it('reaches an agent that is connected to another coordinator', async () => {

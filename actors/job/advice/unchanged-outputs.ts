@@ -24,7 +24,7 @@ interface Stores {
 
 /**
  * The warning for the first shard whose declared output may be stale because its files had equal modification times, or null. The
- * coordinator checks this, because results of agents up to data format 3 and reused results need it too.
+ * coordinator checks this, because reused results need it too.
  */
 export async function unchangedOutputWarning({ store, objects }: Stores, job: JobRow): Promise<string | null> {
   const { spec } = job;

@@ -25,10 +25,7 @@ export function inlineBody(bytes: Uint8Array): Body {
   return { sha256: sha256Hex(bytes), size: bytes.length, bytes };
 }
 
-/**
- * The input bytes of a table row. Agents send the headers of a signed request as they are, so even those of data format 1 can fetch a part
- * of a pack, an object that joins many small files.
- */
+/** The input bytes of a table row: a range of a pack, which is an object that joins many small files. */
 export async function rowBody(spec: JobSpec, { data }: TableRow, address: Address): Promise<Body | null> {
   const pack = data && 'table' in spec.shards ? spec.shards.table.packs[data.pack] : undefined;
   if (data === undefined || pack === undefined) return null;
@@ -50,7 +47,7 @@ export async function processSpecOf(
   const { argv, env, outputs, refusal } = shardCommandOf(spec, index, row);
   // The names of files from another job or a bucket were not known at the submission.
   if (refusal !== undefined) throw new GridError('BAD_SPEC', refusal, { fix: CMD_FIX });
-  // A Windows agent up to data format 3 would write such a file outside the attempt's folder.
+  // Windows takes a backslash for a separator.
   if (row?.path?.split(/[\\/]/).includes('..') === true && systemsOf(spec)?.includes('win32') === true)
     throw new GridError('BAD_SPEC', `on Windows, ${JSON.stringify(row.path)} would leave the working directory`, { fix: 'rename it' });
   const all = spec.received?.times?.all;

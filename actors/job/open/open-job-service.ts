@@ -109,7 +109,7 @@ export function createOpenJobService(services: Services, jobs: JobRoutes, clock:
     async results(id, { cursor, waitMs, inlineBytes }, tenant) {
       const delivered = parseCursor(cursor);
       const found = await ask(id, tenant, async (job) => {
-        const answer = await job.finished({ tenant, delivered, waitMs, takesOutcomes: true }, { timeoutMs: waitMs + ASK_MS });
+        const answer = await job.finished({ tenant, delivered, waitMs }, { timeoutMs: waitMs + ASK_MS });
         // Votes may have been committed that the actor has not heard of.
         return isFinal(answer.state) ? null : answer;
       });

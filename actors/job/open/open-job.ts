@@ -13,7 +13,7 @@ import { isFinal } from '../job.state.ts';
 import { undelivered } from './cursor.ts';
 import { checkAuthor, checkCount, closedRefusal, requireOpenJob } from './refusals.ts';
 
-interface Waiter extends Pick<FinishedQuery, 'delivered' | 'takesOutcomes'> {
+interface Waiter extends Pick<FinishedQuery, 'delivered'> {
   readonly answer: (found: FinishedShards) => void;
   readonly timer: Timer;
 }
@@ -129,7 +129,7 @@ export class OpenJob {
     this.#waiters.delete(waiter);
     waiter.timer.cancel();
     this.#lastContactAt = context.clock.now();
-    const known = new Map(waiter.takesOutcomes === true ? committed.map((outcome) => [outcome.index, outcome]) : []);
+    const known = new Map(committed.map((outcome) => [outcome.index, outcome]));
     const outcomes = indexes.flatMap((index) => known.get(index) ?? []);
     const isKnown = outcomes.length > 0 && outcomes.length === indexes.length;
     const counts = this.#counts();

@@ -15,7 +15,7 @@ import type { JobRow } from '#store/rows.ts';
 
 import { lastSaveOf, partOf, readChangeList, savedBytes, type WorkspaceStores } from './saved-workspace.ts';
 
-/** The most that version 0.3.0 saved. A larger save is joined only after the job's end. */
+/** A larger save is joined only after the job's end. */
 const MAX_RUNNING_BYTES = 4_096 * MIB;
 const MAX_REMEMBERED = 256;
 

@@ -23,12 +23,12 @@ import { storeTimes } from './source-times.ts';
 
 export type Reception = { readonly type: 'received'; readonly spec: JobSpec } | { readonly type: 'broken'; readonly reason: string };
 
-/** Above this total, an agent of version 0.1.0 mounts the shared files instead of copying them. Other agents treat both alike. */
+/** Above this total, the shared bundles are marked `readOnly`. The mark is part of the settings that votes sign and `cache` compares. */
 const MAX_WRITABLE_BYTES = 256 * MIB;
 /** An output of this size whose files are all shared is a bundle as it is. */
 const LARGE_OUTPUT_BYTES = 16 * MIB;
 const LISTING_BYTES = 32 * MIB;
-/** Agents up to data format 3 take a bundle of this size and its listing. A larger file is a bundle of its own. */
+/** A bundle of this size and its listing fit one upload. A larger file is a bundle of its own. */
 const MAX_BUNDLE_BYTES = SINGLE_UPLOAD_LIMIT - LISTING_BYTES;
 
 /** Call this when the sources are done. The same outputs always give the same objects, so a repetition after a crash stores nothing new. */

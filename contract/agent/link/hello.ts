@@ -31,9 +31,9 @@ export const Gpu = z.object({
   unused: z.string().max(500).optional(),
   /** Jobs must not be granted this GPU, except as `onRequest` allows. */
   withheld: z.boolean().optional(),
-  /** The GPU is withheld only as the integrated GPU beside a card, so a job may ask for it. Version 0.2.0 ignores this. */
+  /** The GPU is withheld only as the integrated GPU beside a card, so a job may ask for it. */
   onRequest: z.boolean().optional(),
-  /** Why no job gets it. Agents up to version 0.2.0 give no reason. */
+  /** Why no job gets it. */
   notOffered: z.string().max(500).optional(),
 });
 export type Gpu = z.infer<typeof Gpu>;
@@ -92,7 +92,7 @@ export const Capabilities = ShownCapabilities.extend({
   features: z.array(z.string().max(40)).max(64).optional(),
   /** See contract/level.ts. An outdated agent may state none. */
   level: z.number().int().nonnegative().optional(),
-  /** Absent if commands can run, and for agents up to data format 3. A code that a later version adds is read as absent. */
+  /** Absent if commands can run. A code that a later version adds is read as absent. */
   withoutCommands: CommandObstacle.optional().catch(undefined),
   access: AccessOffer.optional(),
   /** The agent serves only its own models. */

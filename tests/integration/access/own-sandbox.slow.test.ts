@@ -179,14 +179,10 @@ it('behind a proxy the local agent does not have the grade by default', async ()
   expect(grid.coordinator.output()).toMatch(/Commands and functions are off[^]*`--sandbox own`/);
 });
 
-it('another agent gets no command from a released coordinator, and later only while its pool has a single tenant', async () => {
-  const grid = await gridOfTest({ program: installRelease('ea80240e') });
+it('another agent gets commands only while its pool has a single tenant', async () => {
+  const grid = await gridOfTest({});
   await grid.startAgent('container', { own: true });
-  const earlier = await submit(grid.client);
-  await expectWait(grid, earlier, /has no sandbox for commands/);
-  await grid.coordinator.stop();
-  await grid.restartCoordinator();
-  await expectDone(grid, earlier);
+  await expectDone(grid, await submit(grid.client));
 
   const running = await submit(grid.client, { run: ['sleep', '600'] });
   const attempts = async () => (await grid.client.devices())[0]?.running;

@@ -6,8 +6,6 @@ import type { Gpu } from '#contract/agent/agent-link.ts';
 import { gpuTraitsOf } from '#contract/agent/gpu-choice.ts';
 import { captureVariable } from '#contract/environments/capture.ts';
 import { cudaOfImage, cudaOfLock } from '#contract/environments/cuda-version.ts';
-import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
-import { UNPOOLED } from '#contract/pools/pool-rules.ts';
 
 import { stateOf, candidate, job, leasesOf, node } from './scene.ts';
 
@@ -113,9 +111,5 @@ describe('the GPU of a command', () => {
     const env = (cuda?: number) => captureVariable({ workdir: '/home/a/p', home: '/home/a', user: 'a', stackBytes: null, cuda });
     const demands = [undefined, 13].map((cuda) => job('j', { kind: 'process', resources: { gpu: {} }, env: env(cuda) } as object).demand);
     expect(demands).toMatchObject([{ backend: null }, { backend: 'cuda', minDriver: 580 }]);
-  });
-
-  it('is not one of an agent of version 0.2.0 in the grade "own"', () => {
-    expect(ownSandboxBar({ serves: 'admins', protectsFiles: true }, UNPOOLED, demandFor({}).scope)).toBe('gpus');
   });
 });

@@ -30,9 +30,9 @@ it('names each device with what it lacks and how to supply it, the largest group
   ]);
 });
 
-it('points to `doctor` for a released agent, and for a code of a later one', () => {
-  expect(linesOf(device('old', {}), device('new', { withoutCommands: 'later' }))).toEqual([
-    'old and new have no sandbox for commands: `corpgrid doctor` there prints the cause and the fix',
+it('points to `doctor` if the agent names no known obstacle', () => {
+  expect(linesOf(device('a', {}), device('b', { withoutCommands: 'later' }))).toEqual([
+    'a and b do not run commands: allow `process` in the agent’s `--jobs`; otherwise `corpgrid doctor` there prints the cause and the fix',
   ]);
 });
 

@@ -47,7 +47,7 @@ it('a value stays one argument among several words, and of a batch file', () => 
   expect(parsed(['./tools/go.BAT', '{x}', '(b)', '', 'c'], 'a=b c')).toBe('.\\tools\\go.BAT "a=b c" "(b)" "" c');
 });
 
-it('a value adds no quote or space to the words, so released agents pass it on', () => {
+it('a value adds no quote or space to the words', () => {
   for (const run of [
     ['go.bat', '{x}'],
     ['cmd', '/c', 'type', '{x}'],

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import { indexAt, indexCount, IndexRanges } from '#contract/jobs/index-ranges.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
+import { mayReadVariables } from '#contract/jobs/spec/kind-rules.ts';
 import { shardCommandOf, unknownPlaceholders } from '#contract/jobs/shard-command.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -132,12 +132,12 @@ it('gives `run` the defaults of real programs, and keeps those of a module', () 
   const newer = [{ env: { A: 'b' } }, { checkpoint: {} }, { limits: { outputMiB: 2048 } }].map((more) =>
     job({ kind: 'process', module: OBJECT, ...more }),
   );
-  expect([released, ...newer].map(needsProcessTree)).toEqual([false, true, true, true]);
+  expect([released, ...newer].map(mayReadVariables)).toEqual([false, true, true, true]);
 });
 
-it('keeps a module away from older agents if its values come in variables', () => {
+it('knows the modules whose values come in variables', () => {
   const forms = [{ array: '1-3' }, table({ columns: ['v'] }), table({})];
-  expect(forms.map((shards) => needsProcessTree(job({ kind: 'process', module: OBJECT, shards })))).toEqual([true, true, false]);
+  expect(forms.map((shards) => mayReadVariables(job({ kind: 'process', module: OBJECT, shards })))).toEqual([true, true, false]);
 });
 
 it.each([

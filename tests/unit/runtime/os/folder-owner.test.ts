@@ -36,11 +36,6 @@ describe('the owner of a folder', () => {
     expect(JSON.parse(await readFile(file(), 'utf8'))).toMatchObject({ pid: process.ppid });
   });
 
-  it('is refused while an older agent, which wrote only its pid, owns it', async () => {
-    await writeFile(file(), String(process.ppid));
-    await expect(claimFolder(file(), inUse)).rejects.toMatchObject({ message: `in use by another process (${process.ppid})` });
-  });
-
   it.each([
     ['has died', { pid: 2 ** 30, startedAt: null }],
     ['has written an invalid record', 'nonsense'],
