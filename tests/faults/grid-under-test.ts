@@ -58,7 +58,7 @@ export async function startAgents(grid: Grid, names: readonly string[], url?: st
  */
 export async function untilPresent(grid: Pick<Grid, 'client'>, devices: readonly string[]): Promise<void> {
   await waitUntil(`${devices.join(', ')} present`, async () => {
-    const [known, { ledgers }] = await Promise.all([grid.client.devices(), grid.client.cluster()]);
+    const [known, { ledgers }] = await Promise.all([grid.plainClient.devices(), grid.client.cluster()]);
     const present = new Set(known.filter((d) => d.state === 'present').map((d) => d.id));
     const connected = new Set(ledgers.map((ledger) => ledger.device));
     return devices.every((device) => present.has(device) && connected.has(device));

@@ -5,7 +5,6 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
-import { connect } from '#sdk/index.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTree } from '#tests/support/environments.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
@@ -14,7 +13,7 @@ import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 
 import { pythonWith } from '../../scripts/python.ts';
 
-/** What release 889ad600 was the first to store, and its function clients. upgrade.slow.test.ts has what all releases share. */
+/** What release 889ad600 was the first to store. upgrade.slow.test.ts has what all releases share. */
 
 const FILES = {
   'counters.mjs': `
@@ -33,6 +32,10 @@ const FILES = {
     const settled = await Promise.allSettled([3, -1].map((n) => workers.run(n)));
     await workers.close();
     console.log(settled.map(({ value, reason }) => value ?? reason.message).join('\\n'));`,
+  'open.mjs': `
+    const { connect } = await import(process.argv[2] + '/sdk/index.ts');
+    const { id } = await (await connect()).open({ run: ['sh'], workdir: false, idleSeconds: 3_600 });
+    process.stdout.write(id, () => process.exit());`,
   'calls.py': `
 import os, corpgrid
 with corpgrid.Executor(1, memory="256M", progress=False) as executor:
@@ -40,6 +43,7 @@ with corpgrid.Executor(1, memory="256M", progress=False) as executor:
     print(executor.submit(os._exit, 7).exception())`,
 };
 const FAILING = ['run', '--no-workdir', '--output', 'left.txt', '--', 'sh', '-c', 'echo a > left.txt; echo boom >&2; exit 3'];
+const WITH_SIX = ['run', '--no-workdir', '--pip', 'six==1.16.0', '--', 'python', '-c', 'import six; print(six.__version__)'];
 
 let released: string;
 let grid: Grid;
@@ -48,7 +52,6 @@ let failed: JobSummary;
 let openJob: string;
 /** By route, the release's response before the upgrade. */
 const stored = new Map<string, unknown>();
-let againstRelease: string[];
 
 const login = (): Record<string, string> => ({ CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey });
 const project = (): string => path.join(grid.folder, 'project');
@@ -62,12 +65,16 @@ async function cli(program: string, args: readonly string[], expected = 0): Prom
 const add = async (program: string, n: number): Promise<number> =>
   Number(await cli(program, ['deployments', 'call', 'shop', 'counter', 'a', 'add', String(n)]));
 
-/** What the TypeScript and the Python client of a program's release print for a call that returns, and for one that ends its worker. */
-async function callsOf(program: string): Promise<string[]> {
+/** Runs a script with the clients of a program's release, and returns what it prints. */
+async function withClientsOf(program: string, interpreter: string, script: string): Promise<string> {
   const root = path.resolve(program, '../..');
   const env = { ...process.env, ...login(), CORPGRID_CREDENTIALS: 'none', PYTHONPATH: path.join(root, 'sdk/python/src') };
-  const run = async (file: string, ...args: string[]) => (await promisify(execFile)(file, args, { cwd: project(), env })).stdout;
-  return [await run(process.execPath, 'calls.mjs', root), await run(pythonWith('dev'), 'calls.py')];
+  return (await promisify(execFile)(interpreter, [script, root], { cwd: project(), env })).stdout;
+}
+
+/** What the TypeScript and the Python client print for a call that returns, and for one that ends its worker. */
+async function callsOf(program: string): Promise<string[]> {
+  return [await withClientsOf(program, process.execPath, 'calls.mjs'), await withClientsOf(program, pythonWith('dev'), 'calls.py')];
 }
 
 const CALLS = [
@@ -76,19 +83,19 @@ const CALLS = [
 ];
 
 async function runShard(input: string, first: number): Promise<void> {
-  await grid.client.appendShards(openJob, { first, shards: [{ inputBase64: btoa(input) }] });
-  await grid.client.nextResults(openJob, { cursor: first === 0 ? '' : `0-${first - 1}` });
+  await grid.plainClient.appendShards(openJob, { first, shards: [{ inputBase64: btoa(input) }] });
+  await grid.plainClient.nextResults(openJob, { cursor: first === 0 ? '' : `0-${first - 1}` });
 }
 
 beforeAll(async () => {
   released = installRelease('889ad600');
   grid = await startGrid({ program: released });
-  const { token } = await grid.client.post<{ token: string }>('/api/tokens', { name: 'old', trusted: true });
+  const { token } = await grid.plainClient.post<{ token: string }>('/api/tokens', { name: 'old', trusted: true });
   oldAgent = await grid.startAgent('old', { program: released, slots: 3, environment: { CORPGRID_TOKEN: token } });
   await untilPresent(grid, [oldAgent.device]);
   writeTree(project(), FILES);
-  await grid.client.put(`/api/builders/${oldAgent.device}`, {});
-  await grid.client.setSecret('WORD', 'open sesame');
+  await grid.plainClient.put(`/api/builders/${oldAgent.device}`, {});
+  await grid.plainClient.setSecret('WORD', 'open sesame');
   for (const args of [
     ['pools', 'create', 'finance', '--tenants', 'finance'],
     ['pools', 'set', 'finance', '--memory', '4G'],
@@ -97,22 +104,21 @@ beforeAll(async () => {
   ])
     await cli(released, args);
   expect(await add(released, 5)).toBe(5);
-  againstRelease = await callsOf(CORPGRID);
-  // The released client also builds the packages that the program does not import, so it has its own environment.
   expect(await callsOf(released)).toEqual(CALLS);
   failed = JSON.parse(await cli(released, FAILING.toSpliced(1, 0, '--json'), 1)) as JobSummary;
   const erased = JSON.parse(await cli(released, ['run', '--json', '--no-workdir', '--', 'true'])) as JobSummary;
   await cli(released, ['erase', erased.id, '--wait']);
-  const client = await connect({ url: grid.url, key: grid.adminKey });
-  ({ id: openJob } = await client.open({ run: ['sh'], workdir: false, idleSeconds: 3_600 }, { cwd: project() }));
+  openJob = await withClientsOf(released, process.execPath, 'open.mjs');
+  await cli(released, WITH_SIX);
   await runShard('echo one', 0);
   await runShard('kill -SEGV $$', 1);
 
   const routes = ['pools', 'usage/prices', 'usage/totals', 'secrets', 'environments', 'erasures', 'deployments/shop/entities/counter/a'];
-  for (const route of [...routes, `jobs/${failed.id}/shards`]) stored.set(route, await grid.client.get(`/api/${route}`));
+  for (const route of [...routes, `jobs/${failed.id}/shards`]) stored.set(route, await grid.plainClient.get(`/api/${route}`));
   expect(await grid.coordinator.stop()).toBe(0);
+  expect(await oldAgent.stop()).toBe(0);
   await grid.restartCoordinator();
-  await untilPresent(grid, [oldAgent.device]);
+  await untilPresent(grid, [(await grid.startAgent('old', { slots: 3 })).device]);
 }, 600_000);
 afterAll(() => endWithoutLeak(grid));
 
@@ -128,17 +134,17 @@ it('has the pools, prices, usage, secrets, environments, erasures, entities and 
   for (const [route, before] of stored) expect(await grid.client.get(`/api/${route}`), route).toMatchObject(before as object);
 });
 
-it('gives a job of the released CLI a stored secret', async () => {
-  await cli(released, ['run', '--no-workdir', '--secret', 'WORD', '--', 'sh', '-c', 'test "$WORD" = "open sesame"']);
+it('gives a job a stored secret', async () => {
+  await cli(CORPGRID, ['run', '--no-workdir', '--secret', 'WORD', '--', 'sh', '-c', 'test "$WORD" = "open sesame"']);
 });
 
-it('continues an entity from its state, for both CLIs', async () => {
-  expect([await add(released, 1), await add(CORPGRID, 1)]).toEqual([6, 7]);
+it('continues an entity from its state', async () => {
+  expect(await add(CORPGRID, 1)).toBe(6);
 });
 
-it('gives the failures that the release stored, and those that its agent reports, their fields', async () => {
+it('gives the failures that the release stored, and new ones, the same fields', async () => {
   const message = 'the program ended with exit code 3';
-  const again = JSON.parse(await cli(released, FAILING.toSpliced(1, 0, '--json'), 1)) as JobSummary;
+  const again = JSON.parse(await cli(CORPGRID, FAILING.toSpliced(1, 0, '--json'), 1)) as JobSummary;
   for (const { id } of [failed, again]) {
     expect((await grid.client.job(id)).failure).toEqual({ shard: 0, message: expect.stringMatching(`${message}$`) as string });
     expect((await grid.client.shardReports(id, 0))[0]?.failure).toEqual({
@@ -159,14 +165,8 @@ it('continues an open job, and still has its results', async () => {
   await grid.client.closeJob(openJob, 3);
 });
 
-it('served the current function clients before the upgrade', () => {
-  expect(againstRelease).toEqual(CALLS);
-});
-
-it('serves the released function clients on the released agent and on a current one, in the stored environment', async () => {
-  expect(await callsOf(released)).toEqual(CALLS);
-  expect(await oldAgent.stop()).toBe(0);
-  await untilPresent(grid, [(await grid.startAgent('new', { slots: 3 })).device]);
-  expect(await callsOf(released)).toEqual(CALLS);
+it('runs a command in the environment that the release stored, and functions', async () => {
+  expect(await cli(CORPGRID, WITH_SIX)).toBe('1.16.0\n');
   expect(await grid.client.get('/api/environments')).toHaveLength(2);
+  expect(await callsOf(CORPGRID)).toEqual(CALLS);
 });

@@ -12,17 +12,15 @@ import { logRecord } from '#tests/support/log-record.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { SMALL, writeArchitecture } from '#tests/support/gguf/architectures.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
-import type { JobSummary } from '#contract/api/live.ts';
-import { SAME_OWNER_WARNING } from '#contract/receipts/notes.ts';
+import type { DeviceSummary, JobSummary } from '#contract/api/live.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { installRelease } from '#tests/support/release.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
-import { largestCapabilities } from '#tests/support/largest-capabilities.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
 
-/** A grid is set up and used with a release's own code. Then its coordinator is replaced by the current code, on the same data folder. */
+/** A grid is set up and used with a release's own code. Then the current code replaces its coordinator and its agent, on the same folders. */
 
 const RELEASES = [
   { commit: '89efb181', format: 1 },
@@ -32,17 +30,20 @@ const RELEASES = [
   { commit: '1eaf9045', format: 5 },
   { commit: '87641a5f', format: 6 },
   { commit: 'a21b99013', format: 7 },
+  { commit: '1e7e9e61d', format: 8 },
 ];
 const countFiles = (folder: string) => ['run', '--no-workdir', '--cache', '--input', folder, '--', 'sh', '-c', 'find . -type f | wc -l'];
 const FAILS_ON_LINKS = 'find . -type f | wc -l; test {index} = 1 -o -z "$(find . -type l)"';
 const WORDS = 'end\t1\ngrid\t2\nthe\t3\n';
 
-describe.each(RELEASES)('a grid of release $commit after an upgrade of its coordinator', ({ commit, format }) => {
+describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit, format }) => {
   let released: string;
   let grid: Grid;
   let oldAgent: AgentProcess;
   let model: string;
   let key: string;
+  let outdated: DeviceSummary;
+  let fences: string[];
   let oldJob: JobSummary;
   let halfDone: JobSummary;
   let oldSchedule: object;
@@ -78,7 +79,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
   /** The fences of the votes that the released agent keeps: in files, and from format 3 in a journal, which the release's own code reads. */
   async function keptFences(): Promise<string[]> {
     if (format < 3) return (await readdir(file('old/acknowledged'))).map((name) => name.replace(/^\d+-/, ''));
-    const release = (await import(path.resolve(released, '../../agent/link/vote-log.ts'))) as { VoteLog: typeof VoteLog };
+    const release = (await import(path.resolve(released, '../../agent/session/vote-log.ts'))) as { VoteLog: typeof VoteLog };
     await copyFile(file('old/votes.journal'), file('released.journal'));
     return (await release.VoteLog.open(file('released.journal'), logRecord())).found.map(({ vote }) => fenceText(vote.fence));
   }
@@ -118,44 +119,55 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
 
     expect(await grid.coordinator.stop()).toBe(0);
     await grid.restartCoordinator();
-    await untilPresent(grid, [oldAgent.device]);
+    await waitUntil('the old agent is connected', async () => (outdated = await grid.client.device(oldAgent.device)).load !== null);
+    expect(await oldAgent.stop()).toBe(0);
+    fences = await keptFences();
+    await untilPresent(grid, [(await grid.startAgent('old', { models: [model] })).device]);
   });
   afterAll(() => endWithoutLeak(grid));
 
-  it.each(['released', 'current'])('has the old job, its results and its receipts for the %s CLI', async (which) => {
-    const program = which === 'released' ? released : CORPGRID;
-    expect(await json(program, 'jobs', oldJob.id)).toMatchObject(oldJob);
-    await json(program, 'results', oldJob.id, '--out', which);
-    const [before, after] = [await filesIn('before'), await filesIn(which)];
+  it('has accepted the released agent as outdated, and keeps its identity and its votes', async () => {
+    expect(outdated).toMatchObject({ state: 'present', outdated: true });
+    expect(await grid.client.devices()).toEqual([expect.objectContaining({ id: oldAgent.device })]);
+    expect(await grid.client.device(oldAgent.device)).not.toHaveProperty('outdated');
+    await copyFile(file('old/votes.journal'), file('current.journal'));
+    const { found } = await VoteLog.open(file('current.journal'), logRecord());
+    expect(fences.length).toBeGreaterThan(0);
+    expect(found.map(({ vote }) => fenceText(vote.fence))).toEqual(expect.arrayContaining(fences));
+  });
+
+  it('has the old job, its results and its receipts', async () => {
+    expect(await json(CORPGRID, 'jobs', oldJob.id)).toMatchObject(oldJob);
+    await json(CORPGRID, 'results', oldJob.id, '--out', 'after');
+    const [before, after] = [await filesIn('before'), await filesIn('after')];
     expect(after['result']).toBe(WORDS);
     const records = { 'receipts.json': '', 'shards.json': '' };
     expect({ ...after, ...records }).toEqual({ ...before, ...records });
-    for (const folder of ['before', which])
-      expect(await json(program, 'verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
+    for (const folder of ['before', 'after'])
+      expect(await json(CORPGRID, 'verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
   });
 
   if (format >= 4) {
     it('keeps the due time, the meaning of {date} and the time zone of a stored schedule’s command', async () => {
-      expect(await json(released, 'schedules', 'list')).toMatchObject([oldSchedule]);
+      expect(await json(CORPGRID, 'schedules', 'list')).toMatchObject([oldSchedule]);
       const { id } = await json<JobSummary>(CORPGRID, 'schedules', 'run', 'nightly');
-      await json(released, 'results', id, '--out', 'nightly');
+      await json(CORPGRID, 'results', id, '--out', 'nightly');
       expect((await filesIn('nightly'))['shard-000000']).toMatch(format === 4 ? /^\{date\} UTC\n$/ : /^\d{4}-\d\d-\d\d Asia\/Tokyo\n$/);
       expect(await json(CORPGRID, 'schedules', 'show', 'nightly')).toMatchObject({ ...oldSchedule, lastRun: { jobs: [id] } });
     });
   }
 
-  it('serves a completion from the released agent to an old key, and still has the receipt of the old one', async () => {
+  it('serves a completion to an old key, and still has the receipt of the old one', async () => {
     expect(oldChat.text).not.toBe('');
     const again = await chat();
     expect(again.text).toBe(oldChat.text);
     for (const { receipt } of [oldChat, again]) {
       await writeFile(file('answer.json'), JSON.stringify(await grid.client.get(`/api/receipts/${receipt}`)));
-      for (const program of [released, CORPGRID])
-        expect(await json(program, 'verify', 'answer.json', '--grid-key', grid.gridKey)).toMatchObject({ valid: 1, invalid: 0 });
+      expect(await json(CORPGRID, 'verify', 'answer.json', '--grid-key', grid.gridKey)).toMatchObject({ valid: 1, invalid: 0 });
     }
   });
 
-  it('has the right estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
+  it('has the right estimate of a stored model, keeps its context, and serves it with settings', async () => {
     const report = (url = grid.url): Promise<ModelReport> => json(CORPGRID, 'models', 'set', 'windowed', '--url', url);
     // Version 0.1.0 did not count checkpoints. Each of four sequences keeps four, of 2.75 MiB.
     const withCheckpoints = (oldModel.needsBytes ?? 0) + (format < 5 ? 44 * 1024 ** 2 : 0);
@@ -180,7 +192,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     expect(await grid.client.post('/v1/completions', { model: 'short', prompt: 'a', max_tokens: 1, temperature: 0 })).toMatchObject({
       model: 'windowed',
     });
-    expect(await json<unknown[]>(released, 'models', 'list')).toHaveLength(2);
+    expect(await json<unknown[]>(CORPGRID, 'models', 'list')).toHaveLength(2);
 
     await json(CORPGRID, 'db', 'export', 'settings.export', '--data', 'data');
     await json(CORPGRID, 'db', 'import', 'settings.export', '--data', 'with-settings');
@@ -188,25 +200,13 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     expect((await report(url)).settings).toEqual(settings);
   });
 
-  it('runs a job from the released CLI on which a released and a current agent agree', async () => {
+  it('runs a job on which the upgraded and a new agent agree, and replaces the results that the released CLI wrote', async () => {
     await untilPresent(grid, [(await grid.startAgent('new')).device]);
-    const job = await json<JobSummary>(released, 'submit', 'job.json', '--quorum', '2');
-    expect(job).toMatchObject({ state: 'done', votes: 6 });
-    await json(released, 'results', job.id, '--out', 'mixed');
-    expect((await filesIn('mixed'))['result']).toBe(WORDS);
-    expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
-  });
-
-  it('gives the released agent the files of a shard table, and commands if it runs them, and replaces the results of the released CLI', async () => {
     const job = await json<JobSummary>(CORPGRID, 'submit', 'job.json', '--quorum', '2');
-    await json(CORPGRID, 'results', job.id, '--out', 'mixed');
-    expect((await filesIn('mixed'))['result']).toBe(WORDS);
-    expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
-    const quorum = format === 1 ? '1' : '2';
-    const command = await json<JobSummary>(CORPGRID, 'run', '--no-workdir', '--array', '1-4', '--quorum', quorum, '--', 'echo', '{index}');
-    const names = (await grid.client.shardReports(command.id, 0)).map(({ deviceName }) => deviceName);
-    if (format === 1) expect(names).toEqual(['new', 'new', 'new', 'new']);
-    else expect(command).toMatchObject({ state: 'done', votes: 8 });
+    expect(job).toMatchObject({ state: 'done', votes: 6 });
+    await json(CORPGRID, 'results', job.id, '--out', 'before');
+    expect((await filesIn('before'))['result']).toBe(WORDS);
+    expect(await json(CORPGRID, 'verify', 'before', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
   });
 
   it.runIf(format >= 5)('reuses the cached results of the release', async () => {
@@ -228,36 +228,6 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     },
   );
 
-  it('warns of devices of one owner in receipts that the released CLI still fetches and accepts', async () => {
-    const excludeDevices = grid.agents.map(({ device }) => device);
-    const { token } = await json<{ token: string }>(CORPGRID, 'tokens', 'create', '--uses', '2', '--owner', 'team');
-    const team = [];
-    for (const name of ['team-1', 'team-2']) team.push(await grid.startAgent(name, { environment: { CORPGRID_TOKEN: token } }));
-    const spec = JSON.parse(await readFile(file('job.json'), 'utf8')) as object;
-    await writeFile(file('team.json'), JSON.stringify({ ...spec, quorum: 2, constraints: { excludeDevices } }));
-    const { id } = await json<JobSummary>(released, 'submit', 'team.json');
-    expect(await json(CORPGRID, 'jobs', id)).toMatchObject({ state: 'done', warning: SAME_OWNER_WARNING });
-    await json(released, 'results', id, '--out', 'team');
-    expect(await json(released, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({
-      valid: 3,
-      warnings: format === 1 ? [] : [SAME_OWNER_WARNING],
-    });
-    expect(await json(CORPGRID, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, warnings: [SAME_OWNER_WARNING] });
-    for (const agent of team) await agent.stop();
-  });
-
-  it('keeps the identity and the votes of an agent that is upgraded on its old state folder', async () => {
-    expect(await oldAgent.stop()).toBe(0);
-    const fences = await keptFences();
-    const upgraded = await grid.startAgent('old', { models: [model] });
-    expect(upgraded.device).toBe(oldAgent.device);
-    await untilPresent(grid, [upgraded.device]);
-    expect((await chat()).text).toBe(oldChat.text);
-    const { found } = await VoteLog.open(file('old/votes.journal'), logRecord());
-    expect(fences.length).toBeGreaterThan(0);
-    expect(found.map(({ vote }) => fenceText(vote.fence))).toEqual(expect.arrayContaining(fences));
-  });
-
   it('writes link frames that the release decodes to the same values', async () => {
     const release = (await import(path.resolve(released, '../../runtime/link/codec.ts'))) as { createCodec: typeof createCodec };
     const keys = fc.oneof(fc.constantFrom('type', 'job', 'constructor', 'toJSON', '7'), fc.string({ unit: 'grapheme', maxLength: 70 }));
@@ -276,13 +246,6 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     const [current, own, ofCurrent, ofOwn] = [createCodec(), release.createCodec(), release.createCodec(), release.createCodec()];
     for (const batch of fc.sample(fc.array(message), { seed: 1, numRuns: 200 }))
       assert.deepStrictEqual(ofCurrent.decode(current.encode(batch)), ofOwn.decode(own.encode(batch)));
-  });
-
-  it('has a largest hello that the released coordinator accepts with all its features', async () => {
-    const contract = format === 1 ? 'actors/contract/agent-link.ts' : 'contract/agent/agent-link.ts';
-    const { AgentHello } = await import(path.resolve(released, '../..', contract));
-    const capabilities = largestCapabilities();
-    expect(AgentHello.parse({ capabilities, held: [], epochs: {} }).capabilities.features).toEqual(capabilities.features);
   });
 
   it('can be rolled back to the release with its export', async () => {

@@ -7,6 +7,7 @@ import { nodeFlags } from '#bin/launcher/node-flags.js';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
 import { addMigratedDatabase, copy } from './fixtures.ts';
+import { type PlainClient, plainClient } from './plain-client.ts';
 import { pidOf } from './process-list.ts';
 import { CORPGRID, type Ended, runCorpgrid } from './run-corpgrid.ts';
 import { SCRATCH } from './scratch.ts';
@@ -45,6 +46,8 @@ export interface Grid {
   readonly adminKey: string;
   readonly gridKey: string;
   readonly client: GridClient;
+  /** Also works while the coordinator is an earlier release. */
+  readonly plainClient: PlainClient;
   readonly coordinator: GridProcess;
   readonly agents: readonly AgentProcess[];
   /** Starts an agent. A name that was used before restarts the same device. */
@@ -248,6 +251,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   const pin = first.ready.pin ?? undefined;
   const pinned = pin === undefined ? {} : { CORPGRID_PIN: pin };
   const client = createGridClient({ url, key: adminKey, pin });
+  const plain = plainClient(url, adminKey);
 
   return {
     folder,
@@ -256,6 +260,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     adminKey,
     gridKey,
     client,
+    plainClient: plain,
     agents,
     get coordinator() {
       return coordinator;
@@ -279,7 +284,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         program,
       } = {},
     ) {
-      token ??= ((await client.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
+      token ??= ((await plain.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
       const args = [
         'agent',
         ...(hasUser ? [] : ['--while-in-use']),

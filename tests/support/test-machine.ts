@@ -109,7 +109,9 @@ export async function untilJoined(grid: Grid, name: string, agent?: Running): Pr
   void agent?.ended.then(() => (hasEnded = true));
   await waitUntil(`${name} has joined`, async () => {
     if (hasEnded) throw new Error(`the agent has ended:\n${agent?.output()}`);
-    found = (await grid.client.devices()).find((device) => device.name === name && device.release !== undefined && device.load !== null);
+    found = (await grid.plainClient.devices()).find(
+      (device) => device.name === name && device.release !== undefined && device.load !== null,
+    );
     return found !== undefined;
   });
   return found as DeviceSummary;

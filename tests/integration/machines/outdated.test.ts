@@ -77,7 +77,7 @@ it.each([
   const agent = await (await enrol('desk')).connect(capabilities);
   agent.send({ type: 'unknown' });
   agent.send({ ...BEAT, vitals: 'unreadable', more: 1 });
-  const job = JSON.parse((await grid.corpgrid('run', '--json', '--detach', '--no-workdir', '--', 'true')).stdout) as JobSummary;
+  const job = JSON.parse((await grid.corpgrid('run', '--json', '--no-wait', '--no-workdir', '--', 'true')).stdout) as JobSummary;
   await expect.poll(async () => (await grid.corpgrid('jobs', job.id, '--why')).stdout).toMatch(new RegExp(`is outdated: .*${command}`));
   expect((await grid.corpgrid('devices')).stdout).toMatch(
     new RegExp(`desk +outdated [^]*desk is outdated, and gets no work: .*${command}`),

@@ -5,16 +5,27 @@ import { expect, it, onTestFinished } from 'vitest';
 import { version } from '#runtime/programs/locations.js';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { installRelease } from '#tests/support/release.ts';
-import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
+import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { createMachine, untilJoined } from '#tests/support/test-machine.ts';
 
-// The first release has no join line.
-const VERSIONS = { a82aa617: '0.1.0', '889ad600': '0.1.0', ea80240e: '0.1.0', '1eaf9045': '0.2.0' };
+// The first release has no join line, and update-fleet.slow.test.ts has the newest.
+const VERSIONS = {
+  a82aa617: '0.1.0',
+  '889ad600': '0.1.0',
+  ea80240e: '0.1.0',
+  '1eaf9045': '0.2.0',
+  '87641a5f': '0.3.0',
+  a21b99013: '0.4.0',
+};
 
 it.each(Object.entries(VERSIONS))('a machine that joined the release %s updates to this version', async (commit, released) => {
-  const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto' }, program: installRelease(commit) });
+  const program = installRelease(commit);
+  const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto' }, program });
   const [keyFolder, file] = [path.join(grid.folder, 'release-key'), path.join(grid.folder, 'agent.release')];
   const publicKey = (await grid.corpgrid('release', 'key', '--key-dir', keyFolder)).stdout.trim();
-  const { join: line } = await createToken(grid, '--updates', publicKey);
+  const login = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, CORPGRID_PIN: grid.pin ?? '' };
+  const token = await runCorpgrid(['tokens', 'create', '--json', '--updates', publicKey], login, grid.folder, program);
+  const { join: line } = JSON.parse(token.stdout) as { join: string };
   const machine = createMachine();
   onTestFinished(() => machine.end());
   const { id, agentVersion } = await untilJoined(grid, 'desk', machine.start(`${line} --no-service --name desk --while-in-use --slots 1`));
