@@ -1,6 +1,6 @@
 import type { Services } from '#actors/services.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
-import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { diskFullError, FREE_SPACE_FIX, isFullForDatabase, lacksInodes, measureDisk, objectReserve } from '#runtime/os/disk-space.ts';
@@ -37,6 +37,6 @@ export function watchUnstoredOutputs(
     const output = unstoredOutputs?.get(job);
     if (output === undefined || clock.now() - output.at > OFFER_AGAIN_MS) return null;
     if ((await objects.hasRoom?.(output.bytes).catch(() => true)) !== false) return null;
-    return new GridError('UNREACHABLE', `disk full: an output of ${Math.ceil(output.bytes / MIB)} MiB does not fit into ${dataFolder}`);
+    return new GridError('UNREACHABLE', `disk full: an output of ${sizeText(output.bytes)} does not fit into ${dataFolder}`);
   };
 }

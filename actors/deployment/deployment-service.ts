@@ -6,6 +6,7 @@ import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { Call, CallOutcomes, DeploymentSummary, NewVersion, Retried } from '#contract/api/deployments.ts';
 import { NEW_KEY_FIX } from '#contract/api/key-state.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_VALUE_BYTES } from '#contract/deployments/limits.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
@@ -175,7 +176,7 @@ export class DeploymentService {
     const encoded = calls.map(({ message, payload, key = null }) => {
       const text = payload === undefined ? '' : JSON.stringify(payload);
       if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return { message, payload: text, key };
-      throw new GridError('TOO_LARGE', `a payload may have at most ${MAX_VALUE_BYTES / 1024} KiB of JSON`, {
+      throw new GridError('TOO_LARGE', `a payload may have at most ${sizeText(MAX_VALUE_BYTES)} of JSON`, {
         path: 'payload',
         fix: 'send it in parts',
       });

@@ -1,6 +1,7 @@
 import { chmod, link, mkdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { ONNX_FILES } from '#contract/gguf/gguf-onnx.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import type { Quantization } from '#contract/inference/quantization.ts';
@@ -119,7 +120,7 @@ function checkDescriptions(repository: string, files: readonly [string, Remote][
   if (!names.includes('config.json')) refuse('has no config.json', 'give a repository in the layout of Hugging Face Transformers');
   if (!names.some(isTokenizerFile)) refuse('has no tokenizer, so it is not a language model', 'give a model that reads text');
   if (files.length > MAX_FILES || totalSize(files.map(([, remote]) => remote)) > MAX_DESCRIPTION_BYTES)
-    refuse(`has more than ${MAX_DESCRIPTION_BYTES / MIB} MiB or ${MAX_FILES} files of configuration`, 'pull a GGUF version of the model');
+    refuse(`has more than ${sizeText(MAX_DESCRIPTION_BYTES)} or ${MAX_FILES} files of configuration`, 'pull a GGUF version of the model');
 }
 
 /** Reads the index of the weight files. Null if it is missing or damaged; the converter reports the damage. */

@@ -1,7 +1,7 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { OutputOffer } from '#actors/job/job-events.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { MIB } from '#contract/primitives.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 const MAX_TRACKED_JOBS = 10_000;
@@ -19,7 +19,7 @@ export class OutputRoom {
 
   /** Fails an attempt with an output that no deletion could make room for. */
   refuse({ job, index, fence, output, from }: OutputOffer): void {
-    const reason = `its output of ${Math.ceil(output.size / MIB)} MiB exceeds the coordinator's whole disk: write less, or enlarge that disk`;
+    const reason = `its output of ${sizeText(output.size)} exceeds the coordinator's whole disk: write less, or enlarge that disk`;
     this.#owner.attempt({ job, index, fence, event: 'failed', reason });
     from.voteSettled({ fence, outcome: 'refused', reason });
   }
@@ -31,7 +31,7 @@ export class OutputRoom {
     this.#owner.outputWaits(fence);
     if (this.#hasWarned) return;
     this.#hasWarned = true;
-    const problem = `the coordinator's disk has no room for an output of ${Math.ceil(output.size / MIB)} MiB`;
+    const problem = `the coordinator's disk has no room for an output of ${sizeText(output.size)}`;
     log.warn({ job, shard: index, bytes: output.size }, `disk full: ${problem}`);
     this.#owner.warn(`shard ${index} had to wait: ${problem}. Its device keeps the output until an admin frees space`);
   }

@@ -6,12 +6,13 @@ import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import { idleNodeOf } from '#actors/placement/idle-node.ts';
 import { isOutdated } from '#contract/agent/link/greeting.ts';
-import { mibWords } from '#contract/agent/machine-limits.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { deviceMayHave } from '#contract/pools/pool-rules.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
+import { MIB } from '#contract/primitives.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { lacksOf, type UnsuitableDevice } from './device-lacks.ts';
@@ -24,7 +25,7 @@ function gpuRequirement({ gpus, backend, minDriver, gpuChoice: { searchText, min
   return [
     `has ${gpus === 1 ? 'a' : gpus} ${backend === null ? '' : `${backend} `}GPU${gpus === 1 ? '' : 's'}`,
     type === '' ? '' : ` of the type ${type}`,
-    minMemoryMiB === 0 ? '' : ` with at least ${mibWords(minMemoryMiB)}`,
+    minMemoryMiB === 0 ? '' : ` with at least ${sizeText(minMemoryMiB * MIB)}`,
     minDriver === 0 ? '' : ' (the job’s environment is built for CUDA)',
   ].join('');
 }
@@ -50,10 +51,10 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   excluded: () => 'is left after constraints.excludeDevices',
   sandbox: ({ sandboxRank }) => (sandboxRank > 0 ? `has a ${SANDBOX_GRADES[sandboxRank]} sandbox` : 'has a sandbox that may run this job'),
   coresTotal: ({ cores }) => `has ${cores} cores`,
-  memoryTotal: ({ memoryMiB }) => `has ${mibWords(memoryMiB)} of memory`,
+  memoryTotal: ({ memoryMiB }) => `has ${sizeText(memoryMiB * MIB)} of memory`,
   driver: ({ minDriver }) => `has an NVIDIA driver of version ${minDriver} or newer`,
   backend: gpuRequirement,
-  vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${mibWords(vramMiB ?? 0)} of memory`,
+  vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${sizeText((vramMiB ?? 0) * MIB)} of memory`,
 };
 
 const VERIFICATION_OBSTACLES: Readonly<Partial<Record<DeviceReason, string>>> = {

@@ -1,11 +1,12 @@
 import type { CommandObstacle } from '#contract/agent/command-obstacle.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { gpuTraitsOf, INTEGRATED_ON_REQUEST } from '#contract/agent/gpu-choice.ts';
-import { mibWords } from '#contract/agent/machine-limits.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import { type DeviceLack, type DeviceReason, REASON_TEXT } from '#contract/jobs/why-pending.ts';
 import { FULL_SANDBOX_HINT, OWN_SANDBOX_BARS, type OwnSandboxBar } from '#contract/pools/own-sandbox.ts';
+import { MIB } from '#contract/primitives.ts';
 
 /** Says what each device lacks for a job that none of them can take, and how to supply it. Each text follows the devices' names. */
 
@@ -64,7 +65,7 @@ function existingGpus(devices: readonly UnsuitableDevice[], kind: JobKind): stri
   if (gpus.length === 0) return '';
   gpus.sort((a, b) => Number(a.isIntegrated) - Number(b.isIntegrated) || b.nominalMiB - a.nominalMiB);
   const models = Map.groupBy(gpus, ({ name, nominalMiB, isIntegrated, offered }) => {
-    const size = nominalMiB === 0 ? 'size unknown' : mibWords(nominalMiB);
+    const size = nominalMiB === 0 ? 'size unknown' : sizeText(nominalMiB * MIB);
     return `${plainName(name)} (${isIntegrated ? 'integrated' : size}${offered === 'never' ? ', not offered' : ''})`;
   });
   const listed = [...models].slice(0, MAX_GPU_MODELS).map(([model, { length }]) => `${length} × ${model}`);

@@ -1,8 +1,8 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { remediesText } from './explain-pending.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
-import { roughDuration } from '#contract/api/interruptions.ts';
 import { isSamePerson, ownerOf } from '#contract/api/person.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { HELD_BY_CALLERS } from '#contract/inference/model-server.ts';
 import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';

@@ -1,4 +1,4 @@
-import { mibWords } from '#contract/agent/machine-limits.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { Disk } from '#runtime/os/disk-space.ts';
@@ -85,7 +85,7 @@ export class Caches {
 
   readonly admit: Admit = async (bytes) => {
     if (bytes <= this.limitBytes && (await this.shrink(bytes))) return;
-    const [needed, limit] = [bytes, this.limitBytes].map((each) => mibWords(Math.ceil(each / MIB)));
+    const [needed, limit] = [bytes, this.limitBytes].map(sizeText);
     const rest = bytes > this.limitBytes ? '' : ', of which running work uses the rest';
     throw new NoRoomError(`${needed} do not fit: the machine's user or its pool limits the disk space to ${limit}${rest}`);
   };

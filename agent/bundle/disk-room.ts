@@ -1,6 +1,6 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { Body } from '#contract/primitives.ts';
 import type { Disk } from '#runtime/os/disk-space.ts';
 
@@ -77,5 +77,7 @@ function leavesReserve(bytes: number, disk: Disk): boolean {
 async function checkRoom(needed: number, readDisk: () => Promise<Disk>): Promise<void> {
   const disk = await readDisk();
   if (leavesReserve(needed, disk)) return;
-  throw new NoRoomError(`its machine has too little disk space for the input: ${gib(needed)} are needed, and ${gib(disk.free)} are free`);
+  throw new NoRoomError(
+    `its machine has too little disk space for the input: ${sizeText(needed)} are needed, and ${sizeText(disk.free)} are free`,
+  );
 }

@@ -1,6 +1,7 @@
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { ENGINE_RULE } from '#agent/bulk/speed-rules.ts';
 import type { Caches } from '#agent/bundle/caches.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { pause } from '#runtime/net/resumable.ts';
@@ -78,7 +79,7 @@ export class EngineInstalls {
       const waits = bulk.describe().some(({ what, speed }) => what === install.what && speed === 'waiting');
       const wait = `${install.what} ${WHEN_IDLE}, or with \`${installCommand(engine)}\``;
       if (waits && isOptional) throw new Error(wait);
-      const received = install.receivedBytes === 0 ? '' : `: ${Math.ceil(install.receivedBytes / MIB)} MiB received`;
+      const received = install.receivedBytes === 0 ? '' : `: ${sizeText(install.receivedBytes)} received`;
       onProgress?.(waits ? wait : `installing ${install.what}${received}`);
       await pause({ signal, after: (ms, run) => bulk.host.scheduler.after(ms, run) }, POLL_MS);
     }

@@ -14,8 +14,8 @@ import { markForServer, serverBytesOf } from '#agent/bundle/server-mark.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
-import { MIB } from '#contract/primitives.ts';
 import { type ArchiveSource, readHead } from '#runtime/environments/archive.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
@@ -125,8 +125,6 @@ const filesOf = ({ folder }: Store): string => path.join(folder, 'files');
 const treesOf = ({ folder }: Store): string => path.join(folder, 'trees');
 const partialOf = ({ folder }: Tree): string => path.join(folder, 'partial');
 const watchIn = (folder: string): FolderWatch => new FolderWatch(path.join(folder, 'root'));
-const mib = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
-
 export class EnvironmentCache implements SharedCache {
   readonly #options: EnvironmentCacheOptions;
   readonly #stores = new Map<string, Store>();
@@ -298,7 +296,9 @@ export class EnvironmentCache implements SharedCache {
       const bytes = ownBytes + fileBytes;
       const isExempt = isOfServer === true || [...this.#trees].some((each) => each.key === key && each.serverBytes !== undefined);
       if (bytes > maxBytes && !isExempt) {
-        throw new NoRoomError(`the environment needs ${mib(bytes)}, and this machine's cache has ${mib(maxBytes)}: ${CACHE_SIZE_FIX}`);
+        throw new NoRoomError(
+          `the environment needs ${sizeText(bytes)}, and this machine's cache has ${sizeText(maxBytes)}: ${CACHE_SIZE_FIX}`,
+        );
       }
       const created = (await this.#findResumableTree(key)) ?? (await this.#newTree(key, store, ownBytes));
       const { folder, progress } = created;
@@ -414,7 +414,7 @@ export class EnvironmentCache implements SharedCache {
   #cacheShortage(bytes: number): string {
     const { used, reserved } = this.#usage();
     if (used + reserved + bytes <= this.maxBytes) return '';
-    const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(this.#options.maxBytes)}`;
+    const shortage = `it needs ${sizeText(bytes)} more, and running jobs use the rest of its ${sizeText(this.#options.maxBytes)}`;
     return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${CACHE_SIZE_FIX}`;
   }
 
@@ -422,7 +422,7 @@ export class EnvironmentCache implements SharedCache {
     const { folder } = this.#options;
     const { reserved } = this.#usage();
     const disk = await diskOf(folder);
-    const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;
+    const shortage = `it needs ${sizeText(bytes)}, and only ${sizeText(disk.free)} are free`;
     return hasRoom(reserved + bytes, disk)
       ? ''
       : `this machine has too little disk space for the environment: ${shortage}; free space in ${folder}`;

@@ -10,7 +10,7 @@ import { listedModel } from '#agent/models/fetch-ranges.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { PeerCommand, PeerReport, SeedOrder } from '#contract/agent/peer-link.ts';
 import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { messageOf } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -175,7 +175,7 @@ export class PeerService {
     if (size > bundles.maxBytes && !this.downloads.has(sha256) && !this.#tooLarge.has(sha256)) {
       this.#tooLarge.add(sha256);
       log.warn(
-        { size: gib(size), limit: gib(bundles.maxBytes) },
+        { size: sizeText(size), limit: sizeText(bundles.maxBytes) },
         'an object is too large for this cache, so peers may download it from the store; raise --bundles-disk',
       );
     }

@@ -13,7 +13,7 @@ import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
 import { INTEGRATED_ON_REQUEST } from '#contract/agent/gpu-choice.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
@@ -110,7 +110,7 @@ export async function checkGpus(root?: string, sandbox: Sandbox = bareProcess): 
   });
   const verdicts = gpus.map(({ name, memoryBytes, isSizeUnknown, integrated, driver }, at): [string, Verdict] => {
     const noSize = isSizeUnknown === true ? 'memory size unknown' : 'in the machine’s memory';
-    const memory = memoryBytes === 0 ? noSize : gib(memoryBytes);
+    const memory = memoryBytes === 0 ? noSize : sizeText(memoryBytes);
     const text = `${name}, ${memory}${driver === null ? '' : `, driver ${driver}`}`;
     const use = uses[at] ?? { reason: 'not checked' };
     const models =

@@ -12,7 +12,7 @@ import { askSessions } from '#agent/telemetry/desktop-input.ts';
 import { readPower } from '#agent/telemetry/vitals.ts';
 import { openWindowsSensors } from '#agent/telemetry/windows.ts';
 import { isWsl, watchWindowsHost } from '#agent/telemetry/wsl.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { realHost } from '#runtime/host.ts';
 import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
@@ -71,10 +71,12 @@ export async function readSensors(root: string | undefined, gpus: readonly Found
   const freeBytes = await readFreeMemory({ platform });
   const zones = platform === 'linux' ? await readZones(root ?? '/') : [];
   const detail = [
-    `free memory ${freeBytes === 0 ? 'unknown' : gib(freeBytes)}`,
+    `free memory ${freeBytes === 0 ? 'unknown' : sizeText(freeBytes)}`,
     zones.length === 0 ? 'no temperature sensor' : `${zones.map(({ celsius }) => celsius).join(', ')} °C`,
     `the network counts as ${(await isMetered(platform, root)) ? 'metered' : 'unmetered'}`,
-    ...readings.map(({ usedBytes, celsius }, at) => `gpu ${at}: ${usedBytes === null ? '?' : gib(usedBytes)} used, ${celsius ?? '?'} °C`),
+    ...readings.map(
+      ({ usedBytes, celsius }, at) => `gpu ${at}: ${usedBytes === null ? '?' : sizeText(usedBytes)} used, ${celsius ?? '?'} °C`,
+    ),
   ].join('; ');
   return freeBytes === 0 ? warn(detail, REPORT) : ok(detail);
 }

@@ -1,4 +1,4 @@
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 
 import { fail, ok, warn, type Verdict } from './finding.ts';
 
@@ -18,7 +18,7 @@ export function rateNode(version: string): Verdict {
 }
 
 export function rateDisk(folder: string, freeBytes: number): Verdict {
-  const free = `${gib(freeBytes)} free at ${folder}`;
+  const free = `${sizeText(freeBytes)} free at ${folder}`;
   if (freeBytes < DISK.minimum) return fail(free, 'free some space, or name another folder');
   if (freeBytes < DISK.comfortable) return warn(free, 'free some space before large jobs and models fill it');
   return ok(free);

@@ -1,9 +1,9 @@
 import type { IncomingMessage } from 'node:http';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { isTooDeep } from '#contract/json-depth.ts';
 import { isRecord } from '#contract/json-value.ts';
-import { MIB } from '#contract/primitives.ts';
 import { MAX_JSON_BYTES, tooDeep } from '#gateway/http/limits.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -30,7 +30,7 @@ async function readJson(incoming: IncomingMessage): Promise<Record<string, unkno
   for await (const chunk of incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
     size += chunk.length;
     if (size > MAX_JSON_BYTES)
-      throw new GridError('TOO_LARGE', `The request body is larger than the limit of ${MAX_JSON_BYTES / MIB} MiB.`);
+      throw new GridError('TOO_LARGE', `The request body is larger than the limit of ${sizeText(MAX_JSON_BYTES)}.`);
     chunks.push(chunk);
   }
   const body = parseExactJson(Buffer.concat(chunks).toString());

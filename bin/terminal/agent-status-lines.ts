@@ -1,6 +1,8 @@
 import type { AgentState, AgentStatus } from '#agent/control/agent-status.ts';
-import { type LimitSet, limitsNothing, limitWords, mibWords, whoseLimits } from '#contract/agent/machine-limits.ts';
+import { type LimitSet, limitsNothing, limitWords, whoseLimits } from '#contract/agent/machine-limits.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import { pauseWords, untilWords } from './pause-words.ts';
@@ -20,10 +22,6 @@ const SPEEDS = { full: '', slow: ' (slowed down)', waiting: ' (waiting)' };
 
 const counted = (count: number, noun: string): string => `${count.toLocaleString('en-GB')} ${noun}${count === 1 ? '' : 's'}`;
 
-export function bytesWords(bytes: number): string {
-  return bytes < MIB ? `${Math.ceil(bytes / 1024)} KiB` : mibWords(Math.round(bytes / MIB));
-}
-
 /** One line for each set that limits something. With `whileInUse`, `ownerAny` limits nothing. */
 export function limitLines(sets: readonly LimitSet[], whileInUse = false): string[] {
   const lines = sets
@@ -39,15 +37,12 @@ function workWords(work: AgentStatus['running'][number], now: number): string {
     return `model ${work.model}: ${work.requests === 0 ? 'loading or computing' : counted(work.requests, 'request')}${whose}`;
   }
   const { job, name, shard, tenant, submittedBy, cores, memoryMiB, startedAt, suspended, suspendedAt, keptBytes } = work;
-  const since = (at: number): string => {
-    const seconds = Math.max(0, Math.round((now - at) / 1_000));
-    return seconds < 120 ? `${seconds} s` : seconds < 7_200 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3_600).toFixed(1)} h`;
-  };
-  const memory = keptBytes == null ? `up to ${mibWords(memoryMiB)}` : bytesWords(keptBytes);
+  const since = (at: number): string => roughDuration((now - at) / 1_000);
+  const memory = keptBytes == null ? `up to ${sizeText(memoryMiB * MIB)}` : sizeText(keptBytes);
   const kept = suspendedAt === undefined ? '' : ` for ${since(suspendedAt)}, keeps ${memory} of memory`;
   const whose = tenant === null ? '' : ` for ${submittedBy} (tenant ${tenant})`;
   const cause = work.displaced === true ? ' (it made room for other work, or its job is paused)' : '';
-  const facts = [counted(cores, 'core'), mibWords(memoryMiB), since(startedAt), ...(suspended ? [`suspended${kept}${cause}`] : [])];
+  const facts = [counted(cores, 'core'), sizeText(memoryMiB * MIB), since(startedAt), ...(suspended ? [`suspended${kept}${cause}`] : [])];
   return `shard ${shard} of ${name ?? 'job'} (${job.slice(0, 8)})${whose}: ${facts.join(', ')}`;
 }
 
@@ -58,9 +53,9 @@ export function statusLines(
 ): string[] {
   const { name, paused, resume, now } = machine;
   const isPaused = state === 'paused' && paused !== null;
-  const idle = models.filter(({ busy }) => !busy).map(({ model, memoryBytes }) => `${model} (${bytesWords(memoryBytes)})`);
+  const idle = models.filter(({ busy }) => !busy).map(({ model, memoryBytes }) => `${model} (${sizeText(memoryBytes)})`);
   const parts = Object.entries({ ...disk.caches, 'running shards': disk.workBytes }).filter(([, bytes]) => bytes > 0);
-  const used = parts.length === 0 ? '' : ` (${parts.map(([part, bytes]) => `${part} ${bytesWords(bytes)}`).join(', ')})`;
+  const used = parts.length === 0 ? '' : ` (${parts.map(([part, bytes]) => `${part} ${sizeText(bytes)}`).join(', ')})`;
   const { shards, coreSeconds, modelRequests, tokens, since } = contributed;
   const work = [counted(shards, 'shard'), `${(coreSeconds / 3_600).toFixed(2)} core-hours`];
   if (modelRequests + tokens > 0) work.push(counted(modelRequests, 'model request'), counted(tokens, 'token'));
@@ -75,7 +70,7 @@ export function statusLines(
       ...(keepsAwake ? [`sleep: the agent keeps this machine awake${state === 'working' ? ' while it works' : ''}`] : []),
       ...(whileInUse === true ? ['priority: the agent also works while the machine is in use (--while-in-use or --dedicated)'] : []),
       ...limitLines(limits, whileInUse),
-      `disk: ${bytesWords(disk.usedBytes)} used${used}${disk.freeBytes === null ? '' : `, ${bytesWords(disk.freeBytes)} free`}`,
+      `disk: ${sizeText(disk.usedBytes)} used${used}${disk.freeBytes === null ? '' : `, ${sizeText(disk.freeBytes)} free`}`,
       `contributed: ${work.join(', ')} since ${new Date(since).toLocaleDateString('en-GB', { dateStyle: 'medium' })}`,
     ].map((line) => `  ${onOneLine(line)}`),
   ];

@@ -1,7 +1,8 @@
 import { z } from 'zod';
 
+import { sizeText } from '../data/size-text.ts';
 import { MAX_POOLS } from '../pools/pool-names.ts';
-import { Label } from '../primitives.ts';
+import { Label, MIB } from '../primitives.ts';
 import { changeShape, NONE, ON_OFF, PERMISSION, type Setting, settingWords, storedShape } from '../setting.ts';
 import { describeHours, HOURS_EXAMPLE, hoursProblem } from './hours.ts';
 
@@ -37,7 +38,7 @@ export const MACHINE_SETTINGS = {
     flag: '--memory <size>',
     help: `main memory for shards and models, such as 8G${OR_NONE}`,
     field: { label: 'Memory in GiB', hint: 'For shards and models together.' },
-    words: (mib: number) => `${mibWords(mib)} of memory`,
+    words: (mib: number) => `${sizeText(mib * MIB)} of memory`,
     audit: 'memory in MiB',
     variable: 'CORPGRID_LIMIT_MEMORY',
   },
@@ -46,7 +47,7 @@ export const MACHINE_SETTINGS = {
     flag: '--suspended-memory <size>',
     help: `main memory that suspended shards may keep, such as 4G; 0 to keep no shard${OR_NONE}`,
     field: { label: 'Memory of suspended shards in GiB', hint: 'With 0, a shard leaves when the device’s user returns.' },
-    words: (mib: number) => `${mib === 0 ? 'no' : `${mibWords(mib)} of`} memory for suspended work`,
+    words: (mib: number) => `${mib === 0 ? 'no' : `${sizeText(mib * MIB)} of`} memory for suspended work`,
     audit: 'suspended memory in MiB',
     variable: 'CORPGRID_LIMIT_SUSPENDED_MEMORY',
   },
@@ -63,7 +64,7 @@ export const MACHINE_SETTINGS = {
     flag: '--disk <size>',
     help: `disk space for the caches and the files of running shards, such as 20G${OR_NONE}`,
     field: { label: 'Disk in GiB', hint: 'For the caches and the files of running shards together.' },
-    words: (mib: number) => `${mibWords(mib)} of disk`,
+    words: (mib: number) => `${sizeText(mib * MIB)} of disk`,
     audit: 'disk in MiB',
     variable: 'CORPGRID_LIMIT_DISK',
   },

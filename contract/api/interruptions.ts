@@ -1,14 +1,12 @@
+import { roughDuration } from '../data/duration-text.ts';
 import type { AttemptMarks, JobInterruptions, JobSummary } from './live.ts';
 
 /** The words for suspensions, copies, restarts and the time left, which all clients and notices share. */
 
+export { roughDuration };
+
 const countText = (n: number, one: string, several = `${one}s`): string | false => n > 0 && `${n} ${n === 1 ? one : several}`;
 const joined = (parts: readonly (string | false | undefined)[]): string | null => parts.filter(Boolean).join(', ') || null;
-
-export function roughDuration(seconds: number): string {
-  if (seconds < 90) return `${Math.ceil(seconds)} s`;
-  return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
-}
 
 /** Counts the unfinished shards by what they do now. Their stored states do not tell that. */
 export function shardActivity({ counts, interruptions, waiting }: Pick<JobSummary, 'counts' | 'interruptions' | 'waiting'>) {

@@ -1,5 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { CLIENT_JSON, withExactNumbers } from '#contract/inference/exact-json.ts';
 import { isTextTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -21,7 +22,7 @@ export function tooDeep(): GridError {
 }
 
 function tooLargeMessage(limit: number): string {
-  return `the request body is larger than the limit of ${limit / MIB} MiB`;
+  return `the request body is larger than the limit of ${sizeText(limit)}`;
 }
 
 function parseAsJson(app: FastifyInstance, contentType: string, isExact = false): void {

@@ -1,8 +1,8 @@
 import { imageDimensionsFromData } from 'image-dimensions';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { type ChatImage, ImageType, MAX_IMAGE_BYTES, MAX_IMAGE_PIXELS, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';
-import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /** Reads the images of a completion request, for every dialect. The grid never downloads an image. */
@@ -41,7 +41,7 @@ export class ImageReader {
     if (/[^\w+/=\s-]/.test(text)) throw new BadImage(path, 'its data is not base64');
     const bytes = Buffer.from(text, 'base64');
     if (this.#bytes + bytes.length > MAX_IMAGE_BYTES)
-      throw new BadImage(path, `the images of a request may have ${MAX_IMAGE_BYTES / MIB} MiB in total; scale them down or use JPEG`);
+      throw new BadImage(path, `the images of a request may have ${sizeText(MAX_IMAGE_BYTES)} in total; scale them down or use JPEG`);
     const { type = 'unknown', width = 0, height = 0 } = imageDimensionsFromData(bytes) ?? {};
     const mediaType = ImageType.safeParse(`image/${type}`).data;
     if (mediaType === undefined || width * height <= 0) throw new BadImage(path, 'it is not a PNG, JPEG, GIF or WebP file');

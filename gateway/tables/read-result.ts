@@ -1,6 +1,7 @@
 import { buffer } from 'node:stream/consumers';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -21,7 +22,7 @@ export type OpenStored = (output: ObjectRef, range?: ByteRange) => Promise<Async
 type Read = (range?: ByteRange) => AsyncIterable<Uint8Array>;
 
 function tooLarge(what: string): UnreadResult {
-  return new UnreadResult(`a table reads at most ${MAX_RESULT_BYTES / MIB} MiB of a shard, and ${what} more`);
+  return new UnreadResult(`a table reads at most ${sizeText(MAX_RESULT_BYTES)} of a shard, and ${what} more`);
 }
 
 async function verified(chunks: AsyncIterable<Uint8Array>, { sha256 }: ObjectRef): Promise<Buffer> {

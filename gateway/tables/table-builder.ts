@@ -2,6 +2,7 @@ import { NO_MATCH } from '#contract/api/job-status.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { csvCell, isNumber } from '#contract/csv.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isEmptyFileSet } from '#runtime/files/file-set.ts';
@@ -116,14 +117,14 @@ export class TableBuilder {
       // Only the shard's first row reports the losses.
       if (losses.length > 0) error = null;
       if (this.#spool.size <= MAX_TABLE_BYTES) continue;
-      throw new GridError('TOO_LARGE', `a table is limited to ${MAX_TABLE_BYTES / MIB} MiB`, { fix: 'download the results with --out' });
+      throw new GridError('TOO_LARGE', `a table is limited to ${sizeText(MAX_TABLE_BYTES)}`, { fix: 'download the results with --out' });
     }
     if (losses.length > 0) this.unread += 1;
   }
 
   #sizeProblem(records: readonly ResultRecord[], parameters: ResultRecord): string | null {
     const length = records.reduce((sum, record) => sum + lengthOf(record), records.length * lengthOf(parameters));
-    if (length > MAX_SHARD_LENGTH) return `the rows of this shard would have more than ${MAX_SHARD_LENGTH / MIB} MiB`;
+    if (length > MAX_SHARD_LENGTH) return `the rows of this shard would have more than ${sizeText(MAX_SHARD_LENGTH)}`;
     const added = new Set(records.flatMap((record) => [...record.keys()].filter((name) => !this.#fields.has(name))));
     return this.#fields.size + added.size > MAX_FIELDS ? `a table has at most ${MAX_FIELDS} fields of results` : null;
   }

@@ -1,3 +1,4 @@
+import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_RECORDING_BYTES } from '#contract/speech/transcript.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -15,7 +16,7 @@ const OTHER_FILES: readonly (readonly [start: RegExp, what: string])[] = [
 ];
 
 export function recordingTooLarge(): GridError {
-  return new GridError('TOO_LARGE', `The file is larger than the limit of ${MAX_RECORDING_BYTES / 1024 ** 3} GiB.`, {
+  return new GridError('TOO_LARGE', `The file is larger than the limit of ${sizeText(MAX_RECORDING_BYTES)}.`, {
     path: 'file',
     fix: 'Compress it, or take its audio track: `ffmpeg -i FILE -vn -ac 1 audio.ogg`.',
   });

@@ -1,6 +1,7 @@
 import { openAsBlob } from 'node:fs';
 import { access, constants, stat } from 'node:fs/promises';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_RECORDING_BYTES } from '#contract/speech/transcript.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
@@ -18,5 +19,5 @@ export async function openRecording(file: string | URL): Promise<Blob> {
   if (!stats.isFile()) throw new GridError('BAD_REQUEST', 'it is not a regular file', { fix: 'name audio or video files' });
   if (stats.size <= MAX_RECORDING_BYTES) return openAsBlob(file);
   const fix = 'compress it, or take its audio track: `ffmpeg -i FILE -vn -ac 1 audio.ogg`';
-  throw new GridError('TOO_LARGE', `the file is larger than the limit of ${MAX_RECORDING_BYTES / 1024 ** 3} GiB`, { fix });
+  throw new GridError('TOO_LARGE', `the file is larger than the limit of ${sizeText(MAX_RECORDING_BYTES)}`, { fix });
 }

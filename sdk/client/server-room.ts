@@ -1,7 +1,7 @@
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { inputSizesOf } from '#contract/data/job-sizes.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -14,7 +14,7 @@ export function diskWarnings(spec: JobSpec, devices: readonly DeviceSummary[]): 
     .map(({ limits, diskRoomBytes: room = Infinity }) => ({ limit: ceilingsOf(limits).diskMiB * MIB, room }));
   const most = Math.max(...machines.map(({ limit, room }) => Math.min(limit, room)));
   if (machines.length === 0 || most >= shared + own) return [];
-  const problem = `the server’s files need ${gib(shared + own)}, and no connected machine may use more than ${gib(most)} of disk`;
+  const problem = `the server’s files need ${sizeText(shared + own)}, and no connected machine may use more than ${sizeText(most)} of disk`;
   const fix = machines.some(({ room }) => room >= shared + own)
     ? 'Raise --disk with `corpgrid agent set` or `corpgrid pools set`'
     : 'Free some space, or give an agent a larger disk with --state';

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import type { z } from 'zod';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { GridError } from '#runtime/errors.ts';
 import { refuseLfsPointer } from '#runtime/files/lfs-pointer.ts';
@@ -39,7 +40,7 @@ export async function sizeOf(folder: string, name: string): Promise<number | nul
 export async function readText(folder: string, name: string): Promise<string | null> {
   const size = await sizeOf(folder, name);
   if (size === null) return null;
-  if (size > MAX_TEXT_BYTES) throw unsupported(name, `the file is larger than ${MAX_TEXT_BYTES / 1024 ** 2} MiB`);
+  if (size > MAX_TEXT_BYTES) throw unsupported(name, `the file is larger than ${sizeText(MAX_TEXT_BYTES)}`);
   const bytes = await readFile(path.join(folder, name));
   refuseLfsPointer(bytes, name);
   const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.toString('hex', 0, 2)] ?? 'utf-8';

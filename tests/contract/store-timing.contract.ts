@@ -14,7 +14,7 @@ function report({ store }: Scene, { job, index, fence, device }: Lease, seconds:
 }
 
 export function storeTimingContract(open: OpenStore): void {
-  /** The line of a job that is submitted at 1 s and leased at 2 s. The job `jobId(2)` has ended at 9 s. */
+  /** The line of a job that is submitted at 1s and leased at 2s. The job `jobId(2)` has ended at 9s. */
   async function lineOf(times: readonly number[], endSeconds: number, changes: Partial<JobRow> = {}, fields: object = {}) {
     const scene = await Scene.open(open);
     await scene.queuedJob({}, { id: jobId(2) });
@@ -42,13 +42,13 @@ export function storeTimingContract(open: OpenStore): void {
     it.each<[string | null, Parameters<typeof lineOf>]>([
       [null, [[9, 9], 11]],
       [null, [[30], 41]],
-      ['took 11 s; its shards add up to 27 s, 2.5 times as long', [[9, 9, 9], 12]],
-      ['took 40 s; its shards add up to 36 s; shard 1 alone took 30 s', [[3, 30, 3], 41]],
-      ['took 20 s; its shards add up to 2 s; the upload took 18 s', [[1, 1], 11, { upload }]],
-      ['took 25 s; its shards add up to 2 s; the wait in the queue took 22 s', [[1, 1], 5, { submittedAt: -20_000 }]],
-      ['took 11 s; its shards add up to 2 s; the wait for earlier jobs took 8 s', [[1, 1], 12, {}, { needs: [jobId(2)] }]],
+      ['took 11s; its shards add up to 27s, 2.5 times as long', [[9, 9, 9], 12]],
+      ['took 40s; its shards add up to 36s; shard 1 alone took 30s', [[3, 30, 3], 41]],
+      ['took 20s; its shards add up to 2s; the upload took 18s', [[1, 1], 11, { upload }]],
+      ['took 25s; its shards add up to 2s; the wait in the queue took 22s', [[1, 1], 5, { submittedAt: -20_000 }]],
+      ['took 11s; its shards add up to 2s; the wait for earlier jobs took 8s', [[1, 1], 12, {}, { needs: [jobId(2)] }]],
       [
-        'took 11 s; its shards add up to 2 s; the build of its environment took 8 s',
+        'took 11s; its shards add up to 2s; the build of its environment took 8s',
         [[1, 1], 12, {}, { environmentBuild: { job: jobId(2) } }],
       ],
     ])('reads: %s', async (line, given) => expect(await lineOf(...given)).toBe(line));

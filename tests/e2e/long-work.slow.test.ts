@@ -65,7 +65,7 @@ describeRealGridUi('long work on a desk', (ui) => {
     finish(desk);
     await called;
     await workers.close();
-    expect(printed).toMatch(/corpgrid: 1 restart, \d+ s of work lost/);
+    expect(printed).toMatch(/corpgrid: 1 restart, [\d.]+m?s of work lost/);
     expect(await cli('jobs', id)).toContain('no spare copies');
   });
 
@@ -99,7 +99,10 @@ describeRealGridUi('long work on a desk', (ui) => {
     await shows({ interruptions: { copies: 1, restarts: 1 } });
     finish(server);
     const { code, stderr } = await ended;
-    expect([code, stderr]).toEqual([0, expect.stringMatching(/done: 1 of 1 shards\n.*in total, 1 copy, 1 restart, \d+ s of work lost/)]);
+    expect([code, stderr]).toEqual([
+      0,
+      expect.stringMatching(/done: 1 of 1 shards\n.*in total, 1 copy, 1 restart, [\d.]+m?s of work lost/),
+    ]);
     await expect.poll(() => received[0]?.body, PATIENT).toContain('1 copy, 1 restart');
     const { interruptions, submittedAt } = await newest();
     expect(interruptions?.lostSeconds).toBeLessThanOrEqual(Math.ceil((suspendedBy - submittedAt) / 1_000));
@@ -116,7 +119,9 @@ describeRealGridUi('long work on a desk', (ui) => {
     await runs(second, 1);
     finish(second);
     const { stderr } = await ended;
-    expect(stderr).toMatch(/no estimate while a shard is overdue.*done: 4 of 4 shards\n {2}took [^\n]+\n {2}1 copy, \d+ s of work lost/s);
+    expect(stderr).toMatch(
+      /no estimate while a shard is overdue.*done: 4 of 4 shards\n {2}took [^\n]+\n {2}1 copy, [\d.]+m?s of work lost/s,
+    );
     expect((await run('--array 0-3 --cache --copies off', script)).stderr).toContain('4 results reused');
     expect(await cli('jobs', (await newest()).id)).toContain('no spare copies');
     expect(await run('--copies 2')).toMatchObject({ code: 2, stderr: expect.stringContaining('give on or off') });

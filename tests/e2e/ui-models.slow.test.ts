@@ -177,7 +177,7 @@ function modelAndTrustTests(ui: RealGridUi): void {
     await page.getByText(/median of \d+ recent completions/).waitFor();
     await page.getByText('It fits on 2 of 2 devices').waitFor();
     await checkView(page, 'model');
-    expect((await grid.corpgrid('models')).stdout).toMatch(/FIRST TOKEN[^]* \d+ ms/);
+    expect((await grid.corpgrid('models')).stdout).toMatch(/FIRST TOKEN[^]* \d+ms/);
     await page.goto(`${grid.url}/models`);
     await page.getByText('ready on 2 devices').waitFor();
     await checkView(page, 'models');

@@ -68,7 +68,7 @@ describeRealGridUi('device pools', (ui) => {
     await click(page, 'Save');
     await page.getByRole('row', { name: /default.*512 MiB/ }).waitFor();
     await page.getByRole('tab', { name: 'Storage' }).click();
-    await page.getByRole('row', { name: /default.\(full\) 1.0 GiB 512 MiB/ }).waitFor();
+    await page.getByRole('row', { name: /default.\(full\) 1 GiB 512 MiB/ }).waitFor();
     await page.getByRole('row', { name: /^true first admin default not yet/ }).waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
     await click(page, 'Discard the uploads of default');

@@ -141,7 +141,7 @@ describe.runIf(process.platform === 'linux')('a desktop whose user comes and goe
       await all(frozen);
       const leavesAt = Date.now() + VISIT_MS;
       await waitUntil('the visit is over', () => Date.now() >= leavesAt, VISIT_MS + 60_000);
-      expect(await agent('status')).toMatch(/suspended for \d+ (s|min), keeps .*iB of memory/);
+      expect(await agent('status')).toMatch(/suspended for \d[\d.ms ]+, keeps .*iB of memory/);
       await user('away');
       await all(thawed);
       await heat(96);

@@ -189,7 +189,7 @@ describe('a job that starts during its upload', { timeout: 180_000 }, () => {
     const submission = { id: crypto.randomUUID(), spec: JobSpec.parse({ version: 1, name: 'slow', run: ['true'], shards: { count: 3 } }) };
     await grid.client.submit({ ...submission, upload: { seconds: 3_600 } });
     const { stdout, stderr } = await grid.corpgrid('results', submission.id, '--wait', '--json', '--out', await folderWith({}));
-    expect(stderr).toMatch(/^ {2}took \d+ min; its shards add up to \d+ s; the upload took 60 min$/m);
+    expect(stderr).toMatch(/^ {2}took 1h( \d+m)?; its shards add up to [\d.]+m?s; the upload took 1h$/m);
     expect(JSON.parse(stdout)).toMatchObject({ timing: { shards: 3, mostly: { cause: 'upload', seconds: 3_600 } } });
   });
 

@@ -33,7 +33,7 @@ beforeAll(async () => {
 afterAll(() => endWithoutLeak(grid));
 
 it.each([
-  ['--idle-stop', /the session is idle.*ended after 4 s without/s],
+  ['--idle-stop', /the session is idle.*ended after 4s without/s],
   ['--time', /reaches its time limit.*ended at its time limit/s],
 ])('warns before %s ends a session, which delivers only its changed files', async (flag, text) => {
   const session = await run(`trap 'echo last > in/1; exit 1' TERM; sleep 9999 & wait`, flag, '4s');

@@ -180,7 +180,7 @@ it('writes nothing if a key is taken, and keeps the results for another prefix',
   expect(await front.texts('taken/')).toEqual({ b: 'theirs' });
   expect(await corpgrid('results', 'taken', '--out', 's3://grid/free')).toMatchObject({
     code: 0,
-    stdout: '2 files (4 bytes) in s3://grid/free/\n',
+    stdout: '2 files (4 B) in s3://grid/free/\n',
   });
   expect((await corpgrid('retry', 'taken', '--failed', '--out', 's3://grid/again')).code).toBe(0);
   for (const prefix of ['free/', 'again/']) expect(await front.texts(prefix)).toEqual({ a: '1\n', b: '1\n', ...INDEX });

@@ -123,7 +123,7 @@ it('unfinished uploads count until they are discarded, and files are refused too
     409,
     { error: { code: 'storage_quota', message: expect.stringContaining('corpgrid usage --discard-uploads') } },
   ]);
-  expect((await corpgrid('usage', '--discard-uploads')).stdout).toMatch(/music +0 bytes +3 MiB/);
+  expect((await corpgrid('usage', '--discard-uploads')).stdout).toMatch(/music +0 B +3 MiB/);
   expect((await post('/v1/files', form)).status).toBe(200);
   expect(await client.usage.storage()).toMatchObject([{ usedBytes: MIB, largest: [{ type: 'file', bytes: MIB }] }]);
 });

@@ -75,7 +75,7 @@ it(
     await upload(2);
     expect(started.toSorted((a, b) => a - b)).toEqual([0, 1]);
     for (const shard of [null, 2])
-      expect(await why(shard)).toMatchObject({ hold: 'upload', text: 'its client is uploading its inputs: 11 bytes of 16 bytes' });
+      expect(await why(shard)).toMatchObject({ hold: 'upload', text: 'its client is uploading its inputs: 11 B of 16 B' });
     await upload(3);
     expect([started.slice(2), (await summary()).state]).toEqual([[2, 3], 'done']);
   }),
@@ -102,7 +102,7 @@ it(
     await submit();
     await upload(1);
     await host.advance(UPLOAD_STOPPED_MS + UPLOAD_REPORT_MS);
-    expect((await why()).text).toContain('its upload has stopped at 5 bytes of 16 bytes');
+    expect((await why()).text).toContain('its upload has stopped at 5 B of 16 B');
     await host.advance(UPLOAD_ABANDONED_MS / 2);
     expect((await report(1)).upload).not.toHaveProperty('stopped');
     await host.advance(UPLOAD_ABANDONED_MS - UPLOAD_REPORT_MS);

@@ -125,9 +125,7 @@ async function copiesOf(
   if (total > 0) await admitBytes(services, tenant, { sha256: id, size: total }, at);
   // Otherwise each new try would read them again, until the disk is full.
   if (total > 0 && (await services.objects.hasRoom?.(total)) === false)
-    throw new UnusableSources(
-      `the grid’s store has no room for ${Math.ceil(total / MIB)} MiB from s3://${place.bucket}: ask an admin to free space`,
-    );
+    throw new UnusableSources(`the grid’s store has no room for ${sizeText(total)} from s3://${place.bucket}: ask an admin to free space`);
   let done = 0;
   /** `read` is complete when `contents` has ended. */
   function open(object: BucketObject) {
@@ -136,7 +134,7 @@ async function copiesOf(
       using hash = new StreamHash();
       for await (const chunk of bucket.read(object, (version) => (read.version = version))) {
         await hash.update(chunk);
-        onProgress(`reads s3://${place.bucket}: ${Math.floor((100 * (done += chunk.length)) / total)} % of ${Math.ceil(total / MIB)} MiB`);
+        onProgress(`reads s3://${place.bucket}: ${Math.floor((100 * (done += chunk.length)) / total)} % of ${sizeText(total)}`);
         yield chunk;
       }
       read.sha256 = await hash.digest();

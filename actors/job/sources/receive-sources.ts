@@ -2,6 +2,7 @@ import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts'
 import { keepListed } from '#actors/services/chunks/chunk-lists.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { splitBucketUrl } from '#contract/data/buckets.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { awaitedSources, awaitedUrls, type SealedSource } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -91,7 +92,7 @@ async function bundlesFrom(bytes: SourceBytes, files: readonly SourceFile[], roo
   const groups = groupBySize(rest, bytesOf, MAX_BUNDLE_BYTES);
   if (whole.length + groups.length > room) {
     throw new UnusableSources(
-      `the ${Math.ceil(total / MIB)} MiB that its sources wrote do not fit into one working directory beside its \`inputs\`: divide them with \`each\``,
+      `the ${sizeText(total)} that its sources wrote do not fit into one working directory beside its \`inputs\`: divide them with \`each\``,
     );
   }
   const objects = whole.map(({ ref }) => ref);

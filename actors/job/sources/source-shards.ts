@@ -1,3 +1,4 @@
+import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
@@ -99,7 +100,7 @@ async function writePack(bytes: SourceBytes, items: readonly SourceItem[]) {
     for (const item of items) {
       if (sizeOf(item) > OBJECT_LIMIT) {
         throw new UnusableSources(
-          `the folder ${item.path} of its sources is larger than ${OBJECT_LIMIT / MIB} MiB, the limit of a shard's input`,
+          `the folder ${item.path} of its sources is larger than ${sizeText(OBJECT_LIMIT)}, the limit of a shard's input`,
         );
       }
       const offset = end;

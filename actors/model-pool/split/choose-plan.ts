@@ -1,6 +1,6 @@
 import type { StageCapacity } from '#actors/device/models/stage.protocol.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
-import { gib } from '#contract/gib.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
 import { type PlannedStage, plannedStage, planSplit, siteCountOf, type SplitPlan, type StageMachine, tokenMsOf } from './plan-split.ts';
@@ -98,7 +98,7 @@ export function whyNoPlan({ model, count, sequences }: SplitNeed, machines: read
   const chosen = sizes.slice(0, count ?? maxStages);
   const needed = model.bytesOf(0, model.cuts.at(-1) ?? 0, sequences.at(-1) ?? 1);
   const free = chosen.reduce((sum, bytes) => sum + bytes, 0);
-  return `its layers need more than ${gib(needed)}, and do not fit the ${gib(free)} that ${chosen.length} machines have free`;
+  return `its layers need more than ${sizeText(needed)}, and do not fit the ${sizeText(free)} that ${chosen.length} machines have free`;
 }
 
 /** Limits the planner's input in a large fleet to the machines with the most memory. Those that are `preferred` come first. */

@@ -1,4 +1,4 @@
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 
 /**
  * When a loaded model must give up its memory. The model's pool of replicas applies this rule, the device unloads models by the result, and
@@ -59,5 +59,5 @@ export function holdersText(holders: Holders): string {
   const named = holders.filter(([, bytes]) => bytes > 0).sort(([, a], [, b]) => b - a);
   const rest = named.length > MAX_NAMED_HOLDERS ? named.splice(MAX_NAMED_HOLDERS - 1) : [];
   if (rest.length > 0) named.push([`${rest.length} others`, rest.reduce((sum, [, bytes]) => sum + bytes, 0)]);
-  return named.map(([name, bytes], n) => `${n === 0 ? `; ${gib(bytes)} are held` : gib(bytes)} by ${name}`).join(', ');
+  return named.map(([name, bytes], n) => `${n === 0 ? `; ${sizeText(bytes)} are held` : sizeText(bytes)} by ${name}`).join(', ');
 }

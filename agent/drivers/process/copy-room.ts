@@ -3,7 +3,7 @@ import { constants, copyFile, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { type Disk, diskOf } from '#runtime/os/disk-space.ts';
 
 import { MAX_COPIED, type WorkPlan } from './working-directory.ts';
@@ -26,7 +26,9 @@ export class CopyRoom {
     const disk = await this.#readDisk(this.#folder);
     const needed = [...this.#pending.values()].reduce((sum, bytes) => sum + bytes, plan.bytes);
     if (!hasRoom(needed, disk))
-      throw new NoRoomError(`its machine copies the inputs for each shard: ${gib(needed)} are needed, and ${gib(disk.free)} are free`);
+      throw new NoRoomError(
+        `its machine copies the inputs for each shard: ${sizeText(needed)} are needed, and ${sizeText(disk.free)} are free`,
+      );
     const done = (): void => void this.#pending.delete(done);
     this.#pending.set(done, plan.bytes);
     return done;

@@ -1,7 +1,7 @@
 import type { MemoryGrowth } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
-import { mibWords } from '#contract/agent/machine-limits.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 
@@ -70,7 +70,9 @@ export class MemoryGuard {
     const { growth, warn, isServer } = this.#session;
     const noun = isServer === true ? 'server' : 'session';
     const limitMiB = Math.floor(this.limitBytes / MIB);
-    const limit = growth ? `the ${mibWords(limitMiB)} of memory that its machine could give` : `its memory limit of ${mibWords(limitMiB)}`;
+    const limit = growth
+      ? `the ${sizeText(limitMiB * MIB)} of memory that its machine could give`
+      : `its memory limit of ${sizeText(limitMiB * MIB)}`;
     this.#lastKill = { at: this.#clock.now(), limitMiB };
     warn(`warning: the ${noun} needed more than ${limit}, so ${victim} was killed. A new ${noun} can reserve more with --memory`);
   }

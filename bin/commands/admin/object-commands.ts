@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 import { print } from '#bin/terminal/print.ts';
 import type { VerifyReport } from '#contract/api/upkeep/object-faults.ts';
 import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 
 import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
@@ -36,7 +37,7 @@ export function objectCommands(program: Command): void {
 function printVerified(report: VerifyReport, quarantined: boolean): void {
   const { objects, bytes, damaged, missing } = report;
   printFaults(report);
-  print(`${objects} objects intact (${(bytes / MIB).toFixed(1)} MiB), ${damaged.length} damaged, ${missing.length} missing`);
+  print(`${objects} objects intact (${sizeText(bytes)}), ${damaged.length} damaged, ${missing.length} missing`);
   if (!hasFaults(report)) return;
   const first = damaged.length > 0 && !quarantined ? 'run this with --quarantine, then ' : '';
   print(`fix: restore them from a backup, or ${first}submit their jobs or upload their files again`);
@@ -48,11 +49,11 @@ function printSwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...
   if (environments > 0) print(`${would} as unused: ${environments} environments`);
   if (jobs + answers + usage + batches > 0)
     print(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
-  print(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);
+  print(`${would} ${objects} objects (${sizeText(bytes)}) and ${checkpoints} checkpoints of finished jobs`);
   if (dryRun && jobs > 0) print('that leaves out the objects of the expired jobs; `delete --older-than DURATION --dry-run` has their size');
   if (old.sparedBytes !== undefined && old.sparedBytes >= MIB) {
     const rule = 'for two days after their last use; a sweep frees those of deleted jobs earlier when the disk is short';
-    print(`${(old.sparedBytes / MIB).toFixed(1)} MiB of unused objects stay ${rule}`);
+    print(`${sizeText(old.sparedBytes)} of unused objects stay ${rule}`);
   }
   if (!dryRun) print(`aborted ${uploads} stale uploads; registered ${adopted} untracked objects`);
   if (old.heldMs === undefined) return;

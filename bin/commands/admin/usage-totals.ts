@@ -1,8 +1,8 @@
 import { note, print, printColumns, printJson, printTable } from '#bin/terminal/print.ts';
 import { currentRows } from '#contract/api/current-usage.ts';
-import { roughDuration } from '#contract/api/interruptions.ts';
 import { dateOf, hoursText, moneyText, tokensOf } from '#contract/api/usage-format.ts';
 import { type Prices, USAGE_GROUPINGS, type UsageFigures } from '#contract/api/usage-totals.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';

@@ -8,10 +8,11 @@ import { changeLimits, readLimits, UNREADABLE_LIMITS } from '#agent/control/limi
 import type { Cleaned } from '#agent/control/local-control.ts';
 import { askAgent, type Verb } from '#agent/control/requests.ts';
 import { openStateFolder } from '#agent/state/state-folder.ts';
-import { bytesWords, limitLines, statusLines } from '#bin/terminal/agent-status-lines.ts';
+import { limitLines, statusLines } from '#bin/terminal/agent-status-lines.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { limitsNothing, MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
@@ -105,6 +106,6 @@ export async function cleanCaches(options: LocalOptions): Promise<void> {
   const cleaned = agent.isRunning ? await ask<Cleaned>(agent, 'clean') : await cleanStopped(agent);
   if (cleaned === undefined) throw new GridError('CONFLICT', NO_REPLY, { fix: 'try again, or stop the agent and run this command then' });
   if (options.json === true) return printJson({ name: agent.name, device: agent.device, ...cleaned });
-  const kept = `; running work uses the other ${bytesWords(cleaned.keptBytes)}, which can go after \`${CLI} agent pause\``;
-  print(`freed ${bytesWords(cleaned.freedBytes)}${cleaned.keptBytes > 0 ? kept : ''}`);
+  const kept = `; running work uses the other ${sizeText(cleaned.keptBytes)}, which can go after \`${CLI} agent pause\``;
+  print(`freed ${sizeText(cleaned.freedBytes)}${cleaned.keptBytes > 0 ? kept : ''}`);
 }

@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { createProgress } from '#bin/terminal/progress.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
@@ -23,8 +24,6 @@ import type { DbOptions } from './db-options.ts';
 import { findDatabase } from './find-database.ts';
 import { failOnFaults, hasFaults, printFaults } from '../admin/report-faults.ts';
 
-const MIB = 1024 ** 2;
-
 export async function runExport(name: string, options: DbOptions, signal: AbortSignal): Promise<void> {
   const file = path.resolve(name);
   if (existsSync(file)) throw new GridError('CONFLICT', `${file} already exists`, { fix: 'choose another name' });
@@ -34,7 +33,7 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
   failOnFaults(report);
   if (options.json === true) return printJson({ file, gridKey, ...report });
   const what = options.listObjects === true ? 'names of ' : '';
-  print(`${file}: ${report.rows} rows, ${what}${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`);
+  print(`${file}: ${report.rows} rows, ${what}${report.objects} objects (${sizeText(report.bytes)})`);
   print('Keep this file secret: it contains the private key of the grid.');
   if (hasSecrets) print('Secrets stay encrypted in it. Keep their key too: CORPGRID_SECRETS_KEY, or else keys/secrets.key.');
   printFaults(report);
@@ -48,7 +47,7 @@ export async function runBackup(name: string, options: DbOptions, signal: AbortS
   if (report === null) throw new GridError('CONFLICT', 'a backup of this grid is running', { fix: 'try again when it has ended' });
   failOnFaults(report);
   if (options.json === true) return printJson({ gridKey, ...report });
-  print(`${report.file}: ${report.rows} rows, ${report.objects} objects (${(report.copiedBytes / MIB).toFixed(1)} MiB new)`);
+  print(`${report.file}: ${report.rows} rows, ${report.objects} objects (${sizeText(report.copiedBytes)} new)`);
   if (hasSecrets) print(secretsKeyAdvice(dataFolder));
   printFaults(report);
   if (hasFaults(report)) print('These objects are not in the backup. Everything else can be restored.');

@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { note, print, printJson } from '#bin/terminal/print.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
@@ -32,5 +33,5 @@ export async function createRelease(file: string, { keyDir, json }: ReleaseOptio
   await writeFile(file, bytes);
   const made = { file: path.resolve(file), release: sha256Hex(bytes), version: version(), size: bytes.length, releaseKey: key.publicKey };
   if (json === true) printJson(made);
-  else print(`wrote release ${made.release.slice(0, 12)} (version ${made.version}, ${(made.size / 1e6).toFixed(1)} MB) to ${file}`);
+  else print(`wrote release ${made.release.slice(0, 12)} (version ${made.version}, ${sizeText(made.size)}) to ${file}`);
 }

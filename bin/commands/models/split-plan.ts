@@ -1,5 +1,5 @@
-import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printTable } from '#bin/terminal/print.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import type { SplitPreview, StagePlacement } from '#contract/inference/split-plan.ts';
 
@@ -24,7 +24,7 @@ function printStages(subject: string, stages: readonly (StagePlacement & { reado
       name,
       to === from + 1 ? String(to) : `${from + 1}-${to}`,
       engine ?? 'CPU',
-      modelSize(memoryBytes),
+      sizeText(memoryBytes),
       ...(hasState ? [state ?? null] : []),
     ]),
   );

@@ -1,5 +1,5 @@
+import { roughDuration } from '../../data/duration-text.ts';
 import { sizeText } from '../../data/size-text.ts';
-import { roughDuration } from '../interruptions.ts';
 import type { Maintenance } from '../upkeep/maintenance.ts';
 
 const DAY_MS = 86_400_000;

@@ -1,4 +1,4 @@
-import { roughDuration } from '../interruptions.ts';
+import { roughDuration } from '../../data/duration-text.ts';
 import type { JobSummary } from '../live.ts';
 
 const CAUSES: Readonly<Record<string, string>> = {

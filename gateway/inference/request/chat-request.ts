@@ -1,3 +1,4 @@
+import { sizeText } from '#contract/data/size-text.ts';
 import {
   type ChatMessage,
   GenerationRequest,
@@ -113,7 +114,7 @@ function checkSizes({ tools, format }: RequestedOutput, schema: string | undefin
   const sizeOf = ({ name, description = '', parameters }: ToolSpec): number =>
     Math.max(MIN_TOOL_BYTES, name.length + description.length + parameters.length);
   if ((toolUse?.tools ?? []).reduce((sum, tool) => sum + sizeOf(tool), 0) > MAX_BYTES)
-    refuse('tools', `expected at most ${MAX_BYTES / 1024 ** 2} MiB, in which each tool counts as at least 1 KiB; offer fewer tools`);
+    refuse('tools', `expected at most ${sizeText(MAX_BYTES)}, in which each tool counts as at least 1 KiB; offer fewer tools`);
 }
 
 function grammarOf(

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { GridError } from '#runtime/errors.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
 
@@ -41,5 +42,5 @@ function checkSize(made: unknown): void {
 }
 
 export function tooLarge(): GridError {
-  return new GridError('TOO_LARGE', `The request is too large: a model accepts at most ${MAX_BYTES / 1024 / 1024} MiB.`);
+  return new GridError('TOO_LARGE', `The request is too large: a model accepts at most ${sizeText(MAX_BYTES)}.`);
 }

@@ -1,3 +1,5 @@
+import prettyMs from 'pretty-ms';
+
 import { GridError } from '#runtime/errors.ts';
 
 const MIB_IN: Readonly<Record<string, number>> = { k: 1 / 1024, m: 1, g: 1024, t: 1024 * 1024 };
@@ -37,13 +39,8 @@ export function parseSeconds(text: string, flag: string, maxDays: number): numbe
 
 /** A duration as `parseSeconds` reads it, such as `1h30m`. */
 export function durationText(seconds: number): string {
-  let rest = Math.round(seconds);
-  let text = '';
-  for (const [unit, size] of Object.entries(SECONDS_IN).toReversed()) {
-    if (rest >= size) text += `${Math.floor(rest / size)}${unit}`;
-    rest %= size;
-  }
-  return text || '0s';
+  const ms = Math.round(seconds) * 1_000;
+  return ms > 0 ? prettyMs(ms, { hideYear: true }).replaceAll(' ', '') : '0s';
 }
 
 export function parsePriority(text: string, flag = '--priority'): number {

@@ -212,7 +212,7 @@ it('a job waits with the reason and the fix while the cache of its agent is too 
   const job = await submit(image);
   await expect
     .poll(() => test.output('jobs', job.id), { timeout: 120_000 })
-    .toMatch(/the environment needs \d+ MiB, and this machine's cache has 0 MiB: give the agent more with --environments-disk/);
+    .toMatch(/the environment needs [\d.]+ [KM]iB, and this machine's cache has 0 B: give the agent more with --environments-disk/);
   expect(test.findOnBuilder('state/environments/*/*/*')).toEqual([]);
   await test.endAgent('SIGTERM');
   await test.startAgent();

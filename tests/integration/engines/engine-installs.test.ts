@@ -52,7 +52,7 @@ it('an engine’s download stops for a pause and for the user, and continues beh
   const { server, bulk, caches, notes, need } = await scene();
   server.holdAfter = 50_000;
   const loads = Promise.all([need(), need()]);
-  await expect.poll(() => notes.at(-1)).toBe('installing the cuda-13 engine: 1 MiB received');
+  await expect.poll(() => notes.at(-1)).toMatch(/^installing the cuda-13 engine: [\d.]+ KiB received$/);
   for (const change of [{ paused: { until: null } }, { owner: 'present' as const }]) {
     bulk.update({ ...UNKNOWN_VITALS, ...change });
     expect(bulk.describe()).toEqual([{ what: 'the cuda-13 engine', activity: 'download', speed: 'waiting' }]);

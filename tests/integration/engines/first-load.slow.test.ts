@@ -144,7 +144,7 @@ describe('a new agent', () => {
       mode: 0o755,
     });
     const { device } = await start({ environment: { PATH: `${grid.folder}:${process.env['PATH']}` } });
-    expect(await load()).toMatch(new RegExp(`installing the ${runtime} engine: \\d+ MiB received`));
+    expect(await load()).toMatch(new RegExp(`installing the ${runtime} engine: [\\d.]+ [KM]?i?B received`));
     expect(installed()).toEqual(['cpu', 'cuda', runtime, 'vulkan']);
     expect(await ask('Recite')).toBe(ALPHABET);
     const reason = 'the engine for cuda does not load here: libcuda.so.1: cannot open';

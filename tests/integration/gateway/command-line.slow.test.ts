@@ -386,7 +386,7 @@ describe('the command line', () => {
       0,
       { dryRun: false, ...nothing, sparedBytes: expect.any(Number), uploads: 0, adopted: 0 },
     ]);
-    expect((await run(['objects', 'sweep'])).stdout).toMatch(/^deleted 0 objects \(0\.0 MiB\) and 0 checkpoints of finished jobs\n/);
+    expect((await run(['objects', 'sweep'])).stdout).toMatch(/^deleted 0 objects \(0 B\) and 0 checkpoints of finished jobs\n/);
     expect(await kept()).toEqual(before);
     const { key } = (await grid.client.post('/api/keys', { name: 'ann', tenant: 'physics' })) as { key: string };
     await expectRefusal(['objects', 'sweep'], 2, [/./], { CORPGRID_KEY: key });

@@ -69,7 +69,7 @@ describe('a machine whose GPUs are turned off', () => {
       { usedBytes: 0, celsius: 38 },
     ]);
     expect(models).toMatchObject([{ name: 'tiny', state: 'ready', gpus: [] }]);
-    expect((await grid.corpgrid('devices')).stdout).toContain('2 × NVIDIA L4: 1.4 GiB of 45.0 GiB');
+    expect((await grid.corpgrid('devices')).stdout).toContain('2 × NVIDIA L4: 1.39 GiB of 45 GiB');
     expect((await grid.corpgrid('devices', device)).stdout).toMatch(/1 +NVIDIA L4 +580\.95\.05 .*none: .*--gpu off/);
   });
 });

@@ -89,7 +89,7 @@ it('reports a failed sweep, and nothing about sweeps for an older coordinator', 
   expect(lineOf('Last sweep', {})).toBeUndefined();
   expect(lineOf('Last sweep', { at: 2 * HOUR_MS, sweep: { lastAt: 0, problem: null } })).toEqual({
     subject: 'Last sweep',
-    text: '2.0 h ago',
+    text: '2h ago',
   });
   expect(lineOf('Last sweep', { sweep: { lastAt: null, problem: 'timeout' } })).toMatchObject({
     text: 'none yet; the last try failed: timeout',

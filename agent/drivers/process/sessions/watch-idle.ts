@@ -1,6 +1,6 @@
 import type { PreparedSession } from '../../driver.ts';
 import { repeat, type Repeating } from '../repeat.ts';
-import { roughDuration } from '#contract/api/interruptions.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
 /** An interactive session that uses this many cores counts as computing. An idle JupyterLab uses less (decision 0105). */

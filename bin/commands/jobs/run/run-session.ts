@@ -3,8 +3,8 @@ import { type Destinations, returnCommand } from '#bin/commands/jobs/way-back.ts
 import { untilStopped } from '#bin/commands/until-stopped.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, onOneLine, print, printError } from '#bin/terminal/print.ts';
-import { roughDuration } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 import { connectArguments } from '#contract/exec/connect-arguments.ts';
 import { DEFAULT_IDLE_SECONDS } from '#contract/exec/session.ts';
 import { shortId } from '#contract/jobs/short-id.ts';

@@ -1,8 +1,7 @@
 import { note } from '#bin/terminal/print.ts';
 import { listenerOf, type Progress } from '#bin/terminal/progress.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { PullReport } from '#contract/inference/models.ts';
-import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { follow } from '#sdk/client/follow.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -35,10 +34,8 @@ export function pullLine({ state, name, received, size, file, step, resumesAt }:
   return `${transferLine(doing, received, size)}${file === undefined ? '' : `, ${file}`}`;
 }
 
-/** Both sizes have the unit of the total. */
 export function transferLine(doing: string, bytes: number, size: number): string {
-  const inUnit = size < 1024 * MIB ? (some: number) => `${(some / MIB).toFixed(1)} MiB` : gib;
-  return `${doing}: ${inUnit(bytes)} of ${inUnit(size)} (${Math.floor((100 * bytes) / size)} %)`;
+  return `${doing}: ${sizeText(bytes)} of ${sizeText(size)} (${Math.floor((100 * bytes) / size)} %)`;
 }
 
 export function storedLine(name: string): string {

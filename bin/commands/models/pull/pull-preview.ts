@@ -1,5 +1,5 @@
-import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printTable } from '#bin/terminal/print.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { ONNX, ONNX_FILES } from '#contract/gguf/gguf-onnx.ts';
 import { contextNote, type FitKind, type ModelPreview } from '#contract/inference/model-fit.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
@@ -10,11 +10,11 @@ const FITS: Readonly<Record<FitKind, string>> = { gpu: 'GPU', offload: 'GPU and 
 
 export function printPreview(preview: ModelPreview): void {
   const { name, file, isConverted, size, facts, contextSize, minBytes, needsBytes, devices, split, missingDiskBytes, engineNote } = preview;
-  const needs = [...new Set([modelSize(minBytes), modelSize(needsBytes)])].join(' to ');
+  const needs = [...new Set([sizeText(minBytes), sizeText(needsBytes)])].join(' to ');
   const converted = facts.architecture === ONNX ? ONNX_FILES.graph : 'safetensors';
   printTable(
     ['MODEL', 'KIND', 'FILE', 'DOWNLOAD', 'NEEDS', 'CONTEXT'],
-    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? converted : file, modelSize(size), needs, contextSize]],
+    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? converted : file, sizeText(size), needs, contextSize]],
   );
   for (const note of [engineNote, contextNote(name, preview)]) if (note !== undefined) print(note);
   print('');
@@ -22,9 +22,9 @@ export function printPreview(preview: ModelPreview): void {
   else {
     printTable(
       ['DEVICE', 'MEMORY', 'GPU MEMORY', 'FITS'],
-      devices.map((d) => [d.name, modelSize(d.memoryBytes), d.gpuBytes === 0 ? null : modelSize(d.gpuBytes), FITS[d.fit]]),
+      devices.map((d) => [d.name, sizeText(d.memoryBytes), d.gpuBytes === 0 ? null : sizeText(d.gpuBytes), FITS[d.fit]]),
     );
   }
   if (split !== undefined && devices.length > 0) printPlan(name, split);
-  if (missingDiskBytes > 0) print(`the grid’s disk lacks ${modelSize(missingDiskBytes)} for this download`);
+  if (missingDiskBytes > 0) print(`the grid’s disk lacks ${sizeText(missingDiskBytes)} for this download`);
 }

@@ -1,7 +1,7 @@
 import { badModelOf, checkModel } from '#actors/services/models/check-model.ts';
-import { modelSize } from '#bin/terminal/model-size.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { Progress } from '#bin/terminal/progress.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { type AddModel, ModelName, type PullModel } from '#contract/inference/models.ts';
 import { OBJECT_LIMIT, type ObjectRef, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
@@ -27,7 +27,7 @@ export async function uploadModel(client: GridClient, given: PullModel, progress
   if (asProjector && local.projector !== undefined) return uploadModel(client, { ...given, source: local.projector }, progress);
   const opened = engine === 'onnx' ? null : await openLocalModel(local);
   if (opened !== null && opened.size > OBJECT_LIMIT)
-    throw new GridError('TOO_LARGE', `a model file can be at most ${modelSize(OBJECT_LIMIT)}`, { path: 'source' });
+    throw new GridError('TOO_LARGE', `a model file can be at most ${sizeText(OBJECT_LIMIT)}`, { path: 'source' });
   const name = checkedName(wanted.name ?? (quantize === undefined ? local.name : `${local.name}:${quantize}`));
   // Only the grid knows whether an adapter or a projector fits its model.
   const header = opened !== null && wanted.base === undefined && !asProjector ? await checkModel(opened) : null;

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { sizeText } from '#contract/data/size-text.ts';
 import { CLIENT_JSON, parseExactJson } from '#contract/inference/exact-json.ts';
 import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { storableText } from '#store/rules/storable-text.ts';
@@ -109,7 +110,7 @@ export async function readLines(
     const line = whole.trim();
     if (line === '') continue;
     if (line.length > MAX_BATCH_LINE_BYTES) {
-      addError(index, 'request_too_large', `A line has at most ${MAX_BATCH_LINE_BYTES / 1024 / 1024} MiB.`);
+      addError(index, 'request_too_large', `A line has at most ${sizeText(MAX_BATCH_LINE_BYTES)}.`);
       continue;
     }
     const value = parseExactJson(line, CLIENT_JSON);

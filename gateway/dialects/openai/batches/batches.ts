@@ -3,6 +3,7 @@ import { text } from 'node:stream/consumers';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { IGNORED_HEADER, SCHEMA_HEADER } from '#gateway/inference/ignored-header.ts';
@@ -201,7 +202,7 @@ export class Batches {
     try {
       const file = await findFile(this.#context, id, principalOf(row));
       // A batch's output is a file too, and may exceed the upload limit.
-      if (file.size > FILE_LIMIT) return inputFileError('file_too_large', `A batch reads at most ${FILE_LIMIT / 1024 / 1024} MiB.`);
+      if (file.size > FILE_LIMIT) return inputFileError('file_too_large', `A batch reads at most ${sizeText(FILE_LIMIT)}.`);
       await this.#inputs.enter(running, file.size, this.#remainingMs(running.batch));
       if (running.stopped || this.#isExpired(running.batch)) return { lines: [], errors: [] };
       const content = await text(await openFile(this.#context, file));

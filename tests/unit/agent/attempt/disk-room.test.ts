@@ -67,7 +67,7 @@ it('an input that would fill the owner’s disk fails its attempt before the dow
       },
     });
   });
-  expect(reason).toMatch(/^its machine has too little disk space for the input: 1048576\.0 GiB are needed, and \d+\.\d GiB are free$/);
+  expect(reason).toMatch(/^its machine has too little disk space for the input: 1 PiB are needed, and [\d.]+ [MGT]iB are free$/);
   await expect.poll(() => existsSync(path.join(folder, fenceText(command.fence)))).toBe(false);
 });
 

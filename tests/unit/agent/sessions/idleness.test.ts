@@ -58,7 +58,7 @@ async function eventsOf(changes: (seconds: () => number) => Partial<WatchedSessi
 }
 
 it('a session ends after a warning, unless it computes, gets input, is suspended or has no connection', async () => {
-  expect((await eventsOf(() => ({}))).join()).toMatch(/^50 warning: .* ends in 10 min .*,60 the session ended [^,]*$/);
+  expect((await eventsOf(() => ({}))).join()).toMatch(/^50 warning: .* ends in 10m .*,60 the session ended [^,]*$/);
   const returned = await eventsOf((seconds) => ({ inputs: () => Number(seconds() >= 3_300) }));
   expect(returned.map((event) => Number.parseInt(event, 10))).toEqual([50, 55, 105, 115]);
   expect(await eventsOf((seconds) => ({ cpuSeconds: async () => 0.06 * seconds() }))).toEqual([]);
@@ -98,5 +98,5 @@ it('a session lends its cores until it computes', async () => {
 
 it('a session warns again before a changed time limit', async () => {
   const events = await eventsOf((seconds) => ({ inputs: seconds, timeoutSeconds: () => (seconds() < 3_300 ? 3_600 : 7_200) }));
-  expect(events.map((event) => /^(\d+) .* in 10 min; `corpgrid jobs JOB --time/.exec(event)?.[1])).toEqual(['50', '110']);
+  expect(events.map((event) => /^(\d+) .* in 10m; `corpgrid jobs JOB --time/.exec(event)?.[1])).toEqual(['50', '110']);
 });

@@ -17,8 +17,8 @@ const GIB = 1024 ** 3;
 
 it.each<[string, Partial<PullReport>]>([
   ['looking up the files of tiny', {}],
-  ['downloading: 1.0 GiB of 4.0 GiB (25 %), tiny.gguf', { received: GIB, size: 4 * GIB, file: 'tiny.gguf' }],
-  ['downloading: 16.0 MiB of 256.0 MiB (6 %)', { received: GIB / 64, size: GIB / 4 }],
+  ['downloading: 1 GiB of 4 GiB (25 %), tiny.gguf', { received: GIB, size: 4 * GIB, file: 'tiny.gguf' }],
+  ['downloading: 16 MiB of 256 MiB (6 %)', { received: GIB / 64, size: GIB / 4 }],
   ['quantizing to Q8_0', { state: 'checking', step: 'quantizing to Q8_0' }],
   ['checking the model and storing it on the grid', { state: 'checking' }],
   ['tiny is stored on the grid', { state: 'done', received: GIB, size: GIB }],

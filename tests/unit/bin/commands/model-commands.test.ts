@@ -21,7 +21,7 @@ it('reading a large model reports progress', async () => {
   const args = ['models', 'pull', await tinyModel(), '--sha256', '0'.repeat(64)];
   expect(await runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: 'cg_test' })).toMatchObject({
     stdout: '',
-    stderr: expect.stringMatching(/^computing the checksum: \S+ MiB of \S+ MiB \(\d+ %\)\n(.*\n)*corpgrid: --sha256: /) as string,
+    stderr: expect.stringMatching(/^computing the checksum: \S+ \w*B of \S+ \w*B \(\d+ %\)\n(.*\n)*corpgrid: --sha256: /) as string,
   });
 });
 

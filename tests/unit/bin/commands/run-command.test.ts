@@ -29,9 +29,9 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
     'left out: in/B.TXT matches the pattern only in another letter case',
     'left out: out/ is the folder for results',
     'warning: {typo} is not a placeholder of this job and stays as typed. The job has {shard}, {shards}, {file}, {name}, {stem}',
-    expect.stringMatching(/^working directory: 2 files, \d+ bytes, uploaded$/),
-    expect.stringMatching(/^input ref\.bin: 1 file, \d+ bytes, uploaded$/),
-    expect.stringMatching(/^input files: 1 file, \d+ bytes, uploaded$/),
+    expect.stringMatching(/^working directory: 2 files, \d+ B, uploaded$/),
+    expect.stringMatching(/^input ref\.bin: 1 file, \d+ B, uploaded$/),
+    expect.stringMatching(/^input files: 1 file, \d+ B, uploaded$/),
   ]);
 
   writeFileSync(path.join(folder, 'in/a.txt'), 'changed');

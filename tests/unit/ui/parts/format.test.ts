@@ -24,10 +24,10 @@ describe('format', () => {
   it.each([
     [0, '0 B'],
     [512, '512 B'],
-    [1023, '1,023 B'],
-    [1024, '1.0 KiB'],
+    [1023, '1023 B'],
+    [1024, '1 KiB'],
     [27_648, '27 KiB'],
-    [1024 ** 2 - 1, '1.0 MiB'],
+    [1024 ** 2 - 1, '1 MiB'],
     [16 * 1024 ** 3, '16 GiB'],
     [1.5 * 1024 ** 4, '1.5 TiB'],
   ])('%d bytes are %s', (value, text) => {
@@ -35,31 +35,31 @@ describe('format', () => {
   });
 
   it.each([
-    [-5, '0 ms'],
-    [840, '840 ms'],
-    [4_100, '4.1 s'],
-    [9_960, '10 s'],
-    [59_400, '59 s'],
-    [59_600, '1 min'],
-    [11 * MINUTE, '11 min'],
-    [59.6 * MINUTE, '1 h'],
-    [3 * HOUR + 20 * MINUTE, '3 h 20 min'],
-    [23 * HOUR + 59.9 * MINUTE, '1 d'],
-    [52 * HOUR, '2 d 4 h'],
+    [-5, '0ms'],
+    [840, '840ms'],
+    [4_100, '4.1s'],
+    [9_960, '10s'],
+    [59_400, '59s'],
+    [59_600, '1m'],
+    [11 * MINUTE, '11m'],
+    [59.6 * MINUTE, '1h'],
+    [3 * HOUR + 20 * MINUTE, '3h 20m'],
+    [23 * HOUR + 59.9 * MINUTE, '1d'],
+    [52 * HOUR, '2d 4h'],
   ])('%d ms are %s', (value, text) => {
     expect(duration(value)).toBe(text);
   });
 
   it('never writes a part that should have carried over', () => {
-    fc.assert(fc.property(fc.integer({ min: 0, max: 100 * 24 * HOUR }), (ms) => !/\b(60 s|60 min|24 h)\b/.test(duration(ms))));
+    fc.assert(fc.property(fc.integer({ min: 0, max: 100 * 24 * HOUR }), (ms) => !/\b(60s|60m|24h)\b/.test(duration(ms))));
   });
 
   it('formats ages, also when the clock of the grid is ahead', () => {
     expect(ago(10_000, 9_000)).toBe('just now');
     expect(ago(10_000, 11_999)).toBe('just now');
-    expect(ago(10_000, 15_400)).toBe('5 s ago');
-    expect(ago(10_000, 55_400)).toBe('45 s ago');
-    expect(ago(10_000, 10_000 + 5 * MINUTE)).toBe('5 min ago');
+    expect(ago(10_000, 15_400)).toBe('5s ago');
+    expect(ago(10_000, 55_400)).toBe('45s ago');
+    expect(ago(10_000, 10_000 + 5 * MINUTE)).toBe('5m ago');
   });
 
   it('names the day when it was not today', () => {

@@ -88,7 +88,7 @@ describe('the log buffer', () => {
         { data: 'c\n', offset: 2050 },
         { data: 'd', attempt: 2 },
       ),
-    ).toEqual(['ab', 'x', '2.0 KiB omitted', 'c', 'another attempt, on dev-a', 'd']);
+    ).toEqual(['ab', 'x', '2 KiB omitted', 'c', 'another attempt, on dev-a', 'd']);
   });
 
   it('continues a very long line in further rows', () => {
@@ -100,7 +100,7 @@ describe('the log buffer', () => {
     const pixels = Buffer.from(Array.from({ length: 4_096 }, (_, n) => (n * 37) % 256));
     expect(linesOf({ data: 'head' }, { data: pixels, offset: 4 }, { data: 'tail', offset: 4_100 })).toEqual([
       'head',
-      '4.0 KiB of binary data',
+      '4 KiB of binary data',
       'tail',
     ]);
     expect(linesOf({ data: '\x1b[31ma\x1b[0m\0'.repeat(50) })).toEqual(['a\ufffd'.repeat(50)]);

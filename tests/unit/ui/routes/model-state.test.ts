@@ -21,7 +21,7 @@ it.each([
 
 it('describes where a replica lies', () => {
   const replica = inventReplica('ready', { engine: 'cuda', memoryBytes: 2 ** 33, cpuBytes: 2 ** 30 });
-  expect(placementsOf(replica)).toEqual([{ device: replica.device, detail: 'cuda, 8.0 GiB, and 1.0 GiB of main memory' }]);
+  expect(placementsOf(replica)).toEqual([{ device: replica.device, detail: 'cuda, 8 GiB, and 1 GiB of main memory' }]);
 });
 
 describe('the settings form', () => {

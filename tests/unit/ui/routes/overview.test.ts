@@ -40,7 +40,7 @@ it('lists faults before warnings, and no job that is old, retried or has waited 
     'Deployment shop has set aside 2 messages',
     'Job broken failed',
     '1 device: too hot',
-    'Job late of bob has waited 2 min',
+    'Job late of bob has waited 2m',
     'Job large is unplaceable',
   ]);
   expect(items.at(-1)?.detail).toBe('needs a GPU');

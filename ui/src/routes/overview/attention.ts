@@ -1,10 +1,10 @@
 import type { MapCell } from '#contract/api/cluster-map.ts';
 import type { DeploymentSummary } from '#contract/api/deployments.ts';
 import { DEVICE_STATUSES, type DeviceStatus, type FleetTotals } from '#contract/api/device-status.ts';
-import { roughDuration } from '#contract/api/interruptions.ts';
 import { failureOfJob, jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { MaintenanceLine } from '#contract/api/words/maintenance-words.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 import { groupBy } from '#contract/group-by.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 

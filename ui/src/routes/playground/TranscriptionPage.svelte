@@ -1,6 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
+  import { sizeText } from '#contract/data/size-text.ts';
   import { languageName, LANGUAGES } from '#contract/speech/languages.ts';
   import { formatTranscript, MAX_RECORDING_BYTES, type Transcript, type TranscriptionProgress, type TranscriptSegment } from '#contract/speech/transcript.ts';
   import { streamTranscription } from '#sdk/client/transcription-stream.ts';
@@ -56,7 +57,7 @@
       progress = null;
       segments = [];
       transcript = null;
-      if (chosen.size > MAX_RECORDING_BYTES) throw new Error(`The file is larger than the limit of ${MAX_RECORDING_BYTES / 1024 ** 3} GiB.`);
+      if (chosen.size > MAX_RECORDING_BYTES) throw new Error(`The file is larger than the limit of ${sizeText(MAX_RECORDING_BYTES)}.`);
       const onProgress = (next: TranscriptionProgress): void => void (progress = next);
       const onSegments = (next: readonly TranscriptSegment[]): void => void (segments = [...segments, ...next]);
       transcript = await streamTranscription(http, model, chosen, { ...settings, signal, onProgress, onSegments }).catch((error: unknown) => {
