@@ -10,8 +10,8 @@ import { nodeFlags } from './launcher/node-flags.js';
  * (docs/operate/machines.md).
  */
 
-// The service's definition outlives releases and versions of Node, so it contains no flags of V8. A release of version 0.1.0 that checks
-// this one for an update passes only some of them.
+// The service's definition outlives releases and versions of Node, so it contains no flags of V8. The release that checks this one
+// for an update may pass only some of them.
 const flags = nodeFlags(process.argv.slice(2));
 if (flags.some((flag) => !process.execArgv.includes(flag)) && process.platform !== 'win32') {
   process.execve?.(process.execPath, [process.execPath, ...flags, ...process.argv.slice(1)]);

@@ -233,9 +233,9 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
           await import('./client/pack-job.ts')
         ).packJobs(file, randomUUID, {}, { variables: process.env, isScheduled: true });
         const { uploadJobs } = await import('./client/submit-job.ts');
-        const { jobs } = await uploadJobs(client, packed).finally(() => packed.forEach((job) => job.close()));
-        const saved = await client.saveSchedule(schedule, jobs, settings);
-        return { ...saved, warnings: [...jobs.flatMap(warningsOf), ...saved.warnings] };
+        await uploadJobs(client, packed).finally(() => packed.forEach((job) => job.close()));
+        const saved = await client.saveSchedule(schedule, packed, settings);
+        return { ...saved, warnings: [...packed.flatMap(warningsOf), ...saved.warnings] };
       },
       list: client.schedules,
       get: client.schedule,
@@ -352,9 +352,9 @@ async function serveModel(
 ): ReturnType<Client['models']['serve']> {
   const [{ packDefinition }, { uploadJobs }] = await Promise.all([import('./client/pack-job.ts'), import('./client/submit-job.ts')]);
   const packed = await packDefinition(job, cwd, randomUUID(), { variables: process.env });
-  const [{ spec } = packed] = (await uploadJobs(client, [packed]).finally(() => packed.close())).jobs;
+  await uploadJobs(client, [packed]).finally(() => packed.close());
   const model = await client.serveModel(name, {
-    spec,
+    spec: packed.spec,
     port,
     startSeconds,
     idleSeconds,
@@ -362,5 +362,5 @@ async function serveModel(
     timeoutSeconds: job.limits?.timeoutSeconds,
   });
   const { diskWarnings } = await import('./client/server-room.ts');
-  return { ...model, warnings: [...warningsOf(packed), ...diskWarnings(spec, await client.devices())] };
+  return { ...model, warnings: [...warningsOf(packed), ...diskWarnings(packed.spec, await client.devices())] };
 }

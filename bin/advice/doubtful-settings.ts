@@ -8,10 +8,7 @@ import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 import { respelled } from './foreign-paths.ts';
 import { VARIABLE_NAMES } from './variable-names.ts';
 
-/**
- * Settings that are ignored, or that may mean something else than intended. Releases up to data format 3 accept them, so they cause only
- * warnings.
- */
+/** Warnings about settings that are ignored, or that may mean something else than intended. */
 
 const PREFIX = /^corp_?grid_?/i;
 /** The variables that an agent sets for a shard. They get no warning, because a shard may run the CLI. */

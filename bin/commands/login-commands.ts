@@ -51,9 +51,11 @@ async function login(named: string | undefined, options: LoginOptions): Promise<
   trustAuthoritiesOf({ url: given, pin });
   const { sso } = options;
   const key = sso
-    ? await (await import('./sso-login.ts')).keyFromBrowser(createGridClient({ url: given, key: undefined, pin }), options.browser)
+    ? await (
+        await import('./sso-login.ts')
+      ).keyFromBrowser(createGridClient({ url: given, key: undefined, pin, program: 'cli' }), options.browser)
     : (options.key ?? (process.env['CORPGRID_KEY'] || (await readKey())));
-  const { name, tenant, role, gridKey, expiresAt } = await createGridClient({ url: given, key, pin }).whoami();
+  const { name, tenant, role, gridKey, expiresAt } = await createGridClient({ url: given, key, pin, program: 'cli' }).whoami();
   const others = readCredentials(file).filter((grid) => !isSame(grid));
   writeCredentials(file, [{ urls, key, gridKey, ...(pin !== undefined && { pin }), ...(sso && { sso }) }, ...others]);
   if (sso && process.env['CORPGRID_KEY']) note('CORPGRID_KEY is set, and commands use it instead of this login');

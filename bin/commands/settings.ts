@@ -22,7 +22,7 @@ export function clientOf(options: GridOptions, jsonWith = nodeRequest): GridClie
   const connection = connectionOf(options);
   trustAuthoritiesOf(connection);
   collectBuffersEarly();
-  return createGridClient({ ...connection, jsonWith });
+  return createGridClient({ ...connection, jsonWith, program: 'cli' });
 }
 
 export function pinOption(options: Pick<GridOptions, 'pin'>): string | undefined {

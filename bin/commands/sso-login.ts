@@ -15,8 +15,7 @@ export async function keyFromBrowser({ signIn, url }: GridClient, opensBrowser: 
   const { oidc } = await signIn.methods();
   const origin = URL.parse(oidc?.origin ?? '')?.origin ?? '';
   if (oidc === null || !/^https?:/.test(origin)) {
-    const lack = oidc === null ? 'has no identity provider' : 'is too old to sign the CLI in';
-    throw new GridError('BAD_CONFIGURATION', `the grid at ${url} ${lack}`, {
+    throw new GridError('BAD_CONFIGURATION', `the grid at ${url} has no identity provider`, {
       path: '--sso',
       fix: 'ask an administrator for a login line: `corpgrid keys create NAME`',
     });

@@ -11,7 +11,7 @@ const TIMEOUT_MS = 5_000;
 
 /** One finding for each of several coordinators, or for an outdated CLI. None without a key or a grid, which other checks report. */
 export async function checkCoordinators({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
-  const coordinators = await createGridClient({ url, key, pin })
+  const coordinators = await createGridClient({ url, key, pin, program: 'cli' })
     .coordinators(AbortSignal.timeout(TIMEOUT_MS))
     .catch((error: unknown) => (error instanceof GridError && error.code === 'CLIENT_OUTDATED' ? error : []));
   if (coordinators instanceof GridError) return [{ check: 'client', ...fail(coordinators.message, coordinators.fix ?? '') }];
@@ -26,7 +26,7 @@ export async function checkCoordinators({ url, key, pin }: Connection & { readon
 
 /** Findings on the grid's maintenance, such as backups. None without an admin key. */
 export async function checkMaintenance({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
-  const lines = await createGridClient({ url, key, pin })
+  const lines = await createGridClient({ url, key, pin, program: 'cli' })
     .maintenance(AbortSignal.timeout(TIMEOUT_MS))
     .then(maintenanceLines, () => []);
   return lines.map(({ subject, text, fix }) => ({ check: subject.toLowerCase(), ...(fix === undefined ? ok(text) : warn(text, fix)) }));

@@ -55,8 +55,7 @@ export function printDeployment(detail: DeploymentDetail, setAside: readonly Set
   print(`${name}: ${version === null ? 'no version has loaded' : `version ${version}`}`);
   print(`entities: ${entities}, queued messages: ${queued}, timers: ${timers}, set aside: ${detail.setAside}`);
   print(`usage: ${usage.turns} turns, ${usage.seconds.toFixed(1)} s of worker time`);
-  // A coordinator up to data format 3 reports no limits.
-  if (Object.hasOwn(detail, 'limits')) print(`state: ${sizeText(detail.stateBytes)}; limits: ${limitsText(detail.limits)}`);
+  print(`state: ${sizeText(detail.stateBytes)}; limits: ${limitsText(detail.limits)}`);
   if (detail.retryForSeconds !== undefined) print(`failing tells and timers are retried for ${durationText(detail.retryForSeconds)}`);
   if (waiting !== undefined) print(`waiting: ${waiting}`);
   if (detail.warning !== undefined) print(`warning: ${detail.warning}`);

@@ -36,7 +36,7 @@ export function progressNote({ progress }: JobSummary): string | null {
   return [`${Math.floor(progress.fraction * 100)}% done`, estimateText(progress)].filter(Boolean).join(', ');
 }
 
-/** Says why a job with `cache` reused nothing. It never rejects: a coordinator up to data format 2 cannot tell. */
+/** Says why a job with `cache` reused nothing. It never rejects, because the job does not depend on it. */
 export async function explainReuse(client: GridClient, { id, name }: JobSummary, beforeLine: () => void): Promise<void> {
   const { why } = await client.reuse(id).catch(() => ({ why: null }));
   if (why === null) return;

@@ -6,7 +6,7 @@ import { durationText } from '#sdk/client/run-flags/units.ts';
 const BARS = '▁▂▃▄▅▆▇█';
 const MAX_BARS = 45;
 
-/** Ignores the errors that mean no usage figures: coordinators up to data format 3 have none, and a device's need an admin key. */
+/** Ignores the errors that mean no usage figures: a shard or device may have none, and a device's need an admin key. */
 export function unlessUnavailable(error: unknown): undefined {
   if (!(error instanceof GridError && (error.code === 'NOT_FOUND' || error.code === 'FORBIDDEN'))) throw error;
 }

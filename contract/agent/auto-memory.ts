@@ -13,8 +13,3 @@ type MemoryFields = Readonly<{ run?: unknown; autoMemory?: true | undefined; lim
 export function hasAutoMemory({ run, autoMemory, limits }: MemoryFields): boolean {
   return autoMemory === true && run !== undefined && limits?.memoryMiB === DEFAULT_RUN_MIB;
 }
-
-/** Coordinators of version 0.1.0 refuse `autoMemory`, so a client leaves it out together with the limit. The coordinator restores both. */
-export function specToSend(spec: MemoryFields): object {
-  return { ...spec, autoMemory: undefined, ...(hasAutoMemory(spec) && { limits: { ...spec.limits, memoryMiB: undefined } }) };
-}

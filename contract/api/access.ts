@@ -41,7 +41,7 @@ export interface TokenSummary {
   readonly id: string;
   readonly name: string;
   readonly usesLeft: number;
-  /** The id of the key that created it. Version 0.2.0 did not record it. */
+  /** The id of the key that created it. Tokens that version 0.2.0 stored lack it. */
   readonly issuedBy?: string;
   readonly createdAt: number;
   readonly expiresAt: number;
@@ -97,14 +97,14 @@ export interface AuditEvent {
 /** The ways to sign in besides an API key. */
 export interface SignInMethods {
   /** Null without an OpenID provider. `provider` is its host, and `origin` that of the web UI as the provider knows it. */
-  readonly oidc: { readonly provider: string; readonly origin?: string } | null;
+  readonly oidc: { readonly provider: string; readonly origin: string } | null;
 }
 
 /** What revoking a key leaves, and what it ends. */
 export interface KeyWork {
   /** The newest 1,000 unfinished jobs of the key's person. They continue, as do the person's deployments. */
   readonly jobs: readonly JobSummary[];
-  /** The person has further unfinished jobs. Versions up to 0.3.0 do not say so. */
+  /** The person has further unfinished jobs. */
   readonly hasMoreJobs?: true;
   readonly deployments: readonly { readonly tenant: string; readonly name: string }[];
   /** The model servers that the key has registered. They continue. */

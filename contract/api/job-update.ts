@@ -26,7 +26,7 @@ export interface JobUpdate {
   readonly reports: readonly ShardReport[];
   /** With the last reports of a sealed job: the SHA-256 of the `outputLine` of all its shards, in order. */
   readonly outputsDigest?: string;
-  /** Read after `job`. Coordinators of version 0.1.0 leave it out. */
+  /** Read after `job`. Absent unless the query asks for logs. */
   readonly logs?: LogPage;
 }
 

@@ -166,10 +166,9 @@ export const JobsBefore = z.strictObject({ submittedAt: z.number().int(), id: Jo
 export type JobsBefore = z.infer<typeof JobsBefore>;
 
 /**
- * The incarnation of the job's actor that `seq` belongs to; each incarnation restarts the count. Null if the data was read from the store,
- * or comes from a coordinator from before the first release.
+ * The incarnation of the job's actor that `seq` belongs to; each incarnation restarts the count. Null if the data was read from the store.
  */
-const JobIncarnation = z.string().nullable().default(null);
+const JobIncarnation = z.string().nullable();
 
 /** `states[i]` is the index of shard i's state in SHARD_STATES. */
 export const JobSnapshot = z.strictObject({ life: JobIncarnation, seq: z.number().int(), summary: JobSummary, states: Bytes });
@@ -312,8 +311,8 @@ export const DeviceSummary = z.strictObject({
   fingerprint: z.string(),
   /** The pools that an admin has put the device in; absent if there are none. */
   pools: z.array(z.string()).optional(),
-  /** The device's results are accepted without a check, and it can receive secrets. Coordinators up to data format 2 omit it. */
-  trusted: z.boolean().optional(),
+  /** The device's results are accepted without a check, and it can receive secrets. */
+  trusted: z.boolean(),
   /** The real grade if the enum of `sandbox`, which cannot be extended, lacks it and says `weak`. So far that is only `own`. */
   sandboxGrade: z.string().optional(),
   /** In the list of a grid whose only device has another system than Linux: the system of commands that name none. */

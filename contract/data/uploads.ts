@@ -37,9 +37,9 @@ export type ObjectOffer =
       readonly state: 'missing';
       /** Stores the object in one request. Absent above `SINGLE_UPLOAD_LIMIT`. */
       readonly put?: SignedRequest;
-      /** The URL of a chunked upload. Absent up to `CHUNKED_ABOVE_BYTES`, and from a coordinator up to data format 3. */
+      /** The URL of a chunked upload. Absent up to `CHUNKED_ABOVE_BYTES`. */
       readonly chunked?: string;
-      /** The parts of the chunked upload may be compressed. Absent up to version 0.3.0. */
+      /** The parts of the chunked upload may be compressed. */
       readonly takesBlocks?: true;
     };
 

@@ -111,7 +111,7 @@ export const ACCESS_ROUTES = {
     summary: 'Revoke an API key and its enrolment tokens',
     roles: ADMINS,
     params: ById,
-    response: json<{ id: string; revoked: boolean; work?: KeyWork }>(),
+    response: json<{ id: string; revoked: boolean; work: KeyWork }>(),
     audit: ['access', 'revoke/revoked the key {key}'],
   },
   'GET /api/keys/:id/limits': {

@@ -44,7 +44,7 @@ function summaryOf(node: NodeRow, nodes: readonly NodeRow[]): CoordinatorSummary
     id: node.id,
     address: node.address,
     state,
-    links: node.reach === undefined ? null : links,
+    links,
     ...(lacksStorage(node) && { lacksStorage: true }),
   };
 }

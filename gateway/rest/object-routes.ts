@@ -23,7 +23,7 @@ export function objectRoutes(serve: Serve, { services, host, retention }: Gatewa
     await admitBytes(services, tenant, ref, host.clock.wall());
     return {
       state: 'missing',
-      // Clients up to version 0.3.0 send a small object with this request, and not in a batch.
+      // For programs such as curl. CorpGrid's clients send batches and chunks.
       ...(ref.size <= SINGLE_UPLOAD_LIMIT && { put: await services.objects.presignPut(ref, UPLOAD_TTL_SECONDS, tenant) }),
       ...(ref.size > CHUNKED_ABOVE_BYTES && {
         chunked: chunkedUploadUrl(services.key, { object: ref, tenant }, host.clock.wall()),

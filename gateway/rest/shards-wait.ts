@@ -20,7 +20,7 @@ export async function shardsWait({ jobs, services }: Pick<GatewayArgs, 'jobs' | 
   }
   const build = await jobs.summary(buildId, null);
   const line = await currentStep(services.store, build);
-  // The fraction is 0 during the first step, and on a builder up to data format 2.
+  // The fraction is 0 during the first step.
   const progress = build.progress === undefined || build.progress.fraction === 0 ? null : build.progress.fraction;
   return {
     status: build.waiting?.status ?? 'waiting',

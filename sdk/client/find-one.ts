@@ -24,7 +24,6 @@ const JOB_NAME = /^[^\0]{1,120}$/u;
 
 async function searchedJobs(client: GridClient, given: string): Promise<JobSummary[]> {
   const prefix = given.slice(0, 8);
-  // A coordinator up to data format 3 ignores the prefix.
   const [recent, byId] = await Promise.all([
     client.jobs(MAX_SEARCHED),
     SHORT_ID.test(prefix) ? client.jobs(MAX_SEARCHED, undefined, { prefix }) : [],
@@ -47,15 +46,8 @@ export interface JobFilter {
 
 /** Newest first. */
 export async function findJobs(client: GridClient, { limit, device, by, mine }: JobFilter = {}): Promise<JobSummary[]> {
-  const caller = mine === true ? await client.whoami() : undefined;
-  const jobs = await client.jobs(limit, device === undefined ? undefined : await findDevice(client, device), {
-    by,
-    mine: caller && 'true',
-  });
-  // Version 0.2.0 ignores both filters.
-  return jobs
-    .filter((job) => by === undefined || ownerOf(job).name === personName(by))
-    .filter((job) => caller === undefined || hasSubmitted(caller, job));
+  const id = device === undefined ? undefined : await findDevice(client, device);
+  return client.jobs(limit, id, { by, mine: mine === true ? 'true' : undefined });
 }
 
 const matching =

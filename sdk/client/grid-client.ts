@@ -152,14 +152,14 @@ export interface GridClientOptions {
   readonly pin?: string | undefined;
   /** Sends the requests for JSON and for files. The default, `fetch`, follows the settings of the SDK's user. */
   readonly jsonWith?: Fetch<Reply>;
-  /** A coordinator of another level says how to update this program. Default: `cli`. */
+  /** The program that a coordinator of another level offers to update. Tests name none, and so can also use a coordinator without a level. */
   readonly program?: 'cli' | 'sdk';
   readonly scheduler?: Pick<Host['scheduler'], 'after'>;
 }
 
 export function createGridClient(options: GridClientOptions): GridClient {
-  const { url: given, key, pin, jsonWith = withFetch, program = 'cli', scheduler = TIMERS } = options;
-  const userAgent = `corpgrid-${program} (${process.platform})`;
+  const { url: given, key, pin, jsonWith = withFetch, program, scheduler = TIMERS } = options;
+  const userAgent = `corpgrid-${program ?? 'test'} (${process.platform})`;
   const urls = checkGridUrls(given);
   pinOrigins(urls, pin);
   const coordinators = new Coordinators(urls, scheduler);
@@ -192,7 +192,7 @@ export function createGridClient(options: GridClientOptions): GridClient {
       untried.delete(url);
       // The last attempt cannot be repeated, so one slow check of a busy coordinator must not end it.
       const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isText, isRepeatable: isRepeatable && untried.size > 0 });
-      if (!(answer instanceof GridError) && at.startsWith('/') && lacksLevel(answer)) {
+      if (program !== undefined && !(answer instanceof GridError) && at.startsWith('/') && lacksLevel(answer)) {
         await answer.body?.cancel().catch(() => {});
         throw olderCoordinator(url, answer.ok && (init.method ?? 'GET') !== 'GET');
       }

@@ -4,11 +4,10 @@ import { isOver } from '#contract/api/job-status.ts';
 import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { type LogPage, MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
-import { GridError, nullIfNotFound } from '#runtime/errors.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import { retrying } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
-import { pollJob } from './legacy/poll-job.ts';
 
 /** How long one request waits for a change. It bounds the delay if the coordinator misses a notification from another. */
 const WAIT_MS = 5_000;
@@ -48,11 +47,6 @@ export class ResultsChanged extends GridError {
   }
 }
 
-/** The job as it is now. */
-export async function currentUpdate(client: GridApi, id: string): Promise<JobUpdate> {
-  return (await client.jobUpdate(id, {}).catch(nullIfNotFound)) ?? pollJob(client, id, {});
-}
-
 /**
  * Yields a job now and whenever it has changed, until it has ended. The next request is sent when the consumer asks for it.
  *
@@ -63,16 +57,9 @@ export async function* jobUpdates(client: GridApi, id: string, options: UpdateOp
   // Loaded on demand, because with a static import short commands that follow no job would take twice as long.
   const reported = process.getBuiltinModule('node:crypto').createHash('sha256');
   let query: UpdateQuery = { from: options.reports === true ? 0 : undefined };
-  let hasRoute = true;
-
-  async function next(): Promise<JobUpdate> {
-    const update = hasRoute ? await client.jobUpdate(id, { ...query, ...logs?.query() }, signal).catch(nullIfNotFound) : null;
-    hasRoute = update !== null;
-    return update ?? pollJob(client, id, query);
-  }
 
   for (;;) {
-    const update = await retrying(next, signal, onUnreachable);
+    const update = await retrying(() => client.jobUpdate(id, { ...query, ...logs?.query() }, signal), signal, onUnreachable);
     const { job, version, outputsDigest } = update;
     const reports = logs === undefined || isOver(job) ? update.reports : [];
     yield { ...update, reports };

@@ -52,18 +52,17 @@ const BINARY = { 'content-type': 'application/octet-stream' };
 
 export function createNodeUploader({ api, request, jsonOf, restarts }: Connection): NodeUploader {
   const uplink = new LinkSpeed();
-  /** Up to version 0.4.0, a coordinator takes no compressed object in one request. */
+  /** Only a fast link sends a large object in one request. */
   const uncompressed = { shouldCompress: (): boolean => false, record: uplink.record.bind(uplink) };
 
   async function send(
-    given: UploadRequest & { headers?: object },
+    { method, url, body }: UploadRequest,
     link: Parameters<typeof measuredUpload>[0],
     signal: AbortSignal | null = null,
   ): Promise<Reply> {
-    const { method, url, body, headers = BINARY } = given;
     if (body === undefined) return request(url, { method, signal });
     const { reply } = await measuredUpload(link, body, async (bytes, framing) => {
-      const init = { method, signal, headers: { ...headers, ...framing } };
+      const init = { method, signal, headers: { ...BINARY, ...framing } };
       return request(url, { ...init, body: body.size <= SMALL_BYTES ? await joinChunks(bytes) : bytes });
     });
     return reply;
@@ -86,11 +85,12 @@ export function createNodeUploader({ api, request, jsonOf, restarts }: Connectio
     async upload(ref, source, signal, { onProgress, onUnreachable } = {}) {
       const object = objectOf(ref, source);
       const batches = await batchTransport(signal, onUnreachable);
-      const missing = ref.size <= MAX_BATCH_BYTES ? await findMissing(batches, [ref]) : null;
-      if (missing?.size === 0) return 0;
-      if (missing !== null) return uploadBatch(batches, [object], onProgress).then(() => ref.size);
+      if (ref.size <= MAX_BATCH_BYTES) {
+        if ((await findMissing(batches, [ref])).size === 0) return 0;
+        return uploadBatch(batches, [object], onProgress).then(() => ref.size);
+      }
       // On a fast link, resuming it or sending only its changes would save less time than its chunks cost.
-      if (object.isShardInput === true && ref.size > MAX_BATCH_BYTES && ref.size <= MAX_WHOLE_BYTES && !uplink.isSlow) {
+      if (object.isShardInput === true && ref.size <= MAX_WHOLE_BYTES && !uplink.isSlow) {
         const url = wholeUploadPath(ref);
         await sendChecked(batches, [object], () =>
           send({ method: 'PUT', url, body: { size: ref.size, bytes: object.open() } }, uncompressed, signal),
@@ -98,15 +98,9 @@ export function createNodeUploader({ api, request, jsonOf, restarts }: Connectio
         onProgress?.(ref.size);
         return ref.size;
       }
-      let link: LinkSpeed | undefined;
       const transport: UploadTransport = {
-        async offer() {
-          const offer = await api.offerObject(ref, signal);
-          link = 'takesBlocks' in offer ? uplink : undefined;
-          return offer;
-        },
-        sendWhole: (put, bytes) => send({ ...put, body: { size: ref.size, bytes } }, undefined, signal),
-        send: async (given) => (await jsonOf(await send(given, link, signal))) as UploadState,
+        offer: () => api.offerObject(ref, signal),
+        send: async (given) => (await jsonOf(await send(given, uplink, signal))) as UploadState,
         recover: batches.recover,
       };
       return uploadObject(transport, object, onProgress);

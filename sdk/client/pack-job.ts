@@ -131,8 +131,6 @@ export async function packJobs(
     warnings,
   );
   const common = [...(parsed.notify ?? []), ...(overrides.notify ?? [])];
-  // If any step notifies, all get `notify`, so that a coordinator up to data format 3 refuses the first step instead of a later one.
-  const notifies = common.length > 0 || Object.values(parsed.jobs).some(({ notify }) => notify !== undefined);
   for (const key of keys) {
     const work = parsed.jobs[key];
     const id = ids.get(key);
@@ -141,7 +139,7 @@ export async function packJobs(
       const context = { ...shared, id, idOf, options: { ...shared.options, ...optionsOf.get(key) } };
       // A failure reaches the last steps, which report it once. A step with `when` reports only its own failure.
       const inherited = work.when ? common.map(({ to }) => ({ to, on: 'failure' as const })) : folders.has(key) ? common : [];
-      const notify = notifies ? [...(work.notify ?? []), ...inherited] : undefined;
+      const notify = inherited.length === 0 ? work.notify : [...(work.notify ?? []), ...inherited];
       packed.push(await packWork({ ...work, notify, out: outs.get(key), version: parsed.version, name: work.name ?? key }, context));
     } catch (error) {
       for (const job of packed) job.close();

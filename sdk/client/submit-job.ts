@@ -2,16 +2,11 @@ import type { SubmittedUpload } from '#contract/data/job-upload.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { lacksInputs } from '#contract/api/upload-status.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { equalTimesWarning, startsBuildTool } from '#contract/jobs/stale-outputs.ts';
+import { startsBuildTool } from '#contract/jobs/stale-outputs.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridApi } from './grid-api.ts';
 import { abandonUpload, lateInputsOf, uploadLateInputs } from './late-inputs.ts';
-import { withAcceptedBundles } from './legacy/whole-bundles.ts';
-import { sendWithFileRoles } from './legacy/without-file-roles.ts';
-import { sendWithFileTimes } from './legacy/without-file-times.ts';
-import { sendWithUpload } from './legacy/without-upload.ts';
 import type { PackedJob } from './pack-job.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import type { LeftOut } from './pack/packing.ts';
@@ -21,7 +16,7 @@ import { sizeOf, uploadAll, type UploadClient, type UploadOptions } from './uplo
 const NOTABLE_UPLOAD_SECONDS = 2;
 
 /** Without `reportUpload`, everything is uploaded before the submission. */
-export interface SubmitClient extends UploadClient, Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'jobSpec' | 'reportUpload'>> {}
+export interface SubmitClient extends UploadClient, Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'reportUpload'>> {}
 
 /** What the jobs were packed into, and how much of it had to be sent. */
 export interface Uploaded {
@@ -41,7 +36,7 @@ export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnrea
   readonly onStarted?: (jobs: JobSummary[]) => void;
   /** Called once, after the last upload. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
-  /** Called with a warning that a coordinator up to data format 3 does not give. */
+  /** Called with a warning that needs the local files, which the coordinator does not know. */
   readonly onWarning?: (text: string) => void;
 }
 
@@ -49,23 +44,18 @@ export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnrea
  * Uploads what the grid does not have, submits the jobs in order, and closes them. The first job may run during its upload, and fails if
  * that does. A repeated submission after a failure uploads only the rest. Returns one summary for each job, when the grid has everything.
  */
-export async function submitPacked(
-  client: SubmitClient,
-  packed: readonly PackedJob[],
-  listener: SubmitListener = {},
-): Promise<JobSummary[]> {
+export async function submitPacked(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<JobSummary[]> {
   const { reportUpload } = client;
   const { signal } = listener;
   const startedAt = performance.now();
   const submitted: JobSummary[] = [];
   try {
-    const jobs = await Promise.all(packed.map((job) => withAcceptedBundles(client, job, listener)));
     const late = reportUpload === undefined ? [] : lateInputsOf(jobs);
     const uploadRest = await uploadEarly(client, jobs, late, listener);
     const seconds = (performance.now() - startedAt) / 1_000;
     const upload = late.length > 0 || seconds >= NOTABLE_UPLOAD_SECONDS ? { seconds, continues: late.length > 0 } : undefined;
     for (const job of jobs) {
-      const summary = await submitOne(client, job, listener, job === jobs[0] ? upload : undefined, uploadRest);
+      const summary = await submitOne(client, job, listener, job === jobs[0] ? upload : undefined);
       submitted.push(summary);
       listener.onAccepted?.(summary);
     }
@@ -81,7 +71,7 @@ export async function submitPacked(
     if (reportUpload && unfinished) await abandonUpload(reportUpload, unfinished.id, signal?.aborted === true ? null : error);
     throw error;
   } finally {
-    for (const job of packed) job.close();
+    for (const job of jobs) job.close();
   }
 }
 
@@ -116,55 +106,26 @@ async function submitOne(
   { id, spec, step, notify, timeReader }: PackedJob,
   { onWarning }: SubmitListener,
   upload: SubmittedUpload | undefined,
-  uploadRest: () => Promise<void>,
 ): Promise<JobSummary> {
-  const send: SubmitClient['submit'] = (sent) => sendWithFileRoles((adapt) => client.submit({ ...sent, spec: adapt(sent.spec) }));
-  const summary = await sendWithFileTimes(spec, (fields) => {
-    // `fields` is another object if the file times had to be removed.
-    const warning = fields === spec ? null : equalTimesWarning(fields);
-    if (warning !== null) onWarning?.(warning);
-    return sendWithUpload({ id, spec: fields, upload, ...(notify && { notify }) }, send, uploadRest);
-  }).catch((error: unknown) => Promise.reject(namingStep(error, step)));
-  if (timeReader !== undefined && (await lacksTimes(client, id, spec))) {
-    const why = takesFileTimes(spec) ? 'an agent or the coordinator is older' : 'it uses the cache or workers';
-    onWarning?.(`all files of this job have the same time, because ${why}, so \`${timeReader}\` may act differently`);
-  }
+  const submission = { id, spec, ...(upload && { upload }), ...(notify && { notify }) };
+  const summary = await client.submit(submission).catch((error: unknown) => Promise.reject(namingStep(error, step)));
+  // The coordinator warns about build tools.
+  if (timeReader !== undefined && !takesFileTimes(spec) && !startsBuildTool(spec))
+    onWarning?.(`all files of this job have the same time, because it uses the cache or workers, so \`${timeReader}\` may act differently`);
   return summary;
 }
 
-/**
- * Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if the job needs an agent up to
- * data format 3.
- */
-async function lacksTimes(client: SubmitClient, id: string, { fileTimes, ...spec }: JobSpec): Promise<boolean> {
-  if (startsBuildTool(spec)) return false;
-  if (fileTimes === undefined) return !takesFileTimes(spec);
-  // The job is submitted, so a failed request must not fail the submission.
-  const stored = await client.jobSpec?.(id).catch(() => undefined);
-  return stored !== undefined && stored.fileTimes === undefined;
-}
-
-/**
- * The grid knows only the one job, so its error does not say which step of the file it refused. A grid up to data format 3 refuses
- * `notify`.
- */
+/** The grid knows only the one job, so its error does not say which step of the file it refused. */
 function namingStep(error: unknown, step: string | undefined): unknown {
-  if (error instanceof GridError && error.message.includes('unknown field notify'))
-    return new GridError(error.code, 'the coordinator is too old for notices', { path: 'notify', fix: 'upgrade it, or name no target' });
   if (step === undefined || !(error instanceof GridError) || error.path === undefined) return error;
   const { code, message, path, fix } = error;
   const text = message.startsWith(`${path}: `) ? message.slice(path.length + 2) : message;
   return new GridError(code, text, { path: `jobs.${step}.${path}`, cause: error, ...(fix !== undefined && { fix }) });
 }
 
-/** Uploads without submitting. `jobs` are the jobs in the form that the grid accepts. */
-export async function uploadJobs(
-  client: SubmitClient,
-  packed: readonly PackedJob[],
-  listener: SubmitListener = {},
-): Promise<Uploaded & { readonly jobs: readonly PackedJob[] }> {
-  const jobs = await Promise.all(packed.map((job) => withAcceptedBundles(client, job, listener)));
-  return { ...describeUpload(jobs, await uploadAll(client, objectsOf(jobs), listener)), jobs };
+/** Uploads without submitting. */
+export async function uploadJobs(client: UploadClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<Uploaded> {
+  return describeUpload(jobs, await uploadAll(client, objectsOf(jobs), listener));
 }
 
 function describeUpload(jobs: readonly PackedJob[], sent: ReadonlyMap<string, number>): Uploaded {

@@ -12,15 +12,14 @@ const CONCURRENT_UPLOADS = 4;
 const CONCURRENT_BATCHES = 2;
 
 export interface UploadClient {
-  /** Resolves to the number of bytes that it has sent. */
+  /** For an object that is too large for a batch. Resolves to the number of bytes that it has sent. */
   upload(
     ref: ObjectRef,
     source: PackedObject,
     signal: AbortSignal,
     listener: { readonly onProgress: (bytes: number) => void; readonly onUnreachable: (() => void) | undefined },
   ): Promise<number>;
-  /** Without it, each object is uploaded alone. */
-  batchTransport?(signal: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport>;
+  batchTransport(signal: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport>;
 }
 
 export interface UploadOptions {
@@ -48,15 +47,11 @@ export async function uploadAll(
   const sent = new Map<string, number>();
   const totalBytes = sizeOf(objects);
 
-  const transport = client.batchTransport && (await client.batchTransport(ended, onUnreachable));
-  const missing =
-    transport &&
-    (await findMissing(
-      transport,
-      objects.map(({ ref }) => ref),
-    ));
-  const present = objects.filter(({ ref }) => missing?.has(ref.sha256) === false);
-  const wanted = objects.filter(({ ref }) => missing?.has(ref.sha256) !== false);
+  const transport = await client.batchTransport(ended, onUnreachable);
+  const asked = objects.map(({ ref }) => ref);
+  const missing = await findMissing(transport, asked);
+  const present = objects.filter(({ ref }) => !missing.has(ref.sha256));
+  const wanted = objects.filter(({ ref }) => missing.has(ref.sha256));
   let doneBytes = sizeOf(present);
   for (const { ref } of present) sent.set(ref.sha256, 0);
   if (present.length > 0) onStored?.(present.map(({ ref }) => ref));
@@ -72,7 +67,7 @@ export async function uploadAll(
       count(bytes);
       onBytes?.(doneBytes, totalBytes);
     };
-    if (missing && sizeOf(batch) <= MAX_BATCH_BYTES) {
+    if (sizeOf(batch) <= MAX_BATCH_BYTES) {
       await uploadBatch(transport, batch, onProgress);
       for (const { ref } of batch) sent.set(ref.sha256, ref.size);
     } else {
@@ -84,8 +79,8 @@ export async function uploadAll(
   }
 
   try {
-    const batches = missing ? cutIntoBatches(wanted, ({ ref }) => ref.size) : wanted.map((object) => [object]);
-    const areAllBatched = missing && wanted.every(({ ref }) => ref.size <= MAX_BATCH_BYTES);
+    const batches = cutIntoBatches(wanted, ({ ref }) => ref.size);
+    const areAllBatched = wanted.every(({ ref }) => ref.size <= MAX_BATCH_BYTES);
     await mapBounded(batches, areAllBatched ? CONCURRENT_BATCHES : CONCURRENT_UPLOADS, upload);
   } catch (error) {
     failure.abort();

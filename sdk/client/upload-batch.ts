@@ -1,7 +1,7 @@
 import { MAX_ASKED_OBJECTS, MISMATCH_TRIES } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { ChunkedUpload } from '#runtime/chunks/upload-chunks.ts';
-import { GridError, nullIfNotFound } from '#runtime/errors.ts';
+import { GridError } from '#runtime/errors.ts';
 import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 
 import type { PackedObject } from './pack/packed-object.ts';
@@ -26,13 +26,12 @@ async function throughOutages<T>({ recover }: BatchTransport, request: () => Pro
   }
 }
 
-/** The hashes of the objects that the grid lacks. Null for a coordinator up to version 0.3.0, which takes no batches. */
-export async function findMissing(transport: BatchTransport, refs: readonly ObjectRef[]): Promise<ReadonlySet<string> | null> {
+/** The hashes of the objects that the grid lacks. */
+export async function findMissing(transport: BatchTransport, refs: readonly ObjectRef[]): Promise<ReadonlySet<string>> {
   const missing = new Set<string>();
   for (let from = 0; from < refs.length; from += MAX_ASKED_OBJECTS) {
     const page = refs.slice(from, from + MAX_ASKED_OBJECTS);
-    const reply = await throughOutages(transport, () => transport.askMissing(page)).catch(nullIfNotFound);
-    if (reply === null) return null;
+    const reply = await throughOutages(transport, () => transport.askMissing(page));
     for (const sha256 of reply.missing) missing.add(sha256);
   }
   return missing;

@@ -1,5 +1,4 @@
 import { MAX_WHOLE_BYTES, type ObjectOffer } from '#contract/data/uploads.ts';
-import type { SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { type ChunkedUpload, uploadChunks } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,8 +10,6 @@ import { hashedObject, type PackedObject } from './pack/packed-object.ts';
 /** The requests for one object. They reject with a GridError. */
 export interface UploadTransport extends Pick<ChunkedUpload, 'send' | 'recover'> {
   offer(): Promise<ObjectOffer>;
-  /** For a coordinator that takes no batches (up to version 0.3.0) or no chunks (up to data format 3). */
-  sendWhole?(put: SignedRequest, bytes: AsyncIterable<Uint8Array>): Promise<unknown>;
 }
 
 const hasCode = (error: unknown, code: string): boolean => error instanceof GridError && error.code === code;
@@ -31,13 +28,10 @@ export async function uploadObject(
   let sent = 0;
   let list = object.list;
 
-  async function* counted(bytes: ReturnType<PackedObject['read']>, onPiece?: (bytes: number) => void): AsyncGenerator<Uint8Array> {
-    let position = 0;
+  async function* counted(bytes: ReturnType<PackedObject['read']>): AsyncGenerator<Uint8Array> {
     for await (const piece of bytes) {
       sent += piece.length;
-      position += piece.length;
       yield piece;
-      onPiece?.(position);
     }
   }
 
@@ -48,13 +42,8 @@ export async function uploadObject(
         const offer = await transport.offer();
         if (offer.state === 'present') return undefined;
         if (offer.chunked !== undefined) return offer.chunked;
-        if (offer.put === undefined || transport.sendWhole === undefined)
-          throw new GridError('INTERNAL', 'the grid’s reply lacks the URL for the upload');
-        await transport.sendWhole(offer.put, counted(object.open(), onProgress));
-        sent = ref.size;
-        return undefined;
+        throw new GridError('INTERNAL', 'the grid’s reply lacks the URL for the upload');
       } catch (error) {
-        if (hasCode(error, 'HASH_MISMATCH')) object.onChanged?.();
         await transport.recover(error, failures);
       }
     }

@@ -11,8 +11,6 @@ import { errorOfProblem } from '../client/problem.ts';
 const SILENCE_MS = 25_000;
 
 async function readEvents(response: Response, listener: PartListener, onBytes: () => void): Promise<CallOutcomes> {
-  if (response.headers.get('content-type')?.startsWith('text/event-stream') !== true)
-    return { outcomes: [(await response.json()) as { reply: unknown }] };
   const events: { event?: string | undefined; id?: string | undefined; data: string }[] = [];
   const parser = createParser({ onEvent: (event) => void events.push(event) });
   const decoder = new TextDecoder();

@@ -45,8 +45,8 @@ export async function deployModule(client: GridClient, options: DeployOptions): 
   const { error } = DeploymentName.safeParse(options?.name);
   if (error)
     throw new GridError('BAD_SPEC', error.issues[0]?.message ?? 'is missing', { path: 'name', fix: 'choose a name such as support' });
-  const packed = await packDeployment(options);
-  const [job = packed] = (await uploadJobs(client, [packed]).finally(() => packed.close())).jobs;
+  const job = await packDeployment(options);
+  await uploadJobs(client, [job]).finally(() => job.close());
   const at = { name: options.name, tenant: options.tenant };
   const { anyPool, retryForSeconds, skipTrial } = options;
   await retrying(() => client.deploy(at, { id: job.id, spec: job.spec, anyPool, retryForSeconds, skipTrial }));

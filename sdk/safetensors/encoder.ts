@@ -150,8 +150,7 @@ async function addSecondSegment(content: GgufContent, { pieces, types }: GgufTok
   set(content, 'tokenizer.ggml.tokens', [...pieces, ...pieces.map((_, token) => `[B ${token}]`)]);
   set(content, 'tokenizer.ggml.token_type', Int32Array.from([...types, ...types.map(() => UNUSED_TOKEN)]));
   set(content, ENCODER_KEYS.secondSegment, { u32: count });
-  // An agent up to data format 2 would ignore the second segment and return wrong scores. Without a separator and an end token it refuses
-  // the file.
+  // An engine that ignores the second segment would return wrong scores. Without a separator and an end token it refuses the file.
   set(content, ENCODER_KEYS.separator, { u32: separator });
   set(content, SEPARATOR, { u32: NO_TOKEN });
   content.metadata.delete('tokenizer.ggml.eos_token_id');

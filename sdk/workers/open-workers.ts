@@ -16,14 +16,7 @@ const toConsole: Output = (stream, text) => void process[stream].write(text);
 export async function openWorkers(client: GridClient, options: WorkersOptions<string>, shardsPerJob?: number): Promise<Workers> {
   const job = await packWorkers(options);
   const { name: defaultName = 'default', output = toConsole, durable = true } = options;
-  const [submitted] = await submitPacked(client, [job]).catch((cause: unknown) => {
-    if (durable || !(cause instanceof GridError) || cause.path?.split('.').at(-1) !== 'open') throw cause;
-    throw new GridError(cause.code, 'the coordinator is too old for this option', {
-      path: 'durable',
-      fix: 'upgrade it, or leave out `durable: false`',
-      cause,
-    });
-  });
+  const [submitted] = await submitPacked(client, [job]);
   for (const warning of [...job.warnings, ...(submitted?.notes ?? [])]) output('stderr', `corpgrid: ${warning}\n`);
   const { spec } = job;
   const submitAgain = async (): Promise<string> => (await client.submit({ id: randomUUID(), spec })).id;

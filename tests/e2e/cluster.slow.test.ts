@@ -87,7 +87,7 @@ describeRealGridUi('a new grid', (ui) => {
   });
 
   it('drains a machine from the map by keyboard, and shows that on its page and in the overview', async () => {
-    const page = await open('/cluster');
+    const page = await open('/devices?view=map');
     await page.getByRole('link', { name: MARKUP }).waitFor();
     await page.getByRole('application').focus();
     for (const key of ['End', 'Space']) await page.keyboard.press(key);
@@ -145,7 +145,7 @@ describeRealGridUi('a new grid', (ui) => {
       attempts: [],
       otherAttempts: 1,
     });
-    const viewer = await open('/cluster', outsider.key);
+    const viewer = await open('/devices?view=map', outsider.key);
     await viewer.getByRole('link', { name: 'busy 1' }).waitFor();
     expect(await viewer.locator('main').innerText()).not.toMatch(/Reputation|Add machine|Select all/);
   });

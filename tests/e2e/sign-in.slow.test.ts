@@ -70,13 +70,13 @@ describe.skipIf(findBrowser() === null)('sign-in to a grid with TLS, in Chromium
   }
 
   it('gives the role of the user’s group, returns to the requested page, and ends the session at sign-out', async () => {
-    const page = await open('/devices?state=present');
+    const page = await open('/devices?status=idle');
     await page.getByRole('button', { name: 'Continue with' }).waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
     await capture(page, 'sign-in');
     await signInAs('ann', page);
     const session = await sessionOf(page);
-    expect(page.url()).toBe(`${grid.url}/devices?state=present`);
+    expect(page.url()).toBe(`${grid.url}/devices?status=idle`);
     expect(await session.whoami()).toMatchObject({ name: 'ann@example.com', role: 'viewer', tenant: 'physics' });
     expect(await session.get('/api/events')).toMatchObject([
       { action: 'POST /api/sign-in/oidc', actor: 'ann@example.com', details: { subject: 'ann' } },

@@ -34,7 +34,7 @@ describePages('the pages', (pages) => {
         ['/jobs/6f1f8a52-0000-4000-8000-000000000000', 'This job cannot be shown'],
         ['/devices', 'zurich-render-12'],
         ['/overview', 'Nothing was recorded'],
-        ['/cluster?colour=load', 'zurich-render-12'],
+        ['/devices?view=map&colour=load', 'zurich-render-12'],
         [`/devices/${devices[1]?.summary.id}`, 'Running shards'],
         ['/models', 'ready on 1 device'],
         ['/playground', 'Chat with'],

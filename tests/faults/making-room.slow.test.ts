@@ -139,11 +139,4 @@ describe.runIf(process.platform === 'linux')('a full grid', { timeout: 600_000 }
     expect((await grid.client.job(old.id)).interruptions).toBeUndefined();
     expect((await untilOver(grid.client, waiting)).state).toBe('done');
   });
-
-  it('refuses `pause --now` on a coordinator of version 0.2.0', async () => {
-    const released = await startGrid({ program: installRelease('1eaf9045') });
-    onTestFinished(() => released.end());
-    const { stderr } = await released.corpgrid('pause', '--now', crypto.randomUUID());
-    expect(stderr).toContain('too old to suspend shards');
-  });
 });

@@ -2,7 +2,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { connect } from '#sdk/index.ts';
@@ -10,7 +10,6 @@ import { type Desktop, startDesktop } from '#tests/support/desktop.ts';
 import { runInside } from '#tests/support/entered-jobs.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { startSession } from '#tests/support/running-session.ts';
 
@@ -245,19 +244,4 @@ it('an erasure does not wait for the last save of a cancelled session', async ()
   await grid.client.control(session.id, 'cancel');
   await erase().finally(() => desk.agent.thaw());
   await session.exits(1);
-});
-
-it.for(['agent', 'coordinator'])('a session runs with the %s of version 0.3.0', { timeout: 600_000 }, async (older) => {
-  const program = installRelease('87641a5f');
-  const mixed = await startGrid(older === 'coordinator' ? { program } : {});
-  onTestFinished(() => mixed.end());
-  await mixed.startAgent('first', older === 'agent' ? { program } : {});
-  const run = ['run', '--publish', '0:8000', '--checkpoint', '1s'];
-  const session = await startSession(mixed, [...run, '--', 'sh', '-c', `echo monday >> notes; ${WAITS}`], { notes: 'start\n' });
-  await session.untilSaved('monday');
-  session.interrupt();
-  await session.exits(0);
-  expect(session.result('notes')).toBe('start\nmonday\n');
-  await mixed.startAgent('second');
-  expect(await session.cli(...run, '--continue', '--', 'cat', 'notes')).toContain(older === 'agent' ? 'start\nmonday\n' : 'too old');
 });

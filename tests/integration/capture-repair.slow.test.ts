@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { followJob } from '#sdk/client/follow-job.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
@@ -8,7 +8,6 @@ import { untilPresent } from '#tests/faults/grid-under-test.ts';
 import { capturedHome } from '#tests/support/captured-home.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
 
 /** What `corpgrid run --capture` does about the files that shards lack, and about those that they write. */
 
@@ -267,18 +266,4 @@ it('offers --capture on a terminal, also for a program that make has not found',
     '(until grep -qs "again with" ~/log; do sleep 0.1; done; echo y; until grep -q "Send " ~/log; do sleep 0.1; done; echo y)';
   const run = await shell(`${answers} | PATH=$PATH:~/bin script -qefc 'corpgrid run -- make' ~/log`);
   expect(run).toMatchObject({ code: 0, stdout: expect.stringMatching(/Add --capture[^]*again with --capture[^]*42\r\n/) });
-});
-
-it.for(['agent', 'coordinator'])('with the %s of version 0.4.0, a miss is still reported, and no stand-in is read', async (older) => {
-  const program = installRelease('a21b99013');
-  const mixed = await startGrid(older === 'coordinator' ? { program } : {});
-  onTestFinished(() => mixed.end());
-  await untilPresent(mixed, [(await mixed.startAgent('desk', older === 'agent' ? { program } : {})).device]);
-  const { shell } = await capturedHome(
-    numbered(2, (n) => `lib/${n}`),
-    mixed,
-  );
-  const run = await shell("corpgrid run --capture --array 0-1 -- sh -c 'echo ~/lib/* >&2; cat ~/lib/{index} || echo lacking'");
-  const [stdout, warning] = older === 'agent' ? [lines(2), 'checked only in part'] : ['0\nlacking\n', 'shard 1 looked for ~/lib/1'];
-  expect(run, run.stderr).toMatchObject({ stdout, warnings: [expect.stringContaining(warning)] });
 });

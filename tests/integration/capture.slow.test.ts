@@ -1,13 +1,12 @@
 import { spawnSync } from 'node:child_process';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { ROOT } from '#runtime/programs/locations.js';
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
 import { capturedHome } from '#tests/support/captured-home.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
 
 /** `corpgrid run --capture` from a shell, on a real grid. */
 
@@ -148,18 +147,6 @@ it('names other options where the trial cannot run', LONG, async () => {
   const { shell } = await home({});
   const { code, stderr } = await shell(`perl ${ROOT}/tests/support/without-namespaces.pl corpgrid run --capture -- true`);
   expect([code, stderr]).toEqual([2, expect.stringMatching(/cannot run the trial[^]*--input.*--bring/)]);
-});
-
-it.for(['agent', 'coordinator'])('does not run with the %s of version 0.3.0', LONG, async (older) => {
-  const program = installRelease('87641a5f');
-  const mixed = await startGrid(older === 'coordinator' ? { program } : {});
-  onTestFinished(() => mixed.end());
-  await untilPresent(mixed, [(await mixed.startAgent('desk', older === 'agent' ? { program } : {})).device]);
-  const { shell } = await home({}, mixed);
-  const { stdout, stderr } = await shell('corpgrid run --capture --no-wait -- true; corpgrid jobs true --why');
-  expect(stdout + stderr).toMatch(older === 'agent' ? /too old|newer agent|older/ : /coordinator is too old/);
-  if (older === 'agent')
-    expect((await shell('corpgrid run --array 1-2 -- true')).stderr).toContain('gives all shards the same process ids');
 });
 
 it('finds an old entry of a crowded folder with a mount, and lists all of them', LONG, async () => {

@@ -154,17 +154,6 @@ it.for(['this release', '0.3.0'])('a retry by the CLI of %s replaces one tree an
   expect(readFileSync(path.join(folder, 'results/seen'), 'utf8')).toBe(describeFolder(root) + describeFolder(input));
 });
 
-it.for(['agent', 'coordinator'])('a changing tree runs with the %s of version 0.3.0', LONG, async (older) => {
-  const program = installRelease('87641a5f');
-  const mixed = await startGrid(older === 'coordinator' ? { program } : {});
-  onTestFinished(() => mixed.end());
-  await mixed.startAgent('desk', older === 'agent' ? { program } : {});
-  const { change, compare } = await project(10, mixed);
-  await compare('the first run');
-  await compare('unchanged');
-  await compare([change(), change(), change()].join(), '--no-workdir', '--input', 'tree');
-});
-
 it.for(['agent', 'coordinator'])('a new builder’s environments work with the CLI and the %s of version 0.3.0', LONG, async (older) => {
   const program = installRelease('87641a5f');
   const mixed = await startGrid(older === 'coordinator' ? { program } : {});

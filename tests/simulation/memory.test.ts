@@ -2,10 +2,8 @@ import { describe, expect, it, vi } from 'vitest';
 
 import { grownLimit, reservationFor } from '#actors/services/scheduling/memory.ts';
 import { withChanges } from '#actors/job/retry/retry-spec.ts';
-import { CROWDED, hasAutoMemory, specToSend } from '#contract/agent/auto-memory.ts';
+import { CROWDED, hasAutoMemory } from '#contract/agent/auto-memory.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { scheduleRoutes } from '#sdk/client/api/schedules.ts';
-import { routeCalls, type Transport } from '#sdk/client/api/transport.ts';
 import { officeGrid } from '#tests/support/office-grid.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
@@ -36,19 +34,10 @@ async function gridOf(needMiB: (shard: number) => number) {
 }
 
 describe('a job without a given memory limit', () => {
-  it('is sent without a new field, and loses its mark with a given limit', () => {
-    const sent = JSON.stringify(specToSend(specOf()));
-    expect([/memory(MiB)?":/i.test(sent), JobSpec.parse(JSON.parse(sent))]).toEqual([false, specOf()]);
+  it('loses its mark with a given limit', () => {
     const given = { limits: { memoryMiB: 2048 } };
     const specs = [withChanges(specOf(), {}), specOf(given), withChanges(specOf(), given), specOf({ resources: { memoryMiB: 4096 } })];
     expect(specs.map(hasAutoMemory)).toEqual([true, false, false, false]);
-  });
-
-  it('is scheduled without the field that released coordinators refuse', async () => {
-    const sent: string[] = [];
-    const json: Transport['json'] = async ({ body }) => void sent.push(JSON.stringify(body));
-    await scheduleRoutes(routeCalls({ json } as Transport)).saveSchedule('nightly', [{ id: 'job', spec: specOf() }], { cron: '0 2 * * *' });
-    expect(sent).toEqual([expect.not.stringMatching(/autoMemory|memoryMiB/)]);
   });
 
   it('bounds what one lying device can cause', () => {

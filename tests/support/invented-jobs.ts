@@ -72,6 +72,7 @@ export function inventDevice(n: number, over: Partial<DeviceSummary> = {}): Inve
     id: `dev-${digits(`device ${n}`)}`,
     name: n < NAMES.length ? (NAMES[n] ?? '') : `machine-${String(n).padStart(5, '0')}`,
     state: 'present',
+    trusted: false,
     fingerprint: fingerprint(key.publicKey),
     kinds: macs ? ['wasm', 'inference'] : ['wasm', 'process', 'inference'],
     os: macs ? 'darwin' : n % 5 === 3 ? 'win32' : 'linux',

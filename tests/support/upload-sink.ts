@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
@@ -9,6 +9,7 @@ import { type JobSpec, mapShardCount, Submission } from '#contract/jobs/job-spec
 import { ObjectRef } from '#contract/primitives.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { MAX_BATCH_LENGTH, splitBatch } from '#runtime/chunks/object-batch.ts';
+import { MAX_PART_BYTES } from '#runtime/chunks/upload-chunks.ts';
 import { decodedBody, ENCODING_HEADER } from '#runtime/net/deflate-blocks.ts';
 
 export interface UploadSink {
@@ -24,12 +25,13 @@ export interface UploadSink {
 /** The upload and submission endpoints of a grid, on loopback, for tests of what the CLI sends. It keeps no bytes and runs nothing. */
 export async function uploadSink(): Promise<UploadSink> {
   const sink: UploadSink = { env: { CORPGRID_KEY: 'cg_test' }, requests: [], objects: new Map(), specs: [] };
+  const uploads = new Map<string, { readonly hash: Hash; size: number }>();
 
   async function answer(request: IncomingMessage): Promise<unknown> {
     sink.requests.push(`${request.method} ${request.url}`);
     if (request.url === '/api/objects') {
-      const { sha256 } = ObjectRef.parse(await json(request));
-      return sink.objects.has(sha256) ? { state: 'present' } : { state: 'missing', put: { method: 'PUT', url: '/put', headers: {} } };
+      const { sha256, size } = ObjectRef.parse(await json(request));
+      return sink.objects.has(sha256) ? { state: 'present' } : { state: 'missing', chunked: `/uploads/${sha256}?size=${size}` };
     }
     if (request.url === '/api/objects/missing')
       return { missing: (await json(request)).objects.map(({ sha256 }) => sha256).filter((sha256) => !sink.objects.has(sha256)) };
@@ -43,14 +45,20 @@ export async function uploadSink(): Promise<UploadSink> {
       sink.specs.push(spec);
       return { id, name: spec.name, state: 'queued', shards: mapShardCount(spec) };
     }
-    const hash = createHash('sha256');
-    let size = 0;
-    for await (const chunk of request as AsyncIterable<Buffer>) {
-      hash.update(chunk);
-      size += chunk.length;
+    const { pathname, searchParams } = new URL(request.url ?? '', 'http://sink');
+    const end = Number(searchParams.get('size'));
+    const upload = uploads.get(pathname) ?? { hash: createHash('sha256'), size: 0 };
+    uploads.set(pathname, upload);
+    for await (const chunk of decodedBody(request, request.headers[ENCODING_HEADER], MAX_PART_BYTES)) {
+      // A POST has the chunk list.
+      if (request.method !== 'PUT') continue;
+      upload.hash.update(chunk);
+      upload.size += chunk.length;
     }
-    sink.objects.set(hash.digest('hex'), size);
-    return {};
+    if (upload.size < end) return { state: 'wants', session: 's', start: upload.size, end };
+    sink.objects.set(upload.hash.digest('hex'), upload.size);
+    uploads.delete(pathname);
+    return { state: 'stored' };
   }
 
   const server = createServer((request, response) => {

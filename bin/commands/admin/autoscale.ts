@@ -28,7 +28,7 @@ const BACKOFF = { minMs: 5_000, maxMs: 900_000 };
 const MIN_HEALTHY_RUN_MS = 60_000;
 const OUTPUT_BYTES = 4_096;
 /** Trying again does not help with these errors. */
-const PERMANENT_ERROR_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
+const PERMANENT_ERROR_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST', 'CLIENT_OUTDATED']);
 
 const logLine = (text: string): void => note(`${new Date().toISOString()} ${text}`);
 

@@ -36,7 +36,7 @@ export async function createKey(given: string | undefined, options: CreateKeyOpt
     );
     note('for a key that outlasts your login, sign in to the web UI through the provider, and create it under Settings');
   }
-  // A coordinator up to data format 2 serves no CLI. The key is shown only once, so no other failure may keep it from being printed either.
+  // The key is shown only once, so no failure may keep it from being printed.
   const source = await client.cliSource().catch(() => null);
   const { reachable, pin } = await addressForOthers(options, client.url, source ?? {});
   const url = reachable ?? client.url;

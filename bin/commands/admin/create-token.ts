@@ -1,7 +1,6 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { joinLines } from '#contract/agent/join-line.ts';
-import { nullIfNotFound } from '#runtime/errors.ts';
 
 import { parseNames } from '../name-lists.ts';
 import { addressForOthers } from './address-for-others.ts';
@@ -27,15 +26,14 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const pools = options.pool?.flatMap((names) => parseNames(names));
   checkReleaseKey(updates);
   const client = clientOf(options);
-  // A coordinator of data format 1 serves no join script.
-  const scripts = await client.joinScripts().catch(nullIfNotFound);
+  const scripts = await client.joinScripts();
   const made = await client.createToken({ name, uses, ttlSeconds, owner, temporary, trusted: options.trusted === true, pools });
   const { token, gridKey, shortened, expiresAt } = made;
   if (shortened) note(`this token expires at ${new Date(expiresAt).toISOString()}, with your login from \`login --sso\``);
   const { reachable, pin } = await addressForOthers(options, client.url, made);
   const url = reachable ?? client.url;
   // A join line installs a service, which starts again with the same device.
-  const lines = temporary !== undefined ? null : scripts && joinLines({ scripts, url, gridKey, token, pin: pin ?? undefined, updates });
+  const lines = temporary !== undefined ? null : joinLines({ scripts, url, gridKey, token, pin: pin ?? undefined, updates });
   if (options.json === true) return printJson({ ...made, pin, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
   print(token);
   if (lines !== null) print(`\nOn Linux or macOS, run:\n${lines.sh}\n\nOn Windows, run in PowerShell:\n${lines.powershell}\n`);

@@ -18,7 +18,6 @@ import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.t
 import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
-import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 
@@ -210,7 +209,7 @@ export function deviceCommands(program: Command): void {
   withGrid(program.command('cluster').description('show the grid’s capacity and its coordinators')).action(async (options: GridOptions) => {
     const client = clientOf(options);
     const cluster = await client.cluster();
-    const coordinators = await listCoordinators(client);
+    const coordinators = await client.coordinators();
     if (options.json) return printJson({ ...cluster, coordinators });
     const { devices, present, cores, coresClaimed, slots, running, memoryBytes, memoryClaimedBytes, gpus } = cluster;
     printTable(

@@ -4,7 +4,6 @@ import { note, print, printJson, printTable, timeText } from '#bin/terminal/prin
 import type { AuditEvent } from '#contract/api/access.ts';
 import { ACT_KINDS, actText, type AuditAct } from '#contract/api/audit-acts.ts';
 import { detailsText } from '#contract/api/audit-details.ts';
-import { GridError, nullIfNotFound } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
@@ -43,12 +42,11 @@ export function eventsCommand(program: Command): void {
     .action(async (options: EventsOptions) => {
       const limit = parseWhole(options.limit, '--limit', 1, 100_000);
       const client = clientOf(options);
-      // A coordinator up to data format 2 lists only requests.
-      const acts = await readActs(client, options, limit).catch(nullIfNotFound);
-      const events = acts?.map(({ event }) => event) ?? (await readRequests(client, options, limit));
+      const acts = await readActs(client, options, limit);
+      const events = acts.map(({ event }) => event);
       if (options.json) return printJson(events);
       if (events.length === 0) return print('no events');
-      if (acts === null || options.requests) printRequests(events);
+      if (options.requests) printRequests(events);
       else printActs(acts);
       if (events.length === limit) note(`for older events, add --before ${events.at(-1)?.id}`);
     });
@@ -71,7 +69,6 @@ function printRequests(events: readonly AuditEvent[]): void {
   );
 }
 
-/** The filters that `readActs` and `readRequests` share. */
 function filterOf({ tenant, of: key, target, action, failed, since, before }: EventsOptions) {
   return {
     tenant,
@@ -95,20 +92,5 @@ async function readActs(client: GridClient, options: EventsOptions, limit: numbe
     acts.push(...page.acts);
     if (page.before === null || acts.length >= limit) return acts;
     filter.before = page.before;
-  }
-}
-
-async function readRequests(client: GridClient, options: EventsOptions, limit: number): Promise<AuditEvent[]> {
-  if (options.find !== undefined || options.kind !== undefined)
-    throw new GridError('BAD_REQUEST', 'this coordinator is too old for --find and --kind', {
-      fix: 'filter with --action or --target, or upgrade the coordinator',
-    });
-  const filter = filterOf(options);
-  const events: AuditEvent[] = [];
-  for (;;) {
-    const page = await client.events({ ...filter, limit: Math.min(PAGE_SIZE, limit - events.length) });
-    events.push(...page);
-    if (page.length < PAGE_SIZE || events.length >= limit) return events;
-    filter.before = page.at(-1)?.id;
   }
 }

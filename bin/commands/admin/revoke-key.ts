@@ -16,14 +16,14 @@ export async function revokeKey(given: string, options: GridOptions & { readonly
   const due = named.filter((k) => k.revokedAt === null || issuers.has(k.id));
   // Revoke the newest first: revoking a login also revokes the keys that it created, and a key cannot be revoked twice.
   const ids = due.toSorted((a, b) => b.createdAt - a.createdAt).map((k) => k.id);
-  const answers: { readonly id: string; readonly work?: KeyWork }[] = [];
+  const answers: { readonly id: string; readonly work: KeyWork }[] = [];
   for (const id of ids.length > 0 ? ids : [await findKey(client, given)]) {
     answers.push(await client.revokeKey(id));
     if (!options.json) print(`revoked ${id}`);
   }
   if (options.json) return printJson(options.all ? answers : answers[0]);
-  // `work` lists the key's tokens, schedules, deployments and jobs. A coordinator of version 0.2.0 omits it.
-  for (const line of new Set(answers.flatMap(({ id, work }) => (work === undefined ? [] : workLines(work, id))))) print(onOneLine(line));
+  // `work` lists the key's tokens, schedules, deployments and jobs.
+  for (const line of new Set(answers.flatMap(({ id, work }) => workLines(work, id)))) print(onOneLine(line));
 }
 
 function workLines({ tokens, schedules, deployments, servers = [], jobs, hasMoreJobs }: KeyWork, key: string): string[] {

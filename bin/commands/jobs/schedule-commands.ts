@@ -36,8 +36,8 @@ export function scheduleCommands(program: Command): void {
       const { cron, tz: timeZone, missed, overlap, replace, tenant } = options;
       const client = clientOf(options);
       const keep = keepOf(options);
-      const packed = await (await import('./submit-file.ts')).packFile(file, options);
-      const jobs = await (await import('./submit-packed.ts')).showUpload(client, packed);
+      const jobs = await (await import('./submit-file.ts')).packFile(file, options);
+      await (await import('./submit-packed.ts')).showUpload(client, jobs);
       const saved = await client.saveSchedule(name, jobs, { cron, timeZone, missed, overlap, keep, replace, tenant });
       if (jobs.some(({ parts }) => parts.length > 0)) note('note: every run uses these uploaded files; --replace updates them');
       for (const text of saved.warnings) note(`warning: ${onOneLine(text)}`);

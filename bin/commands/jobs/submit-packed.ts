@@ -90,10 +90,9 @@ export async function showSubmission(
   return { submitted: await upload.done };
 }
 
-export async function showUpload(client: GridClient, packed: readonly PackedJob[]): Promise<readonly PackedJob[]> {
-  const { parts, jobs } = await step((update) =>
+export async function showUpload(client: GridClient, packed: readonly PackedJob[]): Promise<void> {
+  const { parts } = await step((update) =>
     uploadJobs(client, packed, { onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
   );
   noteParts(parts);
-  return jobs;
 }

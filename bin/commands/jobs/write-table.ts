@@ -4,7 +4,6 @@ import path from 'node:path';
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { GridError } from '#runtime/errors.ts';
 import { throughRestarts } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -60,11 +59,7 @@ async function save(file: string, chunks: AsyncIterable<Uint8Array>, signal: Abo
 /** Downloads the table of a job. */
 export function writeTable(client: GridClient, job: string, file: string, signal: AbortSignal): Promise<WrittenTable> {
   async function write(): Promise<WrittenTable> {
-    const response = await client.openTable(job, 'csv', signal).catch((cause: unknown) => {
-      if (!(cause instanceof GridError) || cause.code !== 'NOT_FOUND') throw cause;
-      const fix = 'upgrade the coordinator, or download the results with --out';
-      throw new GridError('NOT_FOUND', 'this coordinator is too old for tables, or the job was deleted', { path: '--table', fix, cause });
-    });
+    const response = await client.openTable(job, 'csv', signal);
     const count = (header: string): number => Number(response.headers.get(header));
     return {
       file: await save(file, bytesOf(response, signal), signal),

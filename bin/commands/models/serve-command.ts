@@ -80,7 +80,8 @@ async function serve(name: string, operands: readonly string[], typed: readonly 
     throw new GridError('FORBIDDEN', 'this needs an admin key', { fix: 'ask an administrator of the grid' });
   try {
     const [packed] = await packCommand(jobOfFlags(command, options).job, options);
-    const [{ spec } = packed] = await showUpload(client, [packed]).finally(() => packed.close());
+    await showUpload(client, [packed]).finally(() => packed.close());
+    const { spec } = packed;
     const timeoutSeconds = options.time === undefined ? undefined : spec.limits.timeoutSeconds;
     const ofTenant = { ...spec, tenant: options.tenant };
     const model = await client.serveModel(name, {

@@ -20,14 +20,13 @@ export const Maintenance = z.object({
     totalBytes: z.number(),
     /** Whether it has little space or few inodes left. */
     isShort: z.boolean(),
-    /** Absent from version 0.4.0 and older. */
-    fullAt: FullAt.optional(),
-    /** Absent from version 0.4.0 and older, and if the file system has no limit. */
+    fullAt: FullAt,
+    /** Absent if the file system has no limit. */
     inodes: z.object({ free: z.number(), total: z.number(), isShort: z.boolean(), fullAt: FullAt }).optional(),
   }),
   /** Null without `--backup`. */
   backup: BackupStatus.nullable(),
-  /** The grid's last complete sweep, and why the last try failed. Absent from version 0.4.0 and older, and without a database. */
+  /** The grid's last complete sweep, and why the last try failed. Absent without a database. */
   sweep: z.object({ lastAt: z.number().nullable(), problem: z.string().nullable() }).optional(),
   /** Null without TLS. */
   certificateEndsAt: z.number().nullable(),

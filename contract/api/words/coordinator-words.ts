@@ -8,7 +8,6 @@ export const CLUSTER_FIX =
 
 /** The addresses that a coordinator reaches, and those that it does not with their causes. */
 export function reachWords({ links, lacksStorage }: CoordinatorSummary): { reaches: string; misses: string } {
-  if (links === null) return { reaches: 'unknown (an older version)', misses: '' };
   const failed = links.flatMap(({ to, failure }) => (failure === null ? [] : `${to} (${failure.message})`));
   return {
     reaches: links.flatMap(({ to, failure }) => (failure === null ? to : [])).join(', '),

@@ -30,7 +30,7 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
   return {
     deployments: (tenant?: string) => call('GET /api/deployments', { query: { tenant } }),
     deployment: (at: DeploymentAddress) => call('GET /api/deployments/:name', named(at)),
-    // The workers of a deployment keep the default memory limit, and coordinators of version 0.1.0 refuse `autoMemory`.
+    // The workers of a deployment keep the default memory limit.
     deploy: (at: DeploymentAddress, version: NewVersion) =>
       call('PUT /api/deployments/:name', { ...named(at), body: { ...version, spec: { ...version.spec, autoMemory: undefined } } }),
     rollback: (at: DeploymentAddress, to: Rollback) => call('POST /api/deployments/:name/rollback', { ...named(at), body: to }),
@@ -52,7 +52,7 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
       call('GET /api/deployments/:name/entities/:kind/:id', { params: { ...at, kind, id }, query: { tenant: at.tenant } }),
     deleteEntity: (at: DeploymentAddress, { kind, id }: EntityName) =>
       call('DELETE /api/deployments/:name/entities/:kind/:id', { params: { ...at, kind, id }, query: { tenant: at.tenant } }),
-    /** Responds with server-sent events, or a coordinator up to data format 3 with JSON. The headers come within ten seconds. */
+    /** Responds with server-sent events. The headers come within ten seconds. */
     openCall(
       at: DeploymentAddress,
       { kind, id }: EntityName,

@@ -5,22 +5,14 @@ import type { RepairRequest, RetryChanges } from '#contract/api/retry.ts';
 import type { ExecRequest, ExecStep } from '#contract/exec/exec.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
-import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { UploadReport } from '#contract/data/job-upload.ts';
 
-import { explainMissingRoute } from '../legacy/missing-route.ts';
 import type { ApiRequest, Query, RouteCalls } from './transport.ts';
-
-/** Coordinators up to version 0.2.0 lack the route. */
-const explainMissingSuspension = explainMissingRoute(
-  'to suspend shards, so the job is unchanged',
-  'upgrade the coordinator, or pause the job without --now',
-);
 
 /** Jobs, their results and their environments. */
 export function jobRoutes({ call, open }: RouteCalls) {
   return {
-    submit: (submission: Submission) => call('POST /api/jobs', { body: { ...submission, spec: specToSend(submission.spec) } }),
+    submit: (submission: Submission) => call('POST /api/jobs', { body: submission }),
     /** For a job that was submitted with `upload.continues`. The request can be repeated. */
     reportUpload: (id: string, body: UploadReport, signal?: AbortSignal) =>
       call('POST /api/jobs/:id/upload', { params: { id }, body, signal, failoverMs: 15_000 }),
@@ -34,18 +26,18 @@ export function jobRoutes({ call, open }: RouteCalls) {
     describeJob: (id: string) => call('GET /api/jobs/:id/description', { params: { id } }),
     /** A spec that `submit` takes, and that names the job's objects. */
     jobSpec: (id: string) => call('GET /api/jobs/:id/spec', { params: { id } }),
-    /** With `device`, only the jobs of which that device got a shard. Version 0.2.0 ignores `by` and `mine`. */
+    /** With `device`, only the jobs of which that device got a shard. */
     jobs: (limit = 100, device?: string, only: Query = {}) => call('GET /api/jobs', { query: { limit, device, ...only } }),
     job: (id: string) => call('GET /api/jobs/:id', { params: { id } }),
-    /** Waits for a change if the query has `seen`. A coordinator up to data format 2 answers NOT_FOUND. */
+    /** Waits for a change if the query has `seen`. */
     jobUpdate: (id: string, query: UpdateQuery, signal?: AbortSignal) =>
       call('GET /api/jobs/:id/updates', { params: { id }, query, signal }),
     /** Newest first. */
     jobHistory: (id: string, query: Query) => call('GET /api/jobs/:id/log', { params: { id }, query }),
     logs: (id: string, query: Query) => call('GET /api/jobs/:id/logs', { params: { id }, query }),
-    /** The record of the files that the job's shards looked for. Version 0.2.0 answers NOT_FOUND. */
+    /** The record of the files that the job's shards looked for. */
     watchRecord: (id: string, signal?: AbortSignal) => call('GET /api/jobs/:id/record', { params: { id }, signal }),
-    /** One page of the records of single attempts, starting at the shard `from`. Version 0.4.0 answers NOT_FOUND. */
+    /** One page of the records of single attempts, starting at the shard `from`. */
     shardRecords: (id: string, from: number, signal?: AbortSignal) =>
       call('GET /api/jobs/:id/records', { params: { id }, query: { from }, signal }),
     shard: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index', { params: { id, index } }),
@@ -54,7 +46,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
         ? call('GET /api/jobs/:id/why', { params: { id } })
         : call('GET /api/jobs/:id/shards/:index/why', { params: { id, index } }),
     control: (id: string, action: 'pause' | 'resume' | 'cancel') => call(`POST /api/jobs/:id/${action}`, { params: { id } }),
-    suspendJob: (id: string) => call('POST /api/jobs/:id/suspend', { params: { id } }).catch(explainMissingSuspension),
+    suspendJob: (id: string) => call('POST /api/jobs/:id/suspend', { params: { id } }),
     setPriority: (id: string, priority: number) => call('PUT /api/jobs/:id/priority', { params: { id }, body: { priority } }),
     setTimeLimit: (id: string, seconds: number) => call('PUT /api/jobs/:id/time-limit', { params: { id }, body: { seconds } }),
     restartShard: (id: string, index: number) => call('POST /api/jobs/:id/shards/:index/restart', { params: { id, index } }),
@@ -82,20 +74,18 @@ export function jobRoutes({ call, open }: RouteCalls) {
     closeJob: (id: string, shards?: number) => call('POST /api/jobs/:id/close', { params: { id }, body: { shards } }),
 
     outputs: (id: string) => call('GET /api/jobs/:id/outputs', { params: { id } }),
-    /** One page of the output files' names, starting at the shard `from`. Version 0.4.0 answers NOT_FOUND. */
+    /** One page of the output files' names, starting at the shard `from`. */
     outputFiles: (id: string, from: number, limit?: number) =>
       call('GET /api/jobs/:id/output-files', { params: { id }, query: { from, limit } }),
     lostOutputs: (id: string, query: { verify?: 'all' } = {}) => call('GET /api/jobs/:id/lost-outputs', { params: { id }, query }),
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number, more?: { saved: boolean }) =>
       call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit, ...more } }),
-    /** A coordinator up to data format 2 ignores `range`, and sends the whole output. */
     output: (id: string, index: number, signal?: AbortSignal, range?: string, more?: Pick<ApiRequest, 'headers'>) =>
       open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range, ...more }),
     /** The file set of the declared outputs that a failed shard left. */
     failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string, headers: ApiRequest['headers'] = {}) =>
       open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range, headers }),
-    /** Version 0.3.0 answers NOT_FOUND to these three. */
     lastSession: (project: string) => call('GET /api/last-session', { query: { project } }),
     sessionChanges: (id: string) => call('GET /api/jobs/:id/changes', { params: { id } }),
     sessionPart: (id: string, index: number, signal?: AbortSignal, range?: string, headers: ApiRequest['headers'] = {}) =>

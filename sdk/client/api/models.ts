@@ -3,7 +3,6 @@ import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { AddModel, ConfigureModel, JoinModel, PullModel } from '#contract/inference/models.ts';
 import type { ServeModel } from '#contract/inference/serve-model.ts';
 
-import { explainMissingRoute } from '../legacy/missing-route.ts';
 import type { Query, RouteCalls, Verbs } from './transport.ts';
 
 /** The fields of an OpenAI batch that the clients read. */
@@ -33,11 +32,8 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
       action: 'load' | 'unload',
       options: { device?: string | undefined; split?: number | undefined; forTrial?: boolean } = {},
     ) => call(`POST /api/models/:name/${action}`, { params: { name }, body: options }),
-    /** Coordinators up to version 0.3.0 lack the route. */
     serveModel: (name: string, server: Omit<ServeModel, 'startSeconds'> & { startSeconds?: number | undefined }) =>
-      call('PUT /api/models/:name/server', { params: { name }, body: server, isSlow: true }).catch(
-        explainMissingRoute('for model servers'),
-      ),
+      call('PUT /api/models/:name/server', { params: { name }, body: server, isSlow: true }),
     deleteModel: (name: string) => call('DELETE /api/models/:name', { params: { name } }),
     /** Adds a file that was uploaded whole. */
     addModel: (added: AddModel) => call('POST /api/models', { body: added, isSlow: true }),

@@ -1,9 +1,7 @@
-import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
-import type { ScheduleChange, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
+import type { ScheduleChange, ScheduleOptions } from '#contract/schedules/schedules.ts';
 
-import { sendWithFileRoles } from '../legacy/without-file-roles.ts';
 import type { RouteCalls } from './transport.ts';
 
 export function scheduleRoutes({ call }: RouteCalls) {
@@ -13,14 +11,8 @@ export function scheduleRoutes({ call }: RouteCalls) {
     saveSchedule: (name: string, given: readonly Submission[], { tenant = given[0]?.spec.tenant, ...settings }: ScheduleOptions) => {
       const timeZone =
         settings.timeZone ?? (CRON_ZONE.test(settings.cron) ? undefined : new Intl.DateTimeFormat().resolvedOptions().timeZone);
-      // A coordinator of version 0.1.0 sends no warnings.
-      const older = [
-        'the coordinator is older than this client, so it neither fills in {date} nor sets TZ: upgrade it, and replace the schedule',
-      ];
-      return sendWithFileRoles((adapt) => {
-        const jobs = given.map(({ id, spec, notify }) => ({ id, spec: specToSend(adapt(spec)), notify }));
-        return call('PUT /api/schedules/:name', { params: { name }, query: { tenant }, body: { ...settings, timeZone, jobs } });
-      }).then((saved: Omit<ScheduleSummary, 'warnings'>): ScheduleSummary => ({ warnings: older, ...saved }));
+      const jobs = given.map(({ id, spec, notify }) => ({ id, spec, notify }));
+      return call('PUT /api/schedules/:name', { params: { name }, query: { tenant }, body: { ...settings, timeZone, jobs } });
     },
     schedule: (name: string, tenant?: string) => call('GET /api/schedules/:name', { params: { name }, query: { tenant } }),
     changeSchedule: (name: string, body: ScheduleChange, tenant?: string) =>

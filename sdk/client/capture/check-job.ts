@@ -27,10 +27,9 @@ export async function checkShards(
   return shards;
 }
 
-/** For a local run, and for a coordinator of version 0.4.0, whose merged record names only the first shard with each observation. */
+/** For a local run, whose merged record names only the first shard with each observation. */
 export function checkMerged({ observations, unwatched }: JobWatchRecord, origin: JobOrigin): CheckedShard[] {
   const checker = new ShardChecker(origin);
-  const isPartial = observations.length > 0 && !observations.some(({ kind }) => kind === 'checked');
   const shards = Array.from(
     groupBy(observations, ({ shard }) => shard),
     ([shard, own]) => {
@@ -40,12 +39,12 @@ export function checkMerged({ observations, unwatched }: JobWatchRecord, origin:
         failed: true,
         observations: own.map(({ kind, subject, detail }): [string, string, string] => [kind, subject, detail]),
       };
-      return { ...checker.check({ shard, seconds: null, output: null, device: null }, [record]), failed, isPartial };
+      return { ...checker.check({ shard, seconds: null, output: null, device: null }, [record]), failed, isPartial: false };
     },
   );
   return unwatched === 0
     ? shards
-    : [...shards, { shard: 0, seconds: null, failed: false, misses: [], withheld: [], gap: 'unrecorded', isPartial }];
+    : [...shards, { shard: 0, seconds: null, failed: false, misses: [], withheld: [], gap: 'unrecorded', isPartial: false }];
 }
 
 /** The messages about a captured job. `obstacle` says why its marked shards were not repaired. */

@@ -19,7 +19,7 @@ export interface CheckedShard extends Pick<ShardReport, 'shard' | 'seconds'> {
   readonly withheld: readonly Difference[];
   /** Why its record may lack a miss: the subject of an `incomplete` observation, or `unrecorded`. */
   readonly gap: string | undefined;
-  /** An agent or a client of version 0.4.0 has made it, so its record has no listings. */
+  /** Its stored record is from version 0.4.0, and has no listings. */
   readonly isPartial: boolean;
 }
 

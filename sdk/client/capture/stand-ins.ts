@@ -71,7 +71,7 @@ export function restoredLinks(locations: Iterable<string>, workdir: string): Cap
   });
 }
 
-/** The last part of the bundle of captured files. An agent of version 0.4.0 ignores it. */
+/** The last part of the bundle of captured files. */
 export function packStandIns(
   { times }: Packing,
   { entries, complete, importable }: StandIns,

@@ -64,11 +64,11 @@ async function compareJob(
   const record = await client.watchRecord(job.id, signal);
   const origin = recalled ?? assumedOrigin();
   const { isCaptured } = job;
-  if (isCaptured !== true && origin.captureList === undefined) return compareRecord(record, origin);
-  const { capturedMisses, checkMerged, checkShards, NOT_CHECKED } = await import('../capture/check-job.ts');
+  if (isCaptured !== true) return compareRecord(record, origin);
+  const { capturedMisses, checkShards, NOT_CHECKED } = await import('../capture/check-job.ts');
   if (origin.isUnwatched ?? (recalled === undefined && record.unwatched + record.observations.length === 0))
     return { warnings: [], notes: [NOT_CHECKED] };
-  const checked = known?.shards ?? (isCaptured ? await checkShards(client, job, origin, signal) : checkMerged(record, origin));
+  const checked = known?.shards ?? (await checkShards(client, job, origin, signal));
   return capturedMisses(record, checked, origin, known?.obstacle);
 }
 
@@ -100,8 +100,6 @@ export async function missedBy(client: GridClient, job: MissingJob, signal?: Abo
     return session && state === 'done' ? { ...missed, warnings: [], notes: [...missed.warnings, ...missed.notes] } : missed;
   } catch (error) {
     if (!(error instanceof GridError) || signal?.aborted === true) throw error;
-    if (error.code !== 'NOT_FOUND') return { warnings: [], notes: [`the files that the shards missed are not known: ${error.message}`] };
-    // Version 0.2.0 lacks the route.
-    return { warnings: [], notes: origin ? ['the shards were not watched for missing files, which needs a newer coordinator'] : [] };
+    return { warnings: [], notes: [`the files that the shards missed are not known: ${error.message}`] };
   }
 }

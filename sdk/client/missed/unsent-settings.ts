@@ -67,11 +67,8 @@ export function variableWarnings(observations: readonly JobObservation[], around
   return [`${what}, which your shell has and a shard does not. Add --env ${first}=VALUE, or --secret for a credential`];
 }
 
-/** An agent of version 0.3.0 records no sources, but says which modules of a folder Python has used. */
 function sourcesIn(observations: readonly JobObservation[]): string[] {
-  const isSource = ({ kind, subject, detail }: JobObservation): boolean =>
-    kind === 'source' || (kind === 'present' && detail === 'used' && subject.endsWith('.py'));
-  const names = new Set(observations.filter(isSource).map(({ subject }) => subject));
+  const names = new Set(observations.filter(({ kind }) => kind === 'source').map(({ subject }) => subject));
   return [...names].filter((name) => pathProblem(name) === null && !/[\\:]/.test(name) && !isPackageFile(name)).slice(0, MAX_SOURCES);
 }
 

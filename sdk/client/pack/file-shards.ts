@@ -138,10 +138,10 @@ export async function packFileGroups(packing: Packing, files: readonly FoundFile
 
 /**
  * Assigns the files that are not empty to at most `maxPacks` packs. Most packs end at a file chosen by a hash, so a file that grows or is
- * added changes few other packs. The hash covers the file's name and size, so its folder may be renamed. Version 0.3.0 hashed its path.
+ * added changes few other packs. The hash covers the file's name and size, so its folder may be renamed.
  */
-export function planPacks<File extends Sized>(files: readonly File[], maxPacks = MAX_PACKS, isLegacy = false): File[][] {
-  const keyOf = ({ path, size }: File): string => (isLegacy ? path : `${size} ${path.slice(path.lastIndexOf('/') + 1)}`);
+export function planPacks<File extends Sized>(files: readonly File[], maxPacks = MAX_PACKS): File[][] {
+  const keyOf = ({ path, size }: File): string => `${size} ${path.slice(path.lastIndexOf('/') + 1)}`;
   for (let large = LARGE_FILE_BYTES; large <= OBJECT_LIMIT; large *= 2) {
     const small = files.filter(({ size }) => size > 0 && size < large);
     const own = files.filter(({ size }) => size >= large).map((file) => [file]);
@@ -185,16 +185,8 @@ async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, group
   }
 }
 
-/**
- * One shard for each item. With `placeFiles` it is in the shard's working directory; otherwise it is standard input.
- * `isLegacy` gives the table of clients up to version 0.3.0, which hash whole paths and number the packs of small files first.
- */
-export async function packFileTable(
-  packing: Packing,
-  items: readonly ShardItem[],
-  placeFiles: boolean,
-  { isLegacy = false } = {},
-): Promise<ShardTable> {
+/** One shard for each item. With `placeFiles` it is in the shard's working directory; otherwise it is standard input. */
+export async function packFileTable(packing: Packing, items: readonly ShardItem[], placeFiles: boolean): Promise<ShardTable> {
   if (items.length > MAX_SHARDS) {
     const message = `${counted(items.length, 'file')} match; the limit of one job is ${counted(MAX_SHARDS, 'shard')}`;
     throw new GridError('TOO_LARGE', message, { fix: 'split them into several jobs' });
@@ -208,7 +200,7 @@ export async function packFileTable(
     const problem = pathProblem(path);
     if (problem !== null) throw new GridError('BAD_SPEC', `${path}: ${problem}`, { fix: 'rename or move the file' });
   }
-  const packs = planPacks(files, MAX_PACKS, isLegacy).map((members: readonly Input[], index): Pack => {
+  const packs = planPacks(files).map((members: readonly Input[], index): Pack => {
     const read = members.flatMap((member) => member.set?.files ?? member);
     const listings = members.map(({ set }) => set && sha256Of(set.listing));
     return {
@@ -221,7 +213,6 @@ export async function packFileTable(
   });
   const packByFirstFile = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
-  if (isLegacy) for (const { index } of packs) table.numberOf(index);
 
   /** Adds the file to the hash and the chunk list of its pack, and returns its own hash. */
   async function hashInto(pack: Pack, file: FoundFile): Promise<string> {

@@ -211,9 +211,9 @@ function isLeftOutOfStep({ options: { pipeline }, leftOut }: Packing, location: 
 async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<Bundle | null> {
   packing.locations.push(location);
   const { packArchive } = await import('./tar-bundle.ts');
-  const { sets, packWhole, files } = await packArchive(packing, location, name);
+  const { sets, files } = await packArchive(packing, location, name);
   if (sets.length === 0) return null;
-  const bundle = addBundle(packing, { label: WORKDIR, contents: counted(files, 'file') }, sets, packWhole);
+  const bundle = addBundle(packing, { label: WORKDIR, contents: counted(files, 'file') }, sets);
   bundleLimit(WORKDIR)(files, bundle.object.size);
   return bundle;
 }

@@ -56,24 +56,17 @@ export async function packTree(packing: Packing, label: string, tree: Tree, last
   }
   group.save();
   sets.push(...last.map((object) => ({ folder: '', object })));
-  const bundle = addBundle(packing, { label, contents: counted(tree.files.length, 'file') }, sets, () => packFileSet(packing, label, tree));
+  const bundle = addBundle(packing, { label, contents: counted(tree.files.length, 'file') }, sets);
   if (bundle.parts !== undefined) await checkListing(label, tree, bundle, sets);
   return bundle;
 }
 
-/** Adds the file sets of one tree to the job. `packWhole` packs that tree as a single file set. */
-export function addBundle(
-  packing: Packing,
-  named: Pick<PackedPart, 'label' | 'contents'>,
-  sets: readonly PlacedSet[],
-  packWhole: () => Promise<PackedObject>,
-): Bundle {
+/** Adds the file sets of one tree to the job. */
+export function addBundle(packing: Packing, named: Pick<PackedPart, 'label' | 'contents'>, sets: readonly PlacedSet[]): Bundle {
   const parts = sets.map(({ folder, object }) => ({ ...object.ref, ...(folder !== '' && { folder }) }));
-  const packed = { ...named, objects: sets.map(({ object }) => object) };
+  packing.parts.push({ ...named, objects: sets.map(({ object }) => object) });
   const [first] = parts;
-  const bundle = first !== undefined && parts.length === 1 ? { object: first } : { object: refOfParts(parts), parts };
-  packing.parts.push(parts.length === 1 ? packed : { ...packed, split: { ref: bundle.object, packWhole } });
-  return bundle;
+  return first !== undefined && parts.length === 1 ? { object: first } : { object: refOfParts(parts), parts };
 }
 
 /** The parts together have the limits of one file set. They are joined only if they may exceed one. */
@@ -91,7 +84,7 @@ function refuse(label: string, error: unknown): never {
   throw new GridError('BAD_SPEC', `${label} cannot be sent: ${error.message}`, { fix: 'leave out what the job does not need' });
 }
 
-async function packFileSet(packing: Packing, label: string, tree: Tree, group?: ScanGroup): Promise<PackedObject> {
+async function packFileSet(packing: Packing, label: string, tree: Tree, group: ScanGroup): Promise<PackedObject> {
   const scan = new Scan(packing, tree.files, ['file set', 1, tree.others], group);
   if (scan.known === null) {
     const set = await fileSetOf(packing, label, tree);

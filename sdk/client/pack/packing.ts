@@ -2,7 +2,6 @@ import type { WantedEnvironment } from '#contract/api/environments.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { OuterInput } from '#contract/data/outer-inputs.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { yieldToEventLoop } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
@@ -127,8 +126,6 @@ export interface PackedPart {
   /** What the part consists of, such as `12 files` or `300 rows`. */
   readonly contents: string;
   readonly objects: readonly PackedObject[];
-  /** Set if the objects are the parts of one bundle: its name, and a function that packs it as one file set. */
-  readonly split?: { readonly ref: ObjectRef; readonly packWhole: () => Promise<PackedObject> };
 }
 
 const PAUSE_EVERY_MS = 100;

@@ -17,7 +17,6 @@ import type { Spool } from '#runtime/files/spool.ts';
 
 import { counted, sizeText } from './amounts.ts';
 import type { PlacedSet } from './pack-tree.ts';
-import type { PackedObject } from './packed-object.ts';
 import type { Packing } from './packing.ts';
 
 /**
@@ -35,7 +34,6 @@ const REPACK = 'create the archive with `tar -czf FILE -C FOLDER .` from regular
 export interface PackedArchive {
   /** The parts of its tree. None if the archive is empty. */
   readonly sets: readonly PlacedSet[];
-  readonly packWhole: () => Promise<PackedObject>;
   readonly files: number;
 }
 
@@ -56,18 +54,16 @@ export async function packArchive(packing: Packing, location: string, name: stri
     const entries = archive.finish();
     // A shared input replaces an entry with the same path, and its time is already recorded.
     for (const [path, time] of archive.times) if (!packing.times.has(path)) packing.times.set(path, time);
-    // This also checks the rules that span several parts.
-    const listing = encodeListing(entries);
-    function pack(folder: string, own: readonly Entry[], ownListing = encodeListing(own)): Promise<PackedObject> {
+    // This checks the rules that span several parts.
+    encodeListing(entries);
+    const sets: PlacedSet[] = [];
+    for (const { folder, entries: own } of entries.length === 0 ? [] : cutEntries(entries)) {
       const contents = own.flatMap((entry) =>
         entry.type === 'file' ? archive.contentsOf(posix.join(folder, entry.path), entry.size) : [],
       );
-      return packing.hash(concatFiles([bytesFile(ownListing), ...contents]));
+      sets.push({ folder, object: await packing.hash(concatFiles([bytesFile(encodeListing(own)), ...contents])) });
     }
-    const sets: PlacedSet[] = [];
-    for (const { folder, entries: own } of entries.length === 0 ? [] : cutEntries(entries))
-      sets.push({ folder, object: await pack(folder, own) });
-    return { sets, packWhole: () => pack('', entries, listing), files: entries.filter(({ type }) => type === 'file').length };
+    return { sets, files: entries.filter(({ type }) => type === 'file').length };
   } catch (error) {
     if (error instanceof FileSetError) throw archive.refusal(`has the entry ${error.message}`);
     if ((error as NodeJS.ErrnoException).code?.startsWith('Z_') === true) throw archive.refusal('is damaged or cut off');

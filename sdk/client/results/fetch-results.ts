@@ -10,7 +10,6 @@ import { GridError } from '#runtime/errors.ts';
 import { followJob } from '../follow-job.ts';
 import { retrying } from '../follow.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
-import { currentUpdate } from '../job-updates.ts';
 import { batchOpener } from './output-batches.ts';
 import { resumingOpener } from './resume-output.ts';
 import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
@@ -79,7 +78,7 @@ export function notFinalError(job: JobSummary): GridError {
  * @throws GridError CONFLICT while the job has no final results, UNREACHABLE, and BAD_REQUEST if the folder cannot be written
  */
 export async function fetchResults(client: GridClient, id: string, folder: string, options: FetchOptions = {}): Promise<FetchedResults> {
-  const { job, sealed: hasReceipts } = await currentUpdate(client, id);
+  const { job, sealed: hasReceipts } = await client.jobUpdate(id, {});
   const hasEnded = job.state === 'failed' || job.state === 'cancelled';
   if (!hasReceipts && !(options.partial === true && hasEnded)) throw notFinalError(job);
   const { signal, staging } = options;

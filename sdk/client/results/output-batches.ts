@@ -8,8 +8,8 @@ import { bytesOf, type GridClient } from '../grid-client.ts';
 import { type AcceptedShard, type OpenOutput, outputBytes } from './shard-output.ts';
 
 /**
- * Downloads small outputs in batches. Whatever a batch does not bring is downloaded alone, which waits through an outage, names a damaged
- * output, and works with a coordinator up to version 0.3.0.
+ * Downloads small outputs in batches. Whatever a batch does not bring is downloaded alone, which waits through an outage, and names a damaged
+ * output.
  */
 
 /** Cuts reports into groups whose outputs fit one batch. A large output is a group of its own. */

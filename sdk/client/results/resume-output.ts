@@ -42,7 +42,7 @@ export function resumingOpener(
     const read = (start: number, end: number, until: AbortSignal): AsyncGenerator<Uint8Array> =>
       download({ ...STALL, signal: until, recover }, send, { start, end, size }, link);
     if (earlier.length === 0 || requestList === undefined) return read(0, size, signal);
-    // Without a list, as from a coordinator up to data format 3, the whole output is downloaded.
+    // Without a list, the whole output is downloaded.
     const list = await requestList(shard)
       .then((response) => buffer(bytesOf(response, signal)))
       .catch(() => null);

@@ -7,9 +7,7 @@ import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import { JobFile } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
-import type { ShardTable } from '#contract/jobs/shard-table.ts';
 import { MIB } from '#contract/primitives.ts';
-import { totalSize } from '#runtime/chunks/object-batch.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import type { Entry } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -22,7 +20,7 @@ import { packBundles } from '../pack/pack-bundles.ts';
 import { packTimes } from '../pack/pack-times.ts';
 import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
-import { listShardFolders, type ShardItem } from '../pack/shard-folders.ts';
+import { listShardFolders } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { shardReportsOf } from '../results/fetch-results.ts';
 
@@ -93,12 +91,12 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
       packed.push(await withEntries(bundle, packing));
     for (const { location } of items) packing.locations.push(location);
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
-    const table = hasAllShards ? await packComparableTable(packing, items, files.table) : undefined;
+    const table = hasAllShards ? await packFileTable(packing, items, true) : undefined;
 
     const packedInputs = packed.filter(({ readOnly }) => readOnly === true);
     const replaced = new Map(presentInputs.map(([bundle], n) => [bundle, packedInputs[n]]));
     const others = files.bundles.filter((bundle) => bundle !== workdir).map((bundle) => replaced.get(bundle) ?? bundle);
-    // A client up to version 0.3.0 has submitted the same files without parts, and so under another hash.
+    // The job may have the same files in other parts, and so under another hash.
     const asSubmitted = (bundle: ListedBundle): ListedBundle =>
       files.bundles.find(({ readOnly, entries }) => !readOnly === !bundle.readOnly && isDeepStrictEqual(entries, bundle.entries)) ?? bundle;
     const bundles = [...packed.filter(({ readOnly }) => readOnly !== true), ...others].map(asSubmitted);
@@ -132,17 +130,6 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     packing.close();
     throw error;
   }
-}
-
-/** Unchanged files must give the submitted table, also if a client up to version 0.3.0 has planned its packs. */
-async function packComparableTable(packing: Packing, items: readonly ShardItem[], submitted: JobFiles['table']): Promise<ShardTable> {
-  const table = await packFileTable(packing, items, true);
-  if (table.object.sha256 === submitted?.object.sha256 || totalSize(table.packs) !== totalSize(submitted?.packs ?? [])) return table;
-  const legacy = await packFileTable(packing, items, true, { isLegacy: true });
-  const isUnchanged = legacy.object.sha256 === submitted?.object.sha256;
-  // Only the objects of the chosen table are uploaded.
-  packing.parts.splice(isUnchanged ? -2 : -1, 1);
-  return isUnchanged ? legacy : table;
 }
 
 function filesOf(bundle: ListedBundle | undefined): string[] {

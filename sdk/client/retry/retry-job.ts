@@ -8,8 +8,6 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
-import { withAcceptedBundles } from '../legacy/whole-bundles.ts';
-import { sendWithFileTimes } from '../legacy/without-file-times.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { protectInputs } from '../results/used-results.ts';
 import { supersededIn } from '../sessions/applied-record.ts';
@@ -60,12 +58,11 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   }
   const { changes, differences, kept, times, packing } = await packPresentFiles(client, job, files, order);
   try {
-    const packed = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
-    const { spec, objects } = await withAcceptedBundles(client, { spec: changes, objects: packed, parts: packing.parts });
+    const objects = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
     await uploadAll(client, [...new Map(objects.map((each) => [each.ref.sha256, each])).values()], order);
     const superseded =
       job.session?.project === undefined ? undefined : await supersededIn(path.resolve(order.folder, order.workdir ?? '.'));
-    const retried = await sendWithFileTimes({ ...spec, superseded, ...(times && { fileTimes: times.ref }) }, retry);
+    const retried = await retry({ ...changes, superseded, ...(times && { fileTimes: times.ref }) });
     await protectInputs(packing.locations, [retried.id, retried.module]);
     const fixed = [...fixedParts(job, files), ...kept];
     const notes = [
@@ -126,7 +123,7 @@ async function staleFilesNotes(client: GridClient, job: JobSummary, order: Retry
       ...ofModule,
     ];
   } catch (error) {
-    // This is another folder, or the coordinator is too old to list the files. Neither prevents the retry.
+    // This may be another folder, which does not prevent the retry.
     if (error instanceof GridError) return [notCompared];
     throw error;
   }

@@ -1,5 +1,4 @@
 import type { JobSummary } from '#contract/api/live.ts';
-import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import type { PackedJob } from '../pack-job.ts';
@@ -19,13 +18,7 @@ export async function withProject(
   if (spec.publish === undefined || job.origin === undefined) return job;
   const folder = job.origin.isBare ? job.origin.folder : job.origin.root;
   const id = projectIdOf(folder);
-  const found = await client.lastSession(id).catch((cause: unknown) => {
-    // Version 0.3.0 lacks the route.
-    if (!(cause instanceof GridError) || cause.code !== 'NOT_FOUND') throw cause;
-    if (wanted !== true) return null;
-    throw new GridError('BAD_SPEC', 'the coordinator is too old to continue a session', { path: 'continue', fix: 'upgrade it', cause });
-  });
-  if (found === null) return { ...job, spec };
+  const found = await client.lastSession(id);
   if (((await decide?.(found.job)) ?? wanted) !== true) return { ...job, spec: { ...spec, project: { id } } };
   return { ...job, spec: { ...spec, continue: true, project: { id, superseded: await supersededIn(folder) } } };
 }

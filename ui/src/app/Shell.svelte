@@ -14,7 +14,7 @@
   import PageView from './PageView.svelte';
   import type { PaletteGroup, PaletteItem } from './palette-search.ts';
   import { permissionsOf } from './permissions.ts';
-  import { matchPage, movedAddress } from './routes.ts';
+  import { matchPage } from './routes.ts';
   import { focusRow } from './row-focus.ts';
   import type { Session } from './grid-connection.ts';
   import { createShortcutMatcher, type Shortcut } from './shortcuts.ts';
@@ -40,10 +40,6 @@
   const match = $derived(matchPage(PAGES, path));
   const pages = $derived(PAGES.filter(({ needs }) => may(needs)));
 
-  const moved = $derived(movedAddress(address.current));
-  $effect(() => {
-    if (moved !== null) router.go(moved, 'replace');
-  });
 
   // A role that may not use the start page starts at its first page.
   $effect(() => {
@@ -163,7 +159,7 @@
   </aside>
 {/if}
 <main id="main" bind:this={main} class:stale={connection.current.phase === 'lost'}>
-  {#if moved === null}{#key path}<PageView {match} {path} {onshown} />{/key}{/if}
+  {#key path}<PageView {match} {path} {onshown} />{/key}
 </main>
 
 <style>

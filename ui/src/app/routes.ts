@@ -52,10 +52,3 @@ function paramsOf(pattern: readonly string[], segments: readonly string[]): Reco
 export function isWithin(page: Page, parent: Page): boolean {
   return `${page.path}/`.startsWith(`${parent.path}/`);
 }
-
-/** The present address of a page of a release up to data format 2, or null. */
-export function movedAddress({ pathname, search }: { readonly pathname: string; readonly search: string }): string | null {
-  const path = segmentsOf(pathname).join('/');
-  if (path === 'cluster/add') return '/devices/add';
-  return path === 'cluster' ? `/devices?view=map${search.replace('?', '&')}` : null;
-}

@@ -19,7 +19,6 @@ export async function withRepairer<T>(
   const origin = job?.origin;
   if (jobs.length > 1 || job?.repair === undefined || origin === undefined || origin.isUnwatched || job.spec.publish)
     return submit(jobs, async () => undefined);
-  // A coordinator of version 0.4.0 has no repairs, and does not set `isCaptured`.
   const repairerOf: RepairerOf = async ({ isCaptured }) =>
     isCaptured && new (await import('./repair-run.ts')).Repairer(client, job, origin);
   return submit([{ ...job, close: () => undefined }], repairerOf).finally(() => job.close());

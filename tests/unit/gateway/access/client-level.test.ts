@@ -100,7 +100,7 @@ it('a client refuses a coordinator that states no level', async () => {
   const { headers } = await fetch(`${grid.url}/healthz`, { method: 'HEAD' });
   const others = Object.fromEntries(['x-request-id', 'content-security-policy'].map((name) => [name, headers.get(name) ?? '']));
   const { url, calls } = await scriptedHttp({ '/api/whoami': json({}, 200, others) });
-  await expect(createGridClient({ url, key: grid.key }).whoami()).rejects.toMatchObject({ code: 'CLIENT_OUTDATED' });
+  await expect(createGridClient({ url, key: grid.key, program: 'cli' }).whoami()).rejects.toMatchObject({ code: 'CLIENT_OUTDATED' });
   expect(calls).toHaveLength(1);
-  expect(await createGridClient({ url: grid.url, key: grid.key }).whoami()).toMatchObject({ role: 'submitter' });
+  expect(await createGridClient({ url: grid.url, key: grid.key, program: 'cli' }).whoami()).toMatchObject({ role: 'submitter' });
 });

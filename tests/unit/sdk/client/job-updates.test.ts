@@ -30,21 +30,14 @@ it('notices that a result was replaced after it had been delivered', async () =>
   await expect(shardsFrom(sealedWith('other'))).rejects.toBeInstanceOf(ResultsChanged);
 });
 
-it.each([true, false])('follows all pages of the logs, each once (the coordinator puts one into the update: %s)', async (isInUpdate) => {
+it('follows all pages of the logs, each once', async () => {
   const page = (offset: number) => ({ entries: [{ offset }], next: String(offset) });
   const { url } = await scriptedHttp({
-    '/api/jobs/j/updates?logs=all': json({ job: job('done'), reports: [], ...(isInUpdate && { logs: page(1) }) }),
-    ...(!isInUpdate && { '/api/jobs/j/logs?order=arrival': json(page(1)) }),
+    '/api/jobs/j/updates?logs=all': json({ job: job('done'), reports: [], logs: page(1) }),
     '/api/jobs/j/logs?order=arrival&after=1': json(page(2)),
     '/api/jobs/j/logs?order=arrival&after=2': json({ entries: [], next: '2' }),
   });
   const offsets: number[] = [];
   await followLogs(createGridClient({ url, key: 'cg_test' }), 'j', {}, ({ offset }) => void offsets.push(offset));
   expect(offsets).toEqual([1, 2]);
-});
-
-it('gets the reports from a released coordinator, which has no updates', async () => {
-  const replies = { '/api/jobs/j': json(job('done')), '/api/jobs/j/shards?from=0': json([report(0, 'a'), report(1, 'b')]) };
-  expect(await shardsFrom(replies)).toEqual([0, 1]);
-  await expect(shardsFrom({})).rejects.toMatchObject({ code: 'NOT_FOUND' });
 });

@@ -3,13 +3,10 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
-import { z } from 'zod';
 
 import { targetsText } from '#contract/api/notices.ts';
-import { parse } from '#gateway/http/requests.ts';
 import { packJob, packJobs } from '#sdk/client/pack-job.ts';
 import { jobOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
-import { submitPacked } from '#sdk/client/submit-job.ts';
 import { bundlesOf, folderWith, refusalOf } from '#tests/support/packed-jobs.ts';
 
 async function packed(yaml: string) {
@@ -53,7 +50,7 @@ jobs:
   tidy: { run: 'true', needs: [last], when: always }
 `);
   expect(jobs.map(({ notify }) => notify && targetsText(notify))).toEqual([
-    '',
+    undefined,
     'mailto:own@corp.test (failures)',
     'mailto:all@corp.test',
     'mailto:all@corp.test (failures)',
@@ -73,15 +70,6 @@ it.each([
   const error = await refusalOf(packed(JSON.stringify({ version: 1, name: 'a', run: 'true', notify: [target] })));
   expect(error).toMatchObject({ code: 'BAD_SPEC', path: expect.stringMatching(/^notify/), message: expect.stringContaining('mailto:') });
   expect(error.message).not.toContain('TOKEN');
-});
-
-it('starts no step of a pipeline with targets on a released coordinator', async () => {
-  const jobs = await packed(`{ version: 1, notify: 'mailto:a@corp.test', jobs: { a: { run: 'true' }, b: { run: 'true', needs: [a] } } }`);
-  const released = z.strictObject({ id: z.string(), spec: z.unknown() });
-  const accepted: unknown[] = [];
-  const submit = async (body: unknown) => accepted.push(parse(released, body, 'BAD_SPEC')) as never;
-  await expect(submitPacked({ upload: async () => 0, submit }, jobs)).rejects.toThrow('the coordinator is too old for notices');
-  expect(accepted).toEqual([]);
 });
 
 it('names the flag that is wrong', () => {

@@ -1,83 +1,55 @@
-import { mkdir, writeFile } from 'node:fs/promises';
-import path from 'node:path';
-
 import { expect, it, vi } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
+import { bytesObject } from '#sdk/client/pack/packed-object.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { type SubmitClient, submitPacked } from '#sdk/client/submit-job.ts';
-import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
-import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-const MODULE = path.resolve(import.meta.dirname, '../../../../examples/word-count/word-count.wasm');
-
-it('`submit` stops the other uploads when one fails', async () => {
-  const folder = await temporaryFolder('submit');
-  await mkdir(path.join(folder, 'texts'));
-  for (const [at, size] of [1025, 1026, 1027].entries()) await writeFile(path.join(folder, 'texts', String(at)), '1'.repeat(size - 1));
-  const job = `version: 1\nname: words\nmodule: ${MODULE}\nargs: [count]\nshards: { files: { root: ./texts, shardKiB: 1 } }\n`;
-  await writeFile(path.join(folder, 'job.yaml'), job);
-
-  const offer: Reply = (response, call) => {
-    const { size } = call.body as { size: number };
-    const put = { method: 'PUT', url: `/objects/${size}`, headers: {} };
-    json(size > 1027 ? { state: 'present' } : { state: 'missing', put })(response, call);
-  };
-  const endless: Reply = () => {};
-  const full = json({ code: 'INTERNAL', message: 'the disk is full' }, 500);
-  const { url } = await scriptedHttp({ '/api/objects': offer, '/objects/1025': endless, '/objects/1026': endless, '/objects/1027': full });
-  expect(await runCorpgrid(['submit', path.join(folder, 'job.yaml')], { CORPGRID_URL: url, CORPGRID_KEY: 'cg_test' })).toMatchObject({
-    code: 1,
-    stderr: expect.stringContaining('the disk is full') as string,
-  });
-});
+const jobWith = (id: string, objects: readonly object[], close = (): unknown => undefined) =>
+  ({ id, spec: {}, objects, parts: [], leftOut: [], close }) as unknown as PackedJob;
 
 it('repeats an upload and a submission that a restart of the coordinator broke off', async () => {
   const afterRestart = (then: Reply): Reply => {
     const replies: Reply[] = [(response) => void response.destroy()];
     return (response, call) => (replies.shift() ?? then)(response, call);
   };
+  const object = bytesObject(Buffer.from('123'));
   const { url, calls } = await scriptedHttp({
-    '/api/objects': json({ state: 'missing', put: { method: 'PUT', url: '/object', headers: {} } }),
-    '/object': afterRestart(json({})),
+    '/api/objects/missing': json({ missing: [object.ref.sha256] }),
+    '/api/objects/batch': afterRestart(json({})),
     '/api/whoami': json({}),
     '/api/jobs': afterRestart(json({ id: 'job' })),
   });
-  async function* open() {
-    yield Buffer.from('123');
-  }
-  const job = {
-    id: 'job',
-    spec: {},
-    objects: [{ ref: { sha256: 'a', size: 3 }, open }],
-    parts: [],
-    leftOut: [],
-    close() {},
-  } as unknown as PackedJob;
   const shown: number[] = [];
-  expect(await submitPacked(createGridClient({ url, key: 'cg_test' }), [job], { onBytes: (done) => shown.push(done) })).toEqual([
-    { id: 'job' },
-  ]);
-  expect(calls.filter((call) => call.path === '/object').map(({ body }) => body)).toEqual([123, 123]);
+  const client = createGridClient({ url, key: 'cg_test' });
+  expect(await submitPacked(client, [jobWith('job', [object])], { onBytes: (done) => shown.push(done) })).toEqual([{ id: 'job' }]);
+  const sent = calls.filter(({ path }) => path === '/api/objects/batch').map(({ body }) => body);
+  expect(sent).toEqual([expect.stringMatching(/123$/), expect.stringMatching(/123$/)]);
   expect(Math.max(...shown)).toBe(3);
 });
 
-/** Submits two jobs that share an object, to a grid whose uploads the test ends. */
+/** Submits two jobs that share a large object, to a grid whose uploads the test ends. */
 function submitTwoJobs() {
   const calls: string[] = [];
   const uploads = new Map<string, PromiseWithResolvers<number>>();
+  const signals: AbortSignal[] = [];
   const job = (id: string, hashes: string[]) =>
-    ({
+    jobWith(
       id,
-      objects: hashes.map((sha256) => ({ ref: { sha256, size: 1 } })),
-      parts: [],
-      leftOut: [],
-      close: () => calls.push(`close ${id}`),
-    }) as unknown as PackedJob;
+      hashes.map((sha256) => ({ ref: { sha256, size: MAX_BATCH_BYTES + 1 } })),
+      () => calls.push(`close ${id}`),
+    );
   const client: SubmitClient = {
-    upload({ sha256 }) {
+    batchTransport: async () => ({
+      askMissing: async (refs) => ({ missing: refs.map(({ sha256 }) => sha256) }),
+      sendBatch: () => expect.unreachable(),
+      recover: (error) => Promise.reject(error),
+    }),
+    upload({ sha256 }, _source, signal) {
+      signals.push(signal);
       calls.push(`upload ${sha256}`);
       const upload = Promise.withResolvers<number>();
       uploads.set(sha256, upload);
@@ -90,7 +62,7 @@ function submitTwoJobs() {
       return { id } as JobSummary;
     },
   };
-  return { calls, uploads, submitted: submitPacked(client, [job('first', ['a', 'b', 'c']), job('second', ['c', 'd', 'e'])]) };
+  return { calls, uploads, signals, submitted: submitPacked(client, [job('first', ['a', 'b', 'c']), job('second', ['c', 'd', 'e'])]) };
 }
 
 it('uploads each object once, four at a time, and then submits the jobs one after the other', async () => {
@@ -103,6 +75,14 @@ it('uploads each object once, four at a time, and then submits the jobs one afte
   uploads.get('e')?.resolve(1);
   expect(await submitted).toEqual([{ id: 'first' }, { id: 'second' }]);
   expect(calls).toEqual(['submit first', 'submitted first', 'submit second', 'submitted second', 'close first', 'close second']);
+});
+
+it('stops the other uploads when one fails', async () => {
+  const { uploads, signals, submitted } = submitTwoJobs();
+  await vi.waitFor(() => expect(uploads.has('d')).toBe(true));
+  uploads.get('d')?.reject(new Error('the disk is full'));
+  await expect(submitted).rejects.toThrow('the disk is full');
+  expect(signals.map(({ aborted }) => aborted)).toEqual([true, true, true, true]);
 });
 
 it('submits no job of a pipeline if an upload of a later job fails', async () => {

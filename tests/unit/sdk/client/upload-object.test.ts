@@ -1,5 +1,3 @@
-import { buffer } from 'node:stream/consumers';
-
 import { expect, it, vi } from 'vitest';
 
 import { MIB } from '#contract/primitives.ts';
@@ -19,7 +17,6 @@ function gridWith(answer: (n: number) => UploadState | GridError | undefined) {
   let offers = 0;
   const transport: UploadTransport = {
     offer: async () => ({ state: 'missing', chunked: `/uploads/${(offers += 1)}?token` }),
-    sendWhole: () => expect.unreachable(),
     async send({ method, body }) {
       for await (const piece of body?.bytes ?? []) expect(piece.length).toBeGreaterThan(0);
       const next = answer(requests.push(`${method} ${offers}`) - 1) ?? expect.unreachable();
@@ -66,14 +63,4 @@ it('reports bytes that have changed since they were hashed as a conflict', async
   const other = { ...bytesObject(seededBytes(5 * MIB, 1)), ref: OBJECT.ref, onChanged };
   await expect(uploadObject(gridWith(() => undefined).transport, other)).rejects.toMatchObject({ code: 'CONFLICT' });
   expect(onChanged).toHaveBeenCalledTimes(2);
-});
-
-it('sends a large object whole to a released coordinator', async () => {
-  const sizes: number[] = [];
-  const transport: UploadTransport = {
-    ...gridWith(() => undefined).transport,
-    offer: async () => ({ state: 'missing', put: { method: 'PUT', url: '/object', headers: {} } }),
-    sendWhole: async (_put, bytes) => sizes.push((await buffer(bytes)).length),
-  };
-  expect([await uploadObject(transport, OBJECT), sizes]).toEqual([5 * MIB, [5 * MIB]]);
 });

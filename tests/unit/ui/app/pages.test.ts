@@ -4,7 +4,7 @@ import { actionsOf } from '#gateway/openapi/document.ts';
 
 import { PAGES } from '../../../../ui/src/app/pages.ts';
 import { searchPalette } from '../../../../ui/src/app/palette-search.ts';
-import { matchPage, movedAddress } from '../../../../ui/src/app/routes.ts';
+import { matchPage } from '../../../../ui/src/app/routes.ts';
 
 describe('the route table', () => {
   const commands = PAGES.flatMap((page) => page.commands ?? []);
@@ -17,16 +17,6 @@ describe('the route table', () => {
   it('has each path and each shortcut once', () => {
     const names = PAGES.flatMap(({ path, nav }) => (nav ? [path, nav.key] : [path]));
     expect(names).toEqual([...new Set(names)]);
-  });
-
-  it('leads the addresses of earlier releases to their pages', () => {
-    const moved = (href: string): string | null => movedAddress(new URL(href, 'http://grid'));
-    expect(['/cluster', '/cluster/?colour=load&marked', '/cluster/add', '/devices'].map(moved)).toEqual([
-      '/devices?view=map',
-      '/devices?view=map&colour=load&marked',
-      '/devices/add',
-      null,
-    ]);
   });
 
   it('has a page for each command, and a start page for viewers', () => {

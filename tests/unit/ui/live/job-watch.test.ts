@@ -119,15 +119,6 @@ describe('watchJob', () => {
     expect(watch.view.get().phase).toBe('live');
   });
 
-  it('follows an older coordinator, which sends no incarnation', async () => {
-    const { life: _life, ...older } = snapshot(7);
-    await first().answer(older);
-    const { life: _same, ...next } = delta(8, [1, 'leased']);
-    socket.emit('job', next);
-    expect(watch.view.get().phase).toBe('live');
-    expect(states()[1]).toBe('leased');
-  });
-
   it('treats a delta that it cannot parse as a gap', async () => {
     await first().answer(snapshot(7));
     socket.emit('job', { seq: 8, nonsense: true });

@@ -5,7 +5,7 @@ import { fileNameOf } from '#contract/jobs/results-layout.ts';
 import { detailOf, inventDevice, inventJob } from '#tests/support/invented-jobs.ts';
 
 import type { Proof } from '../../../../ui/src/live/shard-inspector.ts';
-import { deviceOrder, devicesIn } from '../../../../ui/src/routes/devices/device-order.ts';
+import { deviceOrder } from '../../../../ui/src/routes/devices/device-order.ts';
 import { glyphOfShard, isByTrusted, verdictOf } from '../../../../ui/src/routes/job/vote-verdict.ts';
 import { jobsIn, newestFirst } from '../../../../ui/src/routes/jobs/job-filter.ts';
 
@@ -55,10 +55,6 @@ describe('devices', () => {
   });
   it('have a load only when it is known', () => {
     expect(fleet.map(loadShare)).toEqual([0.5, null, 1, null]);
-  });
-  it('are filtered by state', () => {
-    expect(devicesIn('all', fleet)).toHaveLength(4);
-    expect(devicesIn('absent', fleet).map((device) => device.name)).toEqual(['node-9']);
   });
 });
 

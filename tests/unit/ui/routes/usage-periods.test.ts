@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { dateOf, hoursText } from '#contract/api/usage-format.ts';
 import type { UsageTotalsRow } from '#contract/api/usage-totals.ts';
 
-import { barsOf, datesPeriod, monthPeriod, type Period, periodOf } from '../../../../ui/src/routes/usage/periods.ts';
+import { barsOf, datesPeriod, type Period, periodOf } from '../../../../ui/src/routes/usage/periods.ts';
 
 const NOW = Date.parse('2027-01-05T23:59Z');
 const dates = (period: Period | null): string | null => period && `${dateOf(period.from)} ${dateOf(period.to - 1)}`;
@@ -14,7 +14,6 @@ it('periods are whole days in UTC', () => {
     '2027-01-01 2027-01-05',
     '2026-12-01 2026-12-31',
   ]);
-  expect(dates(monthPeriod('2028-02'))).toBe('2028-02-01 2028-02-29');
   expect([dates(datesPeriod('2027-01-09', '2027-01-02')), datesPeriod('', '2027-01-02')]).toEqual(['2027-01-02 2027-01-09', null]);
 });
 

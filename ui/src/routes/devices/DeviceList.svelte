@@ -13,15 +13,15 @@
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import { windowRows } from '../../parts/window-rows.ts';
-  import { deviceOrder, devicesIn, type DeviceSort } from './device-order.ts';
-  import { DEVICE_QUERY, NO_FILTERS } from './device-query.ts';
+  import { deviceOrder, type DeviceSort } from './device-order.ts';
+  import { DEVICE_QUERY } from './device-query.ts';
   import DeviceRow from './DeviceRow.svelte';
   import { NO_SITE } from './map/map-layout.ts';
 
   /** All devices. Only the visible rows are in the document. */
   const { filters }: { filters: Snippet } = $props();
   const query = useQuery(DEVICE_QUERY);
-  const { state: filter, status, site, sort, desc: descending, find } = $derived(query.current);
+  const { status, site, sort, desc: descending, find } = $derived(query.current);
   const session = useSession();
   const list = reactive(session.devices.view);
 
@@ -70,7 +70,7 @@
 
   const found = $derived(rows.filter((device) => matchesSearch(find, [device.name, device.id, device.site, device.fingerprint, ...(device.pools ?? [])])));
   const isChosen = (device: DeviceSummary): boolean => (status === 'all' || statusOf(device) === status) && (site === '' || (device.site ?? NO_SITE) === site);
-  const shown = $derived(devicesIn(filter, found).filter(isChosen).sort(deviceOrder(sort, descending)));
+  const shown = $derived(found.filter(isChosen).sort(deviceOrder(sort, descending)));
   const view = $derived(windowRows({ count: shown.length, rowHeight: ROW_PX, scrolled, seen }));
   const known = $derived(list.current.phase === 'live' || list.current.phase === 'stale');
 
@@ -99,7 +99,6 @@
 
 <div class="toolbar">
   {@render filters()}
-  {#if filter !== 'all'}<p>Only {filter} devices. <a href={query.href(NO_FILTERS)}>Clear filters</a></p>{/if}
   <div class="end"><CsvButton name="devices" columns={CSV_COLUMNS} rows={() => shown} /></div>
 </div>
 {#if list.current.problem}

@@ -69,7 +69,7 @@
       A device is a machine that has joined the grid. {may('POST /api/tokens') ? 'Add machine gives you a line to run there, and so does the CLI:' : 'An administrator can add one.'}
     </Empty>
   {:else}
-    {#snippet filters()}<Chips label="Devices by state" chips={statuses} chosen={status} href={(value) => query.href({ status: value, state: 'all' })} />{/snippet}
+    {#snippet filters()}<Chips label="Devices by state" chips={statuses} chosen={status} href={(value) => query.href({ status: value })} />{/snippet}
     {#if view === 'map'}<MapView {devices} {cells} allSites={sites} total={totals.devices} {filters} />{:else}<DeviceList {filters} />{/if}
   {/if}
 </div>

@@ -2,9 +2,6 @@ import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts
 import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 
-export const DEVICE_FILTERS = ['all', 'present', 'draining', 'absent', 'enrolled', 'revoked'] as const;
-export type DeviceFilter = (typeof DEVICE_FILTERS)[number];
-
 export const DEVICE_SORTS = ['name', 'state', 'memory', 'gpus', 'running', 'load', 'seen'] as const;
 export type DeviceSort = (typeof DEVICE_SORTS)[number];
 
@@ -40,8 +37,4 @@ export function deviceOrder(sort: DeviceSort, descending: boolean): Compare {
   };
   const chosen = compare[sort];
   return (a, b) => chosen(a, b) || byName(a, b);
-}
-
-export function devicesIn(filter: DeviceFilter, devices: readonly DeviceSummary[]): DeviceSummary[] {
-  return devices.filter((device) => filter === 'all' || device.state === filter);
 }

@@ -20,7 +20,7 @@
   import Skeleton from '../../parts/Skeleton.svelte';
   import DeviceHistory from './DeviceHistory.svelte';
   import ModelUsage from './ModelUsage.svelte';
-  import { datesPeriod, monthPeriod, periodOf, periodText, type Preset, PRESETS } from './periods.ts';
+  import { datesPeriod, periodOf, periodText, type Preset, PRESETS } from './periods.ts';
   import PricesForm from './PricesForm.svelte';
   import TotalsTable from './TotalsTable.svelte';
   import { FIGURE_CSV } from './usage-columns.ts';
@@ -49,15 +49,11 @@
     device: param.text(),
     find: param.text(),
     prices: param.flag(),
-    // The addresses of releases up to data format 2, which showed a month by model.
-    month: param.text(/^20\d\d-(0[1-9]|1[0-2])$/),
-    model: param.text(),
   });
-  const { first, last, month, model, tenant, key, pool, device } = $derived(query.current);
-  const find = $derived(query.current.find || model);
-  const view = $derived(query.current.by || (month + find === '' ? 'tenant' : 'model'));
+  const { first, last, find, tenant, key, pool, device } = $derived(query.current);
+  const view = $derived(query.current.by || 'tenant');
   const today = $derived(dayStart(now.current));
-  const ownPeriod = $derived(datesPeriod(first, last) ?? (month === '' ? null : monthPeriod(month)));
+  const ownPeriod = $derived(datesPeriod(first, last));
   const period = $derived(ownPeriod ?? periodOf(query.current.period, today));
   const dates = $derived({ first: first || dateOf(period.from), last: last || dateOf(period.to - 1) });
   const filters = $derived(Object.entries({ tenant, key, pool, device }).filter(([, value]) => value !== ''));
@@ -77,7 +73,7 @@
   /** Usage is stored by key, by pool and by device, but not by two of them. */
   function viewHref(by: View): string {
     const kept = by === 'tenant' || by === 'day' ? { key, pool, device } : by === 'model' ? { key } : { [by]: query.current[by] };
-    return query.href({ by, key: '', pool: '', device: '', ...kept, find: '', model: '' });
+    return query.href({ by, key: '', pool: '', device: '', ...kept, find: '' });
   }
 
   function rowHref({ name, id, tenant: ofKey = '' }: UsageTotalsRow): string | null {
@@ -89,7 +85,7 @@
 
   function setDates(changed: typeof dates): void {
     // A date input reports a year while it is still being typed.
-    if (DATE.test(changed.first) && DATE.test(changed.last)) query.set({ ...changed, month: '', by: view });
+    if (DATE.test(changed.first) && DATE.test(changed.last)) query.set({ ...changed, by: view });
   }
 
   function csvOf({ by, from, to, prices }: UsageTotals): CsvColumns<UsageTotalsRow> {
@@ -113,7 +109,7 @@
   <header class="toolbar">
     <h1 tabindex="-1">Usage</h1>
     <Chips label="Period" chips={presets.map((value) => ({ value, text: PRESETS[value], count: null }))} chosen={ownPeriod === null ? query.current.period : ''}
-      href={(value) => query.href({ period: value || '30d', first: '', last: '', month: '', by: view })} />
+      href={(value) => query.href({ period: value || '30d', first: '', last: '', by: view })} />
     <p class="dates beside footnote">
       <input class="raised" type="date" aria-label="First day" value={dates.first} onchange={(event) => setDates({ ...dates, first: event.currentTarget.value })} />
       to
@@ -148,7 +144,7 @@
     <section class="stack" aria-label="Usage by {view}">
       <div class="toolbar">
         <Chips label="Group by" chips={VIEWS.map((value) => ({ value, text: TITLES[value], count: null }))} chosen={view} href={viewHref} />
-        <FindField label="Find a {view === 'model' ? 'key or model' : view}" value={find} onfind={(text) => query.set({ find: text, model: '', by: view })} />
+        <FindField label="Find a {view === 'model' ? 'key or model' : view}" value={find} onfind={(text) => query.set({ find: text, by: view })} />
         {#if totals && rows.length > 0}<div class="end"><CsvButton name="usage-by-{view}-{dateOf(totals.from)}" columns={csvOf(totals)} rows={() => rows} /></div>{/if}
       </div>
       {#if view === 'model'}

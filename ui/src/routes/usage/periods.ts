@@ -19,12 +19,6 @@ export function periodOf(preset: Preset, now: number): Period {
   return preset === 'last-month' ? { from: monthStart(now, -1), to: monthStart(now, 0) } : { from: to - DAYS[preset] * DAY_MS, to };
 }
 
-/** For a month such as `2026-12`. */
-export function monthPeriod(month: string): Period {
-  const from = Date.parse(`${month}-01`);
-  return { from, to: monthStart(from, 1) };
-}
-
 /** From one date through another, in either order. Null unless both are dates. */
 export function datesPeriod(first: string, last: string): Period | null {
   const days = [Date.parse(first), Date.parse(last)];

@@ -57,7 +57,6 @@ it('names a variable only if a shard used its reader and lacked it, and only onc
   expect(await messages(files, used, { env: { SCALE: '1' } })).toEqual([]);
   expect(await messages(files, used, { run: 'SCALE=3 true' })).toEqual([]);
   expect(await messages(files, used, { run: ['python3', 'a.py'] })).toHaveLength(1);
-  expect(await messages(files, [['present', 'a.py', 'used']])).toHaveLength(1);
 });
 
 it('opens no file outside the project that a forged record names', async () => {

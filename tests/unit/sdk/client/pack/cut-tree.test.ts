@@ -59,7 +59,7 @@ it('separates a script from any number of large files, and keeps a small tree wh
   expect(cut([])).toEqual([[]]);
 });
 
-it('equal trees in two folders give equal bundles, whose parts join to the file set of version 0.3.0', async () => {
+it('equal trees in two folders give equal bundles, whose parts join to one file set', async () => {
   const files = { 'a.txt': 'one', 'a/large': 'x'.repeat(2 * MIB), 'a/none': '', b: 'two' };
   const [job, other] = [await packIn(await folderWith(files), { run: 'ls' }), await packIn(await folderWith(files), { run: 'ls' })];
   const [bundle = expect.unreachable()] = job.spec.bundles ?? [];

@@ -15,7 +15,7 @@ import { folderWith, packIn, rowsOf } from '#tests/support/packed-jobs.ts';
 import { valueOf } from '#tests/support/thresholds/table.ts';
 
 /** Lists the job as a coordinator does. The function that it returns writes files, and retries the job against a grid that has every object. */
-async function failed(folder: string, packed: PackedJob, steps: readonly object[] = [], table?: object) {
+async function failed(folder: string, packed: PackedJob, steps: readonly object[] = []) {
   const open = (sha256: string) =>
     Promise.resolve({ stream: Readable.from(packed.objects.find(({ ref }) => ref.sha256 === sha256)?.open() ?? []) });
   const files = await readJobFiles({ open } as unknown as ObjectReader, packed.spec);
@@ -26,10 +26,10 @@ async function failed(folder: string, packed: PackedJob, steps: readonly object[
     let changes: RetryChanges = {};
     const client = {
       job: () => Promise.resolve(job),
-      jobFiles: () => Promise.resolve({ ...files, ...(table && { table: { ...files.table, ...table } }) }),
+      jobFiles: () => Promise.resolve(files),
       pipeline: () => Promise.resolve([job, ...steps]),
       shardReports: () => Promise.resolve(rows.map(({ path: file }) => ({ input: { file } }))),
-      upload: () => Promise.resolve(false),
+      batchTransport: async () => ({ askMissing: async () => ({ missing: [] }) }),
       retry(...args: [string, string, boolean, RetryChanges]) {
         changes = args[3];
         return Promise.resolve(job);
@@ -60,15 +60,6 @@ describe('retryJob', () => {
     const { notes, changes } = await retry(false, { 'a.sh': 'new' });
     expect(notes).toContain(note);
     expect(changes.bundles).toBeUndefined();
-  });
-
-  it('recognises the unchanged shard files of a job that version 0.3.0 has packed', async () => {
-    const folder = await folderWith({ 'in/a': 'a'.repeat(2 * 1024 ** 2), 'in/b': 'b' });
-    const object = { sha256: '9a8f89522068b91e384e97d7e92f14f3443d72d4f9476271de967ab2ffb4a4ac', size: 266 };
-    const retry = await failed(folder, await packIn(folder, { run: 'cat {file}', shards: { each: ['in/*'] } }), [], { object });
-    expect((await retry(false)).notes).toBe('');
-    expect((await retry(true)).changes.table).toBeUndefined();
-    expect((await retry(false, { 'in/b': 'edited' })).notes).toContain('input files of the shards changed');
   });
 
   it('names what an update leaves out', async () => {

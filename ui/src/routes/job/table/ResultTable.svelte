@@ -35,10 +35,8 @@
   const REFRESH_MS = 5_000;
   const { http } = useSession();
   const now = useNow();
-  const query = useQuery({ sort: param.text(), desc: param.flag(), match: param.text(), find: param.text(), tab: param.text() });
-  const { sort, desc } = $derived(query.current);
-  /** `find` searches the log. With `tab=table`, links of version 0.4.0 use it for the table. */
-  const find = $derived(query.current.match || (query.current.tab === 'table' ? query.current.find : ''));
+  const query = useQuery({ sort: param.text(), desc: param.flag(), match: param.text() });
+  const { sort, desc, match: find } = $derived(query.current);
 
   let limit = $state(FIRST_ROWS);
   $effect.pre(() => {
@@ -79,7 +77,7 @@
 {#if table.problem}<Problem problem={table.problem} title="The table could not be read." />{/if}
 {#if table.value}
   <div class="toolbar">
-    <FindField label="Find a row" value={find} onfind={(words) => show({ match: words, ...(query.current.tab === 'table' && { find: '' }) })} />
+    <FindField label="Find a row" value={find} onfind={(words) => show({ match: words })} />
     <p class="quiet">
       {table.value.complete ? counted(all.length, 'row') : `The first ${counted(all.length, 'row')}; ${all.length < limit ? 'loading more…' : 'the export has all'}`}{table.value.unread > 0 ? `, without the full result of ${counted(table.value.unread, 'shard')}` : ''}
     </p>
