@@ -56,9 +56,10 @@ export async function startAgents(grid: Grid, names: readonly string[], url?: st
  * Waits until each has a session here. The record is not enough: it shows a device as present before its session accepts requests, and also
  * after a coordinator restart before the device has reconnected.
  */
-export async function untilPresent(grid: Pick<Grid, 'client'>, devices: readonly string[]): Promise<void> {
+export async function untilPresent(grid: Pick<Grid, 'client'> & Partial<Grid>, devices: readonly string[]): Promise<void> {
+  const client = grid.plainClient ?? grid.client;
   await waitUntil(`${devices.join(', ')} present`, async () => {
-    const [known, { ledgers }] = await Promise.all([grid.plainClient.devices(), grid.client.cluster()]);
+    const [known, { ledgers }] = await Promise.all([client.devices(), client.cluster()]);
     const present = new Set(known.filter((d) => d.state === 'present').map((d) => d.id));
     const connected = new Set(ledgers.map((ledger) => ledger.device));
     return devices.every((device) => present.has(device) && connected.has(device));
