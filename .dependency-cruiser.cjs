@@ -13,11 +13,19 @@ const MAY_IMPORT = {
   bin: ['coordinator', 'gateway', 'actors', 'store', 'agent', 'sdk', 'contract', 'runtime'],
   ui: ['sdk', 'contract', 'runtime'],
 };
+/** The folders of two modules, from top to bottom. A folder imports only those that follow it. */
+const FOLDER_ORDER = {
+  agent: `machine speech control link peers models inference attempt access builds sessions erasure environments drivers network sandbox
+    engines telemetry bundle state bulk`,
+  actors: `schedule notice history deployment device model-download model-pool audit generation job waits shard quorum placement tenant feed
+    retention services`,
+};
 /** Development code may import the product, and the product never imports it. */
 const DEVELOPMENT = ['scripts', 'tests', 'bench'];
 
 const inside = (folders) => `^(${folders.join('|')})/`;
 const PROTOCOL = '^actors/.*\\.protocol\\.ts$';
+const SHARED_BY_ACTORS = '^actors/[^/]+$';
 
 /** The code that packs and submits a job, which also runs in the web UI. ui/vite.config.ts replaces the modules that need Node. */
 const BROWSER_PACKING = [
@@ -33,8 +41,27 @@ const layers = Object.entries(MAY_IMPORT).map(([name, allowed]) => ({
   to: { path: inside([...Object.keys(MAY_IMPORT), ...DEVELOPMENT]), pathNot: inside([name, ...allowed]) },
 }));
 
+/** One rule for each folder of a module. All of them may import the files that match `exempt`. */
+function oneDirection(module, exempt) {
+  const folders = FOLDER_ORDER[module].split(/\s+/).map((name) => `${module}/${name}`);
+  return folders.map((folder, at) => ({
+    name: `${folder}-imports`,
+    comment: `Of ${module}/, ${folder}/ may import only the folders after it in FOLDER_ORDER. Move what both need into the lower one.`,
+    from: { path: inside([folder]) },
+    to: { path: inside([module]), pathNot: [inside(folders.slice(at)), ...exempt] },
+  }));
+}
+
 const rules = [
   ...layers,
+  ...oneDirection('agent', []),
+  ...oneDirection('actors', [PROTOCOL, SHARED_BY_ACTORS]),
+  {
+    name: 'shared-actor-files-import-no-actor',
+    comment: 'Every actor may import the files directly in actors/, so they import only services and protocols.',
+    from: { path: SHARED_BY_ACTORS },
+    to: { path: '^actors/[^/]+/', pathNot: ['^actors/services/', PROTOCOL] },
+  },
   {
     name: 'no-cycles',
     comment: 'Move what both files need into a third file, or declare the narrow interface that one of them uses.',
@@ -77,6 +104,7 @@ const rules = [
   {
     name: 'actors-use-protocols',
     comment: 'An actor imports only the protocol and the types of another actor. The coordinator injects the definitions.',
+    // waits/ is no actor. It applies placement's pure filters to devices that are not connected.
     from: { path: '^actors/([^/]+)/', pathNot: '^actors/waits/' },
     to: {
       path: '^actors/[^/]+/',
