@@ -46,7 +46,7 @@ export function handBackStep(
   // The files of an interactive session cannot be computed again, so the agent waits for a lost connection.
   const hasUsersFiles = results.hasInteractive() || attempts.started().some(({ input }) => input !== undefined);
   if (!uplink.isConnected && !isLastRun && !hasUsersFiles) return 'done';
-  const isSaving = attempts.started().some(({ preemption }) => preemption !== undefined);
+  const isSaving = attempts.started().length > 0;
   if (!attempts.isStopping && (isSaving || isLastRun || hasUsersFiles)) {
     const { outsideHours: _outsideHours, ...vitals } = heartbeat.vitals;
     if (isSaving || hasUsersFiles) log.info({}, 'the agent stops after its shards have saved their checkpoints');

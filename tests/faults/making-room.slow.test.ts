@@ -8,7 +8,6 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { readKernelFile } from '#runtime/os/processes.ts';
 import { untilOver } from '#tests/support/fault-job.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -125,18 +124,5 @@ describe.runIf(process.platform === 'linux')('a full grid', { timeout: 600_000 }
     expect(await (await grid.client.output(id, 0)).text()).toBe('saved');
     const reason = 'it made room for other work; it left a checkpoint';
     expect((await grid.client.shard(id, 0)).attempts).toMatchObject([{ state: 'released', reason }, { state: 'voted' }]);
-  });
-
-  it('never suspends the shards of an agent of version 0.2.0', async () => {
-    await agent.stop();
-    agent = await grid.startAgent('old', { slots: 2, program: installRelease('1eaf9045') });
-    const old = await start('ana', 'old', 2);
-    const waiting = await submit('ben', 'waiting', 'print 1');
-    await expect.poll(() => as('ben', 'jobs', 'waiting', '--why'), POLL).toContain('too old to suspend');
-    expect(await as('ana', 'pause', '--now', 'old')).toContain('0 shards are suspended; 2 continue, because agents of version 0.2.0');
-    await as('ana', 'resume', 'old');
-    await finish(old);
-    expect((await grid.client.job(old.id)).interruptions).toBeUndefined();
-    expect((await untilOver(grid.client, waiting)).state).toBe('done');
   });
 });

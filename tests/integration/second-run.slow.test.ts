@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { globSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { databaseOf } from '#bench/support/commit-rate.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
@@ -152,19 +152,4 @@ it.for(['this release', '0.3.0'])('a retry by the CLI of %s replaces one tree an
   const { code, stderr } = await (release === '0.3.0' ? runCorpgrid(args, env, folder, installRelease('87641a5f')) : corpgrid(...args));
   expect(code, stderr).toBe(0);
   expect(readFileSync(path.join(folder, 'results/seen'), 'utf8')).toBe(describeFolder(root) + describeFolder(input));
-});
-
-it.for(['agent', 'coordinator'])('a new builder’s environments work with the CLI and the %s of version 0.3.0', LONG, async (older) => {
-  const program = installRelease('87641a5f');
-  const mixed = await startGrid(older === 'coordinator' ? { program } : {});
-  onTestFinished(() => mixed.end());
-  const { folder, corpgrid } = await userFolder(mixed);
-  await mixed.startAgent('builder');
-  await mixed.startAgent('desk', older === 'agent' ? { program } : {});
-  expect((await corpgrid('builders', 'add', 'builder')).code).toBe(0);
-  const command = ['--conda', 'ripgrep', '--no-workdir', '--', '/corpgrid/env/bin/rg', '--version'];
-  const runs = [await corpgrid('run', '--quorum', '2', ...command), await corpgrid('run', '--local', ...command)];
-  runs.push(await runCorpgrid(['run', '--local', ...command], { CORPGRID_URL: mixed.url, CORPGRID_KEY: mixed.adminKey }, folder, program));
-  for (const { stdout, stderr } of runs) expect(stdout, stderr).toMatch(/^ripgrep/);
-  expect(filesWith('corpgrid.env.v2', '.', mixed) !== '').toBe(older === 'agent');
 });

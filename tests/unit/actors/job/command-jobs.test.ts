@@ -309,6 +309,18 @@ scenario('votes from different platforms do not count against each other', async
   expect(mac).toMatchObject({ strikes: 0, quarantine: null });
 });
 
+for (const [quorum, exactCores] of [
+  [1, undefined],
+  [2, true],
+] as const) {
+  scenario(`a command with a quorum of ${quorum} has exact cores: ${exactCores === true}`, async (grid) => {
+    const given = new Set<AttemptSpec['exactCores']>();
+    for (const name of ['a', 'b']) await grid.addDevice(name, (command) => (given.add(command.exactCores), says('ok')), COMMANDS);
+    await grid.run({ run: 'work', quorum });
+    expect([...given]).toEqual([exactCores]);
+  });
+}
+
 const NOT_DETERMINISTIC = expect.stringMatching(/differ between machines.*not deterministic.*quorum: 1/) as string;
 const random: Answer = (_command, device) => says(device.id);
 

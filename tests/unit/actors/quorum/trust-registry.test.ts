@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
+import { LEVEL } from '#contract/level.ts';
 import { NO_RULES } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -33,7 +34,10 @@ it('the trust cache sees devices that joined after the module first ran', async 
 });
 
 it('does not count a trusted device whose operating system cannot run the job', async () => {
-  const mac = { ...machine('mac', true), capabilities: { os: 'darwin', kinds: ['process'], slots: 1, gpus: [] } } as unknown as DeviceRow;
+  const mac = {
+    ...machine('mac', true),
+    capabilities: { os: 'darwin', kinds: ['process'], slots: 1, gpus: [], level: LEVEL },
+  } as unknown as DeviceRow;
   const state = createTrustRegistry(
     { listDevices: () => Promise.resolve([mac]), poolRules: () => Promise.resolve(NO_RULES), reputations: () => Promise.resolve([]) },
     { now: () => 0, wall: () => 0 },

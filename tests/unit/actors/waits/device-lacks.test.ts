@@ -37,5 +37,5 @@ it('points to `doctor` if the agent names no known obstacle', () => {
 });
 
 it('shows no part of a name as a command or as a line of its own', () => {
-  expect(linesOf(device('x\n`rm`', {}))[0]).toMatch(/^x\ufffd\ufffdrm\ufffd has /);
+  expect(linesOf(device('x\n`rm`', {}))[0]).toMatch(/^x\ufffd\ufffdrm\ufffd does not /);
 });

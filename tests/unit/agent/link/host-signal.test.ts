@@ -14,7 +14,8 @@ it('a program that ends just before its agent is signalled is handed back, and a
   let signalled = Promise.resolve(true);
   const { session, events, reported, attempts, pass } = await openScene({ more: { isLastRun: true, awaitHostSignal: () => signalled } });
   events.onOpen({ resumed: false });
-  for (const seq of [1, 2, 3]) await events.onMessage(run(seq));
+  // Without checkpoints, the stopping agent would release them before their programs end.
+  for (const seq of [1, 2, 3]) await events.onMessage({ ...run(seq), checkpoint: { everySeconds: 60 } });
   await pass(50);
   attempts[0]?.onCollect?.();
   await pass(50);
