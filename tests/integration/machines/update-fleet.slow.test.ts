@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -52,7 +52,8 @@ it.each(['at once', 'after its agent has handed back its work'])('loses no work 
   await old(['db', 'export'], 'grid.export', '--data', 'data');
   expect(await grid.coordinator.stop()).toBe(0);
   process.kill(sleeperBelow(deskAgent.pid, 90_001) ?? Number.NaN);
-  await waitUntil('the agent holds a result', () => readFileSync(path.join(desk.folder, 'state/votes.journal')).includes('held\n'));
+  const journal = path.join(desk.folder, 'state/votes.journal');
+  await waitUntil('the agent holds a result', () => existsSync(journal) && readFileSync(journal).includes('held\n'));
   expect(await grid.corpgrid('release', 'create', file, '--key-dir', keyFolder)).toMatchObject({ code: 0 });
   await grid.restartCoordinator();
   await waitUntil('the agent is connected', async () => (await grid.client.device(id)).load !== null);
