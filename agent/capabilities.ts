@@ -2,20 +2,9 @@ import { hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, takesImages } from '#agent/models/offered-model.ts';
 import { STAGES } from '#contract/agent/stage-link.ts';
-import { DRAFTS } from '#contract/inference/drafts.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
-import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
-import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
-import {
-  CONTINUED_PROMPTS,
-  EARLY_ENDS,
-  FREE_ARGUMENTS,
-  MANY_TOOLS,
-  NATIVE_TEMPLATES,
-  PROMPT_REPORTS,
-} from '#contract/inference/generation.ts';
-import { SEARCH_TASKS } from '#contract/inference/model-task.ts';
+import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { LEVEL } from '#contract/level.ts';
@@ -24,40 +13,6 @@ import { readCpuFamily } from '#agent/telemetry/cpu-family.ts';
 import { usableMemoryBytes } from '#agent/telemetry/group-kill.ts';
 import { allocatedBytes, allocatedCores } from '#agent/telemetry/allocation.ts';
 import { validBytes, validGpu } from '#agent/telemetry/valid-readings.ts';
-
-/**
- * What coordinators of version 0.1.0 expect every agent to list. Add nothing here: a new feature goes into
- * contract/agent/protocol-level.ts.
- */
-const FROZEN_FEATURES: readonly string[] = [
-  'generation-2',
-  'receipts',
-  'receipts-2',
-  'text-audits',
-  'adapters',
-  'long-grammars',
-  'unsorted-draws',
-  'thoughts',
-  'many-stops',
-  'included-stops',
-  'control-tokens',
-  'added-biases',
-  'tenant-caches',
-  'repetition-penalty',
-  'infill',
-  'long-tool-names',
-  'tokenizer',
-  LOAD_PLANS,
-  NATIVE_TEMPLATES,
-  MANY_TOOLS,
-  FREE_ARGUMENTS,
-  PROMPT_REPORTS,
-  CONTINUED_PROMPTS,
-  SEARCH_TASKS,
-  EARLY_ENDS,
-  DRAFTS,
-  IMAGES,
-];
 
 interface Options extends Pick<Capabilities, 'gpus' | 'site' | 'sandbox' | 'ownSandbox' | 'withoutCommands' | 'access' | 'installation'> {
   version: string;
@@ -106,12 +61,10 @@ export function readCapabilities(options: Options): Capabilities {
       ...needOf(model, model.sequences ?? options.sequences),
       ...(takesImages(model) && { images: true }),
       kind: kindOf(model.file.header),
-      keepsSpaces: model.file.header.keepsSpaces,
     })),
     sequences: options.sequences,
     level: LEVEL,
     features: [
-      ...FROZEN_FEATURES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),
       ...(options.runsStages === true ? [STAGES] : []),
       ...(options.driverFeatures ?? []),

@@ -11,7 +11,7 @@ export interface Recomputed {
   readonly gaps: readonly number[];
   /** The digest of the prompt's tokens as the auditor makes them. */
   readonly prompt: string | undefined;
-  /** Digests of the tokens' text, for the earlier attempts and for the last one. Agents from before the first release omit them. */
+  /** Digests of the tokens' text, for the earlier attempts and for the last one. */
   readonly texts: readonly [before: string, own: string] | undefined;
   /** The auditor's count of prompt and completion tokens. */
   readonly tokens: number;
@@ -41,12 +41,10 @@ export function compareAnswer(seen: SeenAnswer, statement: AnswerStatement, reco
   const { gaps, prompt, texts } = recomputed;
   const found = opinionFromGaps(gaps, seen.tokens.length + 1, { signed: statement.prompt, computed: prompt }, tolerance, seen.tokensFrom);
   if (!found.right) return found;
-  if (texts !== undefined) {
-    const [before, own] = texts;
-    if (own !== textDigestOf(seen.text, sha256)) return { right: false, why: 'its text does not match its tokens' };
-    if (before !== textDigestOf(seen.textBefore, sha256))
-      return { ...found, doubt: 'the beginning of its text does not match its tokens, and the device that generated that part was lost' };
-  }
+  const [before, own] = texts ?? [];
+  if (own !== textDigestOf(seen.text, sha256)) return { right: false, why: 'its text does not match its tokens' };
+  if (before !== textDigestOf(seen.textBefore, sha256))
+    return { ...found, doubt: 'the beginning of its text does not match its tokens, and the device that generated that part was lost' };
   // No strike: the model's context may have been made smaller while the request waited.
   return isCutShort(seen, recomputed) ? { ...found, doubt: 'it was cut off before its limit and the end of its context' } : found;
 }

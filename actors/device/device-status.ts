@@ -9,11 +9,9 @@ import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { Draining } from './draining.ts';
 import { PoolLimits } from './pool-limits.ts';
 import type { PoolAssignment } from './pool-watch.ts';
-import { featuresOf } from './shared-features.ts';
 
 /** What a session knows about its device: what admins have decided, what the agent reports, and whether a change is still unpublished. */
 export class DeviceStatus {
-  readonly features: ReadonlySet<string>;
   readonly isOutdated: boolean;
   readonly slots: number;
   readonly limits: PoolLimits;
@@ -33,7 +31,6 @@ export class DeviceStatus {
     this.isOutdated = isOutdated(capabilities);
     this.#row = withSettings(session.device, assignment);
     this.#gate = new DeviceGate(this.#row, assignment.rules, capabilities.ownSandbox);
-    this.features = featuresOf(capabilities);
     this.slots = capabilities.kinds.some((kind) => kind !== 'inference') ? capabilities.slots : 0;
     this.limits = new PoolLimits(vitals, this.#gate.membership);
     this.draining = new Draining(this.mustDrain);

@@ -6,7 +6,6 @@ import { sharedHandlers } from '#runtime/actor/shared-handlers.ts';
 import { CLOSED_BY_PEER } from '#runtime/link/server-link.ts';
 import { isTemporary } from '#store/principal.ts';
 
-import { endForTenant } from './models/inference-features.ts';
 import { takeBack } from './attempts/stray-leases.ts';
 import { Availability } from './availability.ts';
 import type { DeviceArgs } from './device-args.ts';
@@ -248,9 +247,8 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
     case 'tokens':
     case 'values':
     case 'generationEnding':
-      return inference.generations.report(message);
     case 'generationEnded':
-      return inference.generations.report(endForTenant(message, status.features));
+      return inference.generations.report(message);
     case 'reattached':
       return inference.resume(message);
     default:

@@ -144,12 +144,12 @@ export const DeviceProtocol = protocol('device', {
     model: string;
     request: GenerationRequest;
     owner: GenerationRef;
-    /** The tenant of the prompt. Coordinators from before the first release omit it. */
-    tenant?: string;
+    /** The tenant of the prompt. */
+    tenant: string;
     /** The device pools of the job that sent the prompt. */
     pools?: WorkScope['pools'];
-    /** The pool on the client's coordinator. Coordinators from before the first release omit it. */
-    home?: ModelPoolRef;
+    /** The pool on the client's coordinator. */
+    home: ModelPoolRef;
     note?: string;
     receipt: boolean;
     /** The actor `owner` accepts the message `ending`. Coordinators up to data format 2 omit it. */
@@ -162,7 +162,7 @@ export const DeviceProtocol = protocol('device', {
     generation: string;
     model: string;
     task: ModelTask;
-    tenant?: string;
+    tenant: string;
     pools?: WorkScope['pools'];
     followsHang?: boolean;
     owner: GenerationRef;

@@ -96,7 +96,7 @@ export class AttemptReports {
     const attempt = this.#attemptOf(id, sequence);
     if (attempt === undefined) return;
     const failure: WorkFailure = { code, reason, promptTokens, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) };
-    if (outcome === 'failed') return this.#attempts.failed(attempt, failure, retryable, report.tooOld === true);
+    if (outcome === 'failed') return this.#attempts.failed(attempt, failure, retryable);
     // The generation did not cancel the attempt, so the agent is releasing its work.
     if (outcome === 'cancelled') return this.#attempts.lose({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, 'stopped');
     if (receipt !== undefined) this.#end.submitReceipt(attempt, receipt, { outcome, promptTokens, ...(routes && { routes }) });

@@ -7,8 +7,7 @@ import { type GenerationAttempt, newAttempt } from './attempt.ts';
 import type { GenerationArgs } from './generation-args.ts';
 import type { GenerationEnd } from './generation-end.ts';
 import { sealNote } from './generation-note.ts';
-import { type WorkFailure, pauseBefore, requestAt, withoutReasoning } from './generation-work.ts';
-import { asOlderAgentsDo } from './legacy/older-work.ts';
+import { type WorkFailure, pauseBefore, requestAt } from './generation-work.ts';
 import { isDelivered, isEngineLoss, stepAfterFailure } from './generation.state.ts';
 import type { AttemptState, Generation } from './generation.ts';
 
@@ -68,11 +67,6 @@ export class Attempts {
     replicaRequest.queuedIn(null);
     if (phase.name === 'generating') phase.attempt.leaving = false;
     if (phase.name !== 'waiting') return;
-    // The devices that were excluded as last resorts may serve the request now.
-    if (history.lastResorts.length > 0 && this.#generation.log.tokens.length === 0) {
-      history.lastResorts = [];
-      return this.#requestReplica();
-    }
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
@@ -149,7 +143,7 @@ export class Attempts {
   }
 
   /** The device has reported that the attempt failed. */
-  failed({ device, began, output, values }: GenerationAttempt, failure: WorkFailure, retryable: boolean, tooOld: boolean): void {
+  failed({ device, began, output, values }: GenerationAttempt, failure: WorkFailure, retryable: boolean): void {
     const generation = this.#generation;
     const { history } = generation;
     if (isEngineLoss(failure.code)) history.enginesLost += 1;
@@ -168,18 +162,11 @@ export class Attempts {
         return this.#end.refuse(failure, generation.completionTokens);
       case 'too many engines lost':
         return this.#end.fail(`${history.enginesLost} engines failed while they ran this request; the last: ${failure.reason}`);
-      case 'unfit': {
-        // The device cannot run this request. If its agent is too old, a downgraded request is tried.
-        const older = tooOld && generation.log.tokens.length === 0 ? asOlderAgentsDo(generation.work) : null;
-        if (older === null) history.unfit.add(device);
-        else {
-          generation.work = older;
-          generation.args.sink.downgraded?.(older);
-        }
+      case 'unfit':
+        history.unfit.add(device);
         generation.releaseAttempt('stopped');
         history.lastFailure ??= failure;
         return this.#retry(failure.reason);
-      }
     }
   }
 
@@ -222,7 +209,6 @@ export class Attempts {
   #begin(id: string, replica: Replica): void {
     const generation = this.#generation;
     const { log, args, context } = generation;
-    if (log.tokens.length > 0 && !log.startsWithReasoning) generation.work = withoutReasoning(generation.work);
     this.#enterGenerating(id, context.clock.wall(), replica);
     // An audit is one device's opinion, so the results of an earlier device do not count.
     if (generation.isAudit) log.values = 0;

@@ -44,8 +44,6 @@ export interface GenerationArgs {
   readonly attemptId: () => string;
   /** Devices that must not serve the generation. */
   readonly notOn?: readonly string[];
-  /** Devices that get the work only if no other can take it. */
-  readonly lastResorts?: readonly string[];
   /** Use only replicas that are ready, and load none. */
   readonly readyOnly?: boolean;
   /** The position in the model's queue; see the pool's `acquire`. */

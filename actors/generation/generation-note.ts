@@ -28,12 +28,9 @@ const NoteBody = z.strictObject({
   generation: z.uuid(),
   attempt: z.uuid(),
   model: z.string(),
-  /**
-   * The SHA-256 of the model file that started the completion; the name may refer to another file by now. Coordinators from before the
-   * first release omit it.
-   */
-  file: Sha256.optional(),
-  /** The coordinator that continues it while that coordinator is alive. Builds from before the first release did not set this. */
+  /** The SHA-256 of the model file that started the completion; the name may refer to another file by now. */
+  file: Sha256,
+  /** The coordinator that continues it while that coordinator is alive. */
   coordinator: z.string().optional(),
   tenant: z.string(),
   pools: Names,

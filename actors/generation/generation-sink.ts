@@ -5,7 +5,7 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { ValuesMessage } from '#contract/inference/model-task.ts';
 import type { GridError } from '#runtime/errors.ts';
 
-import type { ModelWork, WorkFailure, TokenUsage } from './generation-work.ts';
+import type { WorkFailure, TokenUsage } from './generation-work.ts';
 
 export interface GenerationResult extends TokenUsage {
   readonly finish: 'stop' | 'length' | 'cancelled';
@@ -21,8 +21,6 @@ export interface GenerationResult extends TokenUsage {
 export interface GenerationSink {
   /** A replica has started an attempt. Called before the first text, and again after each move. */
   started(device: string): void;
-  /** The work was changed for an agent up to version 0.3.0. Called before the first text. */
-  readonly downgraded?: ((to: ModelWork) => void) | undefined;
   /** The length of the prompt, before the first text. Not every device reports it, and it is not what the key is charged. */
   prompt?(tokens: number): void;
   text(text: string, tokens: number, logprobs: readonly TokenLogprob[]): void;

@@ -50,16 +50,6 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
   return { ...request, resume: { tokens: [...tokens], textLength } };
 }
 
-/**
- * For a completion that has started without reasoning. With a required output format, some engines reason first and others never do; one
- * that does would treat the tokens so far as reasoning.
- */
-export function withoutReasoning(work: ModelWork): ModelWork {
-  if (!('request' in work) || work.request.grammar === undefined || work.request.thinking === undefined) return work;
-  // With its own template, every engine has the same prompt and grammar.
-  return work.request.nativeTemplate === true ? work : { request: { ...work.request, thinking: 'none' } };
-}
-
 const CHARACTERS_PER_TOKEN = 4;
 
 /** Estimates the tokens of a request before a device has counted them: its token ids, plus a quarter of its characters. */

@@ -10,7 +10,7 @@ type Message<T extends FromAgent['type']> = Omit<Extract<FromAgent, { type: T }>
   /**
    * The position among the reports of its attempt, from 0. A full mailbox drops reports, and the sender cannot see that on another
    * coordinator. Token positions do not reveal every loss: upstream text has none, and the last tokens have no successor. Absent when the
-   * DeviceActor itself ends the attempt, and from coordinators of data format 1.
+   * DeviceActor itself ends the attempt.
    */
   sequence?: number;
 };
@@ -30,11 +30,8 @@ export const GenerationProtocol = protocol('generation', {
   values: tell<Message<'values'>>(),
   /** The completion is whole, and `ended` follows with its statement. */
   ending: tell<Message<'generationEnding'> & { routes?: Routes }>(),
-  /**
-   * `tooOld`: the DeviceActor refused the request without sending it, because its agent is too old. `routes`: on a split model, the stages
-   * of each route of the attempt; the first is empty if it is unknown.
-   */
-  ended: tell<Message<'generationEnded'> & { tooOld?: true; routes?: Routes }>(),
+  /** `routes`: on a split model, the stages of each route of the attempt; the first is empty if it is unknown. */
+  ended: tell<Message<'generationEnded'> & { routes?: Routes }>(),
   /** This attempt should move: its device is unreachable, drained or too hot. It continues until another replica is found. */
   leave: tell<string>(),
   /** As `leave`, but only to a machine that is not in use: this device's user has returned, or it is on battery. */

@@ -53,21 +53,19 @@ export class AttemptHistory {
   readonly failedOn = new Set<string>();
   /** Devices that cannot or must not serve the request. */
   readonly unfit: Set<string>;
-  /** Excluded until the pool has no other replica. */
-  lastResorts: readonly string[] = [];
 
   constructor(excluded: readonly string[]) {
     this.unfit = new Set(excluded);
   }
 
   get excluded(): string[] {
-    return [...this.unfit, ...this.failedOn, ...this.lastResorts];
+    return [...this.unfit, ...this.failedOn];
   }
 }
 
 /** What follows from an attempt that its device reports as failed. */
 export type FailureStep =
-  /** Another device, or an older form of the request, may work. It does not count as a lost attempt. */
+  /** Another device may work. It does not count as a lost attempt. */
   | 'unfit'
   | 'retry'
   /** The request is invalid, and is not charged. */
@@ -84,8 +82,7 @@ export function isEngineLoss(code: GenerationFailure): boolean {
 /** @param enginesLost including this failure */
 export function stepAfterFailure(code: GenerationFailure, retryable: boolean, enginesLost: number): FailureStep {
   if (code === 'UNSUPPORTED') return 'unfit';
-  // Agents up to version 0.3.0 blame the request for an engine that was only slow.
-  if (!retryable && code !== 'HOST_SILENT') return isEngineLoss(code) ? 'refuse and charge' : 'refuse';
-  // The agent could not tell which request was the cause, or is too old to report it.
+  if (!retryable) return isEngineLoss(code) ? 'refuse and charge' : 'refuse';
+  // The agent could not tell which request was the cause.
   return isEngineLoss(code) && enginesLost >= MAX_ENGINES_LOST ? 'too many engines lost' : 'retry';
 }

@@ -28,8 +28,8 @@ export class Generation {
   /** Used until a device reports the real number. */
   readonly estimatedPromptTokens: number;
   phase: Phase = { name: 'waiting' };
-  /** The work is adapted to agents up to version 0.3.0, and the model's file may be replaced, until the first output. */
-  work: ModelWork;
+  readonly work: ModelWork;
+  /** The model's file may be replaced until the first output. */
   modelFile: string;
 
   constructor(context: Context<typeof GenerationProtocol>, args: GenerationArgs) {
@@ -41,7 +41,6 @@ export class Generation {
     this.quorum = args.quorum ?? 1;
     this.log = new TokenLog(args.shown !== undefined);
     this.history = new AttemptHistory(args.notOn ?? []);
-    this.history.lastResorts = args.lastResorts ?? [];
     this.replicaRequest = new ReplicaRequest(context.self, args, (ref) => this.watch(ref));
     this.deadline = new Deadline({ now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) });
     this.estimatedPromptTokens = estimateTokenCount(

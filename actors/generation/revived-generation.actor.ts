@@ -30,9 +30,9 @@ export const revivedGenerationActor = defineActor({
       giveUp(new GridError('UNREACHABLE', `no coordinator could locate model ${model}`, { fix: 'send the request again' })),
     );
     const drafts = found?.settings?.drafts !== false;
-    const { file = found?.model.sha256 } = revived.note;
+    const { file } = revived.note;
     // A different model file cannot continue from the tokens generated so far.
-    if (file !== undefined && found?.model.sha256 === file && local?.model.sha256 === file)
+    if (found?.model.sha256 === file && local?.model.sha256 === file)
       return generationActor.start(context, {
         ...args,
         pool: found.pool,

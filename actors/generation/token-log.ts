@@ -31,10 +31,6 @@ export class TokenLog {
     return this.#piecesWithoutTokens > 0;
   }
 
-  get startsWithReasoning(): boolean {
-    return this.#start === REASONING_OPEN;
-  }
-
   /** The number of tokens. Servers that report none send about one per piece. */
   countFor(work: ModelWork): number {
     return this.tokens.length === 0 ? Math.min(this.#piecesWithoutTokens, maxTokensOf(work)) : this.tokens.length;

@@ -6,7 +6,7 @@ import { readHeader } from '#actors/services/models/check-model.ts';
 import { objectFile } from '#actors/services/models/inspect-object.ts';
 
 /**
- * Reads the header of each model that a release up to version 0.3.0 stored with fewer facts, so that it gets the current memory estimate,
+ * Reads the header of each model that an earlier release stored with fewer facts, so that it gets the current memory estimate,
  * description and routing.
  *
  * @returns false if one of them could not be read now
@@ -17,7 +17,7 @@ export async function refreshHeaders(
 ): Promise<boolean> {
   let isComplete = true;
   for (const { name, sha256, size, header } of await store.listStoredModels()) {
-    if (header.layout !== undefined && header.summary !== undefined && header.keepsSpaces !== undefined) continue;
+    if (header.layout !== undefined && header.summary !== undefined && header.callsTools !== undefined) continue;
     try {
       const row = await store.updateStoredModel(
         { name, sha256 },

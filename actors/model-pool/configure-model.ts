@@ -114,7 +114,7 @@ export function checkLoadSettings(name: string, stored: Pick<StoredModelRow, 'he
     if (path === undefined) return;
     throw new GridError('BAD_REQUEST', `agents offer ${name} themselves, so their own options determine how it is loaded`, {
       path,
-      fix: 'start those agents with --context-size and --sequences (after an update, if they have version 0.4.0 or older), or add the file to the grid with `corpgrid models pull`',
+      fix: 'start those agents with --context-size and --sequences, or add the file to the grid with `corpgrid models pull`',
     });
   }
   if (change.keepLoaded === true) checkLoadable(name, stored, 'keepLoaded');

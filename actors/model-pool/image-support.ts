@@ -1,10 +1,7 @@
 import type { ImageInput } from '#contract/inference/chat-image.ts';
-import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { fitKindOf } from './fit-kind.ts';
-import { contextOf, minBytesOf, needOf } from '#actors/services/models/model-need.ts';
 import type { FoundModel, ServingDevice } from './model-pool.protocol.ts';
 
 /** What decides where one model accepts images. */
@@ -30,12 +27,7 @@ export function listsImages({ images, hasReadImages }: Pick<FoundModel, 'images'
 
 export function acceptsImages({ stored, serving, offering }: ImageSupport, device: string): boolean {
   if (stored === null) return offering.has(device);
-  const own = serving.get(device);
-  if (stored.projector === undefined || own?.loadsProjectors !== true) return false;
-  if (own.runsTrials === true) return true;
-  // With a projector, an agent up to version 0.2.0 runs the text too on an unchecked llama-server.
-  const bytes = minBytesOf(needOf({ size: stored.size, contextSize: contextOf(stored) }, stored, undefined, DEFAULT_SETTINGS));
-  return ![...serving.values()].some((one) => one.runsTrials === true && one.loadsProjectors === true && fitKindOf(one, bytes) !== 'none');
+  return stored.projector !== undefined && serving.get(device)?.loadsProjectors === true;
 }
 
 /** The error for a request with images that found no replica, or null if the images are not the cause. */
@@ -51,6 +43,6 @@ export function whyNoImages(support: ImageSupport, model: string): GridError | n
   }
   if (input !== 'no device') return null;
   return new GridError('UNREACHABLE', `no connected device runs model ${model} with images`, {
-    fix: stored === null ? 'start the agent that offered it with images' : 'update an agent, or start one with --llama-server',
+    fix: stored === null ? 'start the agent that offered it with images' : 'start an agent with --llama-server',
   });
 }

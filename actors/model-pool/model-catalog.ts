@@ -2,10 +2,11 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
+import { contextOf } from '#actors/services/models/model-need.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import type { ServerTraits } from '#contract/inference/model-server.ts';
-import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
 import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
@@ -17,13 +18,9 @@ import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/st
 
 import type { FoundModels } from './found-models.ts';
 import { childId } from './child-id.ts';
-import { fitKindOf } from './fit-kind.ts';
 import { imageInputOf } from './image-support.ts';
-import { contextOf, minBytesOf, needOf } from '#actors/services/models/model-need.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import type {
-  AgentVersions,
-  PoolReport,
   FoundModel,
   ModelsProtocol,
   ModelPoolProtocol,
@@ -65,7 +62,6 @@ interface Entry {
   server?: ModelServerRow | undefined;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
-  isOfferedWithSpaces?: boolean | undefined;
   /** The model's server has reported no context. */
   isContextAssumed?: true | undefined;
   /** The devices that offered the model with images, including those that have disconnected since. */
@@ -127,16 +123,6 @@ export class ModelCatalog {
     return Array.from(this.#pools.values(), (entry) => this.#foundOf(entry));
   }
 
-  /** Marks the replicas of a pool's report whose agents may delete spaces from the model's text. */
-  withOlderAgents(report: PoolReport): PoolReport {
-    const entry = this.#pools.get(report.model.name);
-    if (entry === undefined || keepsSpaces(entry)) return report;
-    const replicas = report.replicas.map((replica) =>
-      this.#serving.get(replica.device)?.lacksReplyRevision === true ? { ...replica, mayLoseSpaces: true as const } : replica,
-    );
-    return { ...report, replicas };
-  }
-
   offered(offer: Offer): void {
     const { device, ref } = offer;
     const before = this.#offers.get(device);
@@ -162,8 +148,8 @@ export class ModelCatalog {
 
   stored(row: StoredModelRow): void {
     const { name, size, createdAt } = row;
-    const sha256 = modelIdentityOf(row.sha256, row.adapter, sha256Of);
     const contextSize = contextOf(row);
+    const sha256 = modelIdentityOf(row.sha256, row.adapter, sha256Of);
     const entry = this.#entryOf({ name, sha256, size, contextSize }, row);
     entry.stored = row;
     entry.createdAt = createdAt;
@@ -318,13 +304,12 @@ export class ModelCatalog {
         this.#forwardReplica(offer, offered);
         continue;
       }
-      const { name, sha256, size, contextSize, images, kind, keepsSpaces: withSpaces, isContextAssumed } = offered;
+      const { name, sha256, size, contextSize, images, kind, isContextAssumed } = offered;
       const model = { name, sha256, size, contextSize };
       const entry = this.#entryOf(model);
       if (size === UPSTREAM_SIZE && !this.#firstUpstreams.has(name)) this.#firstUpstreams.set(name, sha256);
       entry.kind ??= kind;
       if (entry.model.contextSize === model.contextSize) entry.isContextAssumed = isContextAssumed;
-      entry.isOfferedWithSpaces ??= withSpaces;
       if (images === true) entry.offering.add(offer.device);
       else entry.offering.delete(offer.device);
       entry.ref.offered(offerOf(offer, offered));
@@ -363,18 +348,6 @@ export class ModelCatalog {
     });
   }
 
-  /** The devices that could serve the model now: those that offer it or can hold it, or else all that could hold a part of it. */
-  #hostsOf({ model, stored }: Entry): ServingDevice[] {
-    const settings = this.settingsOf(model.name);
-    const available = [...this.#serving.values()].filter((one) => permits(settings, one) && !one.draining && one.bar === undefined);
-    if (available.length === 0) return [];
-    const offering = new Set(this.#offersOf(model).map(({ device }) => device));
-    const need = stored && needOf(model, stored, undefined, settings);
-    const fits = (one: ServingDevice): boolean => need !== null && fitKindOf(one, minBytesOf(need), need.isOnnx) !== 'none';
-    const whole = available.filter((one) => offering.has(one.device) || fits(one));
-    return stored !== null && (whole.length === 0 || settings.split !== undefined) ? available : whole;
-  }
-
   #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
     if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
@@ -394,14 +367,10 @@ export class ModelCatalog {
 
   #foundOf(entry: Entry): FoundModel {
     const { ref, model, createdAt, stored: row, kind, offering, trial, server } = entry;
-    const hosts = this.#hostsOf(entry);
     const settings = this.settingsOf(model.name);
     const own = row === null ? ((model.size === UPSTREAM_SIZE ? settings.kind : undefined) ?? kind) : kindOf(row.header);
     const traits = {
-      agents: versionsOf(hosts, 'lacksChatRevision'),
-      replyAgents: versionsOf(hosts, 'lacksReplyRevision'),
-      keepsSpaces: keepsSpaces(entry),
-      kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
+      kind: own === 'text' && settings.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
@@ -419,18 +388,6 @@ export class ModelCatalog {
       } as const);
     return withLargestContext({ pool: ref, model, createdAt, settings, ...traits, ...served });
   }
-}
-
-function versionsOf(hosts: readonly ServingDevice[], lack: 'lacksChatRevision' | 'lacksReplyRevision'): AgentVersions {
-  const older = hosts.filter((one) => one[lack]).map(({ device }) => device);
-  return { older, newerCount: hosts.length - older.length };
-}
-
-/** Whether agents of every version are known to return the model's spaces. An upstream makes its own text. */
-function keepsSpaces({ model, stored, kind, isOfferedWithSpaces }: Entry): boolean {
-  const own = stored === null ? kind : kindOf(stored.header);
-  if (model.size === UPSTREAM_SIZE || (own !== undefined && own !== 'chat' && own !== 'text')) return true;
-  return (stored?.header.keepsSpaces ?? isOfferedWithSpaces) === true;
 }
 
 function offerOf({ device, ref }: Offer, offered: OfferedModel): KnownModel['offers'][number] {

@@ -10,7 +10,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
 import { minBytesOf, type ModelNeed, needOf } from '#actors/services/models/model-need.ts';
-import type { PoolReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
+import type { PoolReport, QueueReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, type Replica, type UsualMs } from './model-pool.state.ts';
 import type { PoolSituation } from './no-replica.ts';
 
@@ -63,7 +63,7 @@ export class ModelHosts {
   whyNoLoad(device: string, isHead: boolean): string {
     const bar = this.serving.get(device)?.bar;
     if (bar !== undefined) return MODEL_BARS[bar];
-    if (this.lacksEngine(device)) return 'its agent is too old for ONNX Runtime, or its platform lacks it';
+    if (this.lacksEngine(device)) return 'its platform lacks ONNX Runtime';
     const isSplit = this.settings.split !== undefined || isHead;
     return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }
@@ -151,7 +151,7 @@ export class ModelHosts {
   }
 
   /** The part of a pool's report that does not depend on its replicas. */
-  get report(): Omit<PoolReport, 'replicas'> {
+  get report(): Omit<PoolReport, 'replicas' | keyof QueueReport> {
     const { model, stored, settings } = this;
     const fitting = stored === null ? [] : this.#fitting;
     return {

@@ -40,11 +40,6 @@ export interface ServingDevice extends Partial<Membership> {
   readonly capacity: number;
   /** The device's engine reads images with a model's projector. */
   readonly loadsProjectors?: boolean;
-  /** The device's agent has version 0.2.0 or older. */
-  readonly lacksChatRevision?: boolean;
-  /** The device's agent has version 0.3.0 or older. */
-  readonly lacksReplyRevision?: boolean;
-  readonly runsTrials?: boolean;
   readonly runsOnnx?: boolean;
   /** The device has a GPU that runs models, even if that GPU shares the main memory. */
   readonly hasModelGpu?: boolean;
@@ -90,7 +85,7 @@ export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' |
   readonly trusted: boolean;
 }
 
-/** The memory of a serving device. Coordinators up to data format 2 leave out some or all of the optional fields. */
+/** The memory of a serving device. One that is not connected has only the required fields. */
 export type ServingMachine = MachineMemory &
   Pick<ServingDevice, 'runsOnnx' | 'hasModelGpu'> &
   Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes' | 'site' | 'trusted' | 'pools' | 'backends' | 'avoided' | 'draining'>>;
@@ -161,7 +156,18 @@ export interface Acquirer {
   readonly priority?: number | undefined;
 }
 
-export interface PoolReport {
+/** What a pool knows of its requests. */
+export interface QueueReport {
+  /** Acquirers in the queues, and the recent measurements. */
+  readonly queued: number;
+  readonly speeds: readonly DeviceSample[];
+  /** The requests that lack a machine, by scope. */
+  readonly unserved: readonly Unserved[];
+  /** The requests that wait for busy replicas while no connected machine adds another, by scope. */
+  readonly overflow: readonly Pick<Unserved, 'scope' | 'waiting'>[];
+}
+
+export interface PoolReport extends QueueReport {
   readonly model: ModelRow;
   readonly stored: StoredModelRow | null;
   /** The names of connected devices with enough memory. Only for stored models, whose memory is known. */
@@ -169,20 +175,13 @@ export interface PoolReport {
   /** The devices in `fitsOn` whose GPUs would hold the model. */
   readonly fitsGpusOf: readonly string[];
   readonly needsBytes: number | null;
-  /** The memory with the fewest sequences that the settings allow. Coordinators of data format 1 omit this and `settings`. */
-  readonly minBytes?: number | null;
-  readonly settings?: ModelSettings;
+  /** The memory with the fewest sequences that the settings allow. */
+  readonly minBytes: number | null;
+  readonly settings: ModelSettings;
   readonly replicas: ReplicaReport[];
   readonly server?: ServerReport | undefined;
   readonly trial?: ModelTrial | undefined;
-  /** Acquirers in the queues, and the recent measurements. Coordinators of data format 1 leave both out. */
-  readonly queued?: number;
-  readonly speeds?: readonly DeviceSample[];
-  /** The requests that lack a machine, by scope. */
-  readonly unserved?: readonly Unserved[];
-  /** The requests that wait for busy replicas while no connected machine adds another, by scope. */
-  readonly overflow?: readonly Pick<Unserved, 'scope' | 'waiting'>[];
-  /** The capacity of a single pool. Absent in a merged report, and from coordinators from before the first release. */
+  /** The capacity of a single pool. Absent in a merged report. */
   readonly room?: PoolRoom | undefined;
 }
 
@@ -197,17 +196,17 @@ export interface Unserved {
 
 export interface PoolRoom {
   /** The time of a standard request on each replica that was measured recently, in ms. */
-  readonly usualMs?: ReadonlyMap<string, number>;
+  readonly usualMs: ReadonlyMap<string, number>;
   /** The number of queued requests. */
   readonly waiting: number;
   /** The number of slots of each device whose replica is ready and accepts requests. */
   readonly slots: ReadonlyMap<string, number>;
-  /** Devices that will or could have the model ready soon. Coordinators from before the first release omit this and `avoided`. */
-  readonly soon?: readonly string[];
+  /** Devices that will or could have the model ready soon. */
+  readonly soon: readonly string[];
   /** The devices to avoid, whether or not they have the model. */
-  readonly avoided?: readonly string[];
+  readonly avoided: readonly string[];
   /** Devices on which the model does not accept images. */
-  readonly textOnly?: readonly string[];
+  readonly textOnly: readonly string[];
   /** The device pools of the devices in `slots` and `soon`. Absent in a grid without pools. */
   readonly members?: { readonly rules: PoolRules; readonly pools: ReadonlyMap<string, readonly string[]> } | undefined;
 }
@@ -314,10 +313,7 @@ export interface ModelPoolRef extends Ref<typeof ModelPoolProtocol> {}
 /** A model that a device offers, and how many completions it runs at once. */
 export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   readonly sequences?: number | undefined;
-  /**
-   * The device's memory estimate and the model's layer count. Agents of data format 1 omit the count, and those from before the first
-   * release omit both.
-   */
+  /** The device's memory estimate and the model's layer count. Absent for the model of an upstream. */
   readonly needsBytes?: number | undefined;
   readonly layers?: number | undefined;
   readonly replica?: UpstreamReport['replica'];
@@ -325,7 +321,6 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   /** The model accepts images on this device. */
   readonly images?: boolean | undefined;
   readonly kind?: ModelKind | undefined;
-  readonly keepsSpaces?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
   readonly chatContextSize?: number | undefined;
   readonly weights?: string | undefined;
@@ -341,27 +336,15 @@ export interface ServerVariants {
   readonly upstreams: number;
 }
 
-/** The devices that lack a feature, and the number of those that have it and may hold a model. */
-export interface AgentVersions {
-  readonly older: readonly string[];
-  readonly newerCount: number;
-}
-
 /** A model that accepts requests. It has an ability if all of its servers are known to, and none is defined while no server offers it. */
 export interface FoundModel extends ServerAbilities<boolean> {
   readonly pool: ModelPoolRef;
   readonly model: ModelRow;
   /** Milliseconds since 1970 when the grid first saw this file under this name. */
   readonly createdAt: number;
-  /** Left out by coordinators of data format 1. */
-  readonly settings?: ModelSettings | undefined;
+  readonly settings: ModelSettings;
   /** Undefined if neither a stored file nor a device reports the model's kind. */
   readonly kind?: ModelKind | undefined;
-  /** Which devices lack `chatRevision`, and which lack `replyRevision`. */
-  readonly agents?: AgentVersions | undefined;
-  readonly replyAgents?: AgentVersions | undefined;
-  /** Agents without `replyRevision` are known to keep the spaces of its text. */
-  readonly keepsSpaces?: boolean | undefined;
   /** The context in `model` is only a default; see `knownContext`. */
   readonly isContextAssumed?: true | undefined;
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
@@ -373,8 +356,7 @@ export interface FoundModel extends ServerAbilities<boolean> {
   readonly isServer?: boolean;
   /** The architecture of a stored file. */
   readonly architecture?: string | undefined;
-  /** Left out by coordinators up to data format 2. */
-  readonly images?: ImageInput | undefined;
+  readonly images: ImageInput;
   /** Whether it read an image in its trial, or its server has shown that it does. After a failure, requests still try each device. */
   readonly hasReadImages?: boolean | undefined;
 }

@@ -8,7 +8,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 
 import { childId } from './child-id.ts';
 import type { FoundModels } from './found-models.ts';
-import { type AgentVersions, ModelsProtocol, type FoundModel, type ModelPoolRef, type ModelsRef } from './model-pool.protocol.ts';
+import { ModelsProtocol, type FoundModel, type ModelPoolRef, type ModelsRef } from './model-pool.protocol.ts';
 import { mergedReport } from './pool-choice.ts';
 import { poolRouterActor } from './pool-router.actor.ts';
 import { joinVariants, withLargestContext } from './server-variants.ts';
@@ -69,10 +69,8 @@ export const modelsRouterActor = defineActor({
       // A name with a hash finds a model that the devices of each coordinator may know under another name.
       const same = found.filter((one) => keyOf(one) === keyOf(first));
       const entry = routers.get(keyOf(first)) ?? open(first);
-      // The best image support of any coordinator counts. It is unknown if a coordinator up to data format 2 does not report it.
-      const images = same.some((one) => one.images === undefined)
-        ? undefined
-        : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));
+      // The best image support of any coordinator counts.
+      const images = IMAGE_INPUTS.find((input) => same.some((one) => one.images === input)) ?? first.images;
       const hasReadImages = [true, false].find((value) => same.some((one) => one.hasReadImages === value));
       const createdAt = Math.min(...same.map((one) => one.createdAt));
       // Only the coordinator of a server's device learns its context and kind at once.
@@ -81,7 +79,7 @@ export const modelsRouterActor = defineActor({
       const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
       const variants = first.model.size === UPSTREAM_SIZE ? joinVariants(same.flatMap((one) => one.variants ?? [])) : undefined;
       const traits = { model, isContextAssumed, chatContextSize, variants, ...abilities, kind: same.find((one) => one.kind)?.kind };
-      return withLargestContext({ ...first, ...agentsOfAll(same), ...traits, pool: entry.router, images, hasReadImages, createdAt });
+      return withLargestContext({ ...first, ...traits, pool: entry.router, images, hasReadImages, createdAt });
     }
 
     function open(found: FoundModel): RouterEntry {
@@ -189,19 +187,6 @@ export const modelsRouterActor = defineActor({
     };
   },
 });
-
-/** What the coordinators together know about a model's older agents. */
-function agentsOfAll(found: readonly FoundModel[]): Pick<FoundModel, 'agents' | 'replyAgents' | 'keepsSpaces'> {
-  return {
-    agents: mergeVersions(found.map((one) => one.agents)),
-    replyAgents: mergeVersions(found.map((one) => one.replyAgents)),
-    keepsSpaces: found.some((one) => one.keepsSpaces),
-  };
-}
-
-function mergeVersions(all: readonly (AgentVersions | undefined)[]): AgentVersions {
-  return { older: all.flatMap((one) => one?.older ?? []), newerCount: all.reduce((sum, one) => sum + (one?.newerCount ?? 0), 0) };
-}
 
 function keyOf({ model }: FoundModel): string {
   return `${model.name} ${model.sha256}`;

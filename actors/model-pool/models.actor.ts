@@ -150,7 +150,7 @@ export const modelsActor = defineActor({
       find: (name) => catalog.find(name),
       names: () => catalog.all(),
       list() {
-        return Promise.all([...pools.values()].map(async (p) => catalog.withOlderAgents(await p.ref.report(undefined, ASK))));
+        return Promise.all([...pools.values()].map((p) => p.ref.report(undefined, ASK)));
       },
     };
   },

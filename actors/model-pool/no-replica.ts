@@ -92,7 +92,7 @@ function whyNone(situation: PoolSituation): string {
   const { serving, replicas, needsBytes, hasQuarantine, pools } = situation;
   if (isRuledOut(situation)) {
     if (situation.isOnnx && ![...serving.values()].some(({ runsOnnx }) => runsOnnx))
-      return 'no connected agent has ONNX Runtime; update the agents, or pull the model under another name with --engine llama.cpp';
+      return 'no connected agent has ONNX Runtime; pull the model under another name with --engine llama.cpp';
     if (situation.bases) return `no connected device is within both its own limits and those of its base ${situation.bases.join(' and ')}`;
     return pools === undefined
       ? 'its settings limit it to trusted devices or to sites, and none of those is connected'

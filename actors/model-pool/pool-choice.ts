@@ -40,12 +40,12 @@ export function hasFreeSlot(pool: ReportedPool, exclude: readonly string[]): boo
 
 /** Whether the pool reports a replica that is ready, or could be soon. */
 export function canServe(pool: ReportedPool, exclude: readonly string[]): boolean {
-  return pool.report?.room?.soon !== undefined && rankOf(pool, exclude) < CANNOT_SERVE;
+  return rankOf(pool, exclude) < CANNOT_SERVE;
 }
 
-/** The pool's devices that are in use, hot or on battery. For a coordinator from before the first release, all with a replica. */
+/** The pool's devices that are in use, hot or on battery. */
 export function avoidedOf({ report }: ReportedPool): readonly string[] {
-  return report?.room?.avoided ?? report?.replicas.map(({ device }) => device) ?? [];
+  return report?.room?.avoided ?? [];
 }
 
 /** The devices of these pools that the acquirer must not go to. */
@@ -64,32 +64,30 @@ const LOADING = 1e6;
 const COULD_LOAD = 2e6;
 const CANNOT_SERVE = 3e6;
 
-/** The assumed slots of a replica that reports no number, or accepts any number. */
+/** The assumed slots of a replica that accepts any number. */
 const ASSUMED_SLOTS = 16;
 
 function rankOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {
-  if (report === null) return CANNOT_SERVE;
+  if (report?.room === undefined) return CANNOT_SERVE;
   const { fitsOn, room } = report;
   const excluded = new Set(exclude);
   const replicas = report.replicas.filter(({ device }) => !excluded.has(device));
-  // Coordinators from before the first release do not report the slots of their replicas.
-  const slotsOf = ({ device }: ReplicaReport): number => (room === undefined ? ASSUMED_SLOTS : (room.slots.get(device) ?? 0));
+  const slotsOf = ({ device }: ReplicaReport): number => room.slots.get(device) ?? 0;
   const ready = replicas.filter((replica) => replica.state === 'ready' && slotsOf(replica) > 0);
   if (ready.length > 0) {
     const sum = (of: (replica: ReplicaReport) => number): number => ready.reduce((total, replica) => total + of(replica), 0);
-    const queue = (room?.waiting ?? 0) + sent;
+    const queue = room.waiting + sent;
     const free = sum((replica) => Math.max(0, slotsOf(replica) - replica.active)) - queue;
     const msOn = (one: ReplicaReport): number =>
-      (room?.usualMs?.get(one.device) ?? 0) * concurrencySlowdown(one, one.active + queue / ready.length);
+      (room.usualMs.get(one.device) ?? 0) * concurrencySlowdown(one, one.active + queue / ready.length);
     const soonestMs = Math.min(FULL / 2, ...ready.filter((replica) => replica.active < slotsOf(replica)).map(msOn));
     return (
       (free > 0 ? soonestMs : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), ASSUMED_SLOTS))
     );
   }
-  const soon = room?.soon?.filter((device) => !excluded.has(device));
-  if (soon?.length === 0) return CANNOT_SERVE;
-  if (replicas.some(({ state, device }) => (state === 'loading' || state === 'downloading') && soon?.includes(device) !== false))
-    return LOADING;
+  const soon = room.soon.filter((device) => !excluded.has(device));
+  if (soon.length === 0) return CANNOT_SERVE;
+  if (replicas.some(({ state, device }) => (state === 'loading' || state === 'downloading') && soon.includes(device))) return LOADING;
   return replicas.some(({ state }) => state === 'offered') || fitsOn.length > 0 ? COULD_LOAD : CANNOT_SERVE;
 }
 
@@ -113,10 +111,10 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     trial: reports.flatMap(({ trial }) => trial ?? []).sort((a, b) => passedChecks(b) - passedChecks(a))[0],
     server: mergeServerReports(reports.flatMap(({ server }) => server ?? [])),
     room: undefined,
-    queued: reports.reduce((sum, { queued = 0 }) => sum + queued, 0),
-    unserved: reports.flatMap(({ unserved = [] }) => unserved),
-    overflow: reports.flatMap(({ overflow = [] }) => overflow),
-    speeds: reports.flatMap(({ speeds = [] }) => speeds),
+    queued: reports.reduce((sum, { queued }) => sum + queued, 0),
+    unserved: reports.flatMap(({ unserved }) => unserved),
+    overflow: reports.flatMap(({ overflow }) => overflow),
+    speeds: reports.flatMap(({ speeds }) => speeds),
     replicas: reports.flatMap(({ replicas }) => replicas),
   };
 }

@@ -51,7 +51,7 @@ export class PoolSize {
       // The test load after a pull prefers trusted devices, because the admin has had no chance yet to limit the model to them.
       const serving = [...hosts.serving.values()];
       const candidates = serving.some(({ trusted }) => trusted) ? serving.filter(({ trusted }) => trusted) : serving;
-      const eligible = new Set(candidates.filter(({ runsTrials }) => runsTrials).map((one) => one.device));
+      const eligible = new Set(candidates.map((one) => one.device));
       return replicas.loadOn(device, (id) => eligible.has(id));
     }
     if (device === undefined && !hosts.fitsWhole && splits.isPossible)

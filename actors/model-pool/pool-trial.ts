@@ -6,7 +6,6 @@ import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
 
 const LOADED: TrialResult = { check: 'load', works: true };
-const UNCHECKED = 'but an old agent runs its text on a llama-server that may tokenize it wrongly; update the agents';
 
 /** Runs a trial (test requests) after each load of an unsplit replica, until the model has answered and, if it can, read an image. */
 export class PoolTrial {
@@ -47,15 +46,12 @@ export class PoolTrial {
     }
     if (state !== 'ready' || entry.state === 'ready' || report?.isRunning) return;
     if (hasPassed(report, 'answer') === true && (!hasImages || hasPassed(report, 'images') === true) && !this.#isOutdated) return;
-    // Agents up to version 0.2.0 run no checks.
-    if (hosts.serving.get(entry.device)?.runsTrials === true) this.#ask(entry);
-    else if (hasPassed(report, 'load') !== true) this.#record(entry, [hasImages ? { ...LOADED, detail: UNCHECKED } : LOADED]);
+    this.#ask(entry);
   }
 
   /** Another chat template needs another trial. */
   configured(): void {
-    const { hosts, replicas } = this.#parts;
-    const entry = replicas.assignable.find(({ device, split }) => split === undefined && hosts.serving.get(device)?.runsTrials === true);
+    const entry = this.#parts.replicas.assignable.find(({ split }) => split === undefined);
     if (this.#isOutdated && this.report !== undefined && entry !== undefined) this.#ask(entry);
   }
 

@@ -41,8 +41,6 @@ export interface GenerateCommand {
   readonly likelihoods?: boolean | undefined;
   /** Permits speculative decoding. An engine may do without it. */
   readonly drafts?: boolean | undefined;
-  /** A request without `replyRevision` fails at the first space that its text would lose. */
-  readonly mustKeepSpaces?: boolean | undefined;
   /** A server has hung with this request. */
   readonly followsHang?: true | undefined;
   /** The number of tokens that the host may send before it needs more credit. */

@@ -12,8 +12,6 @@ export interface ReasoningForm {
   placeOf(end: string): ReasoningState;
   /** The text to append to a prompt in this state, so that the model answers without further reasoning. */
   close(place: ReasoningState): string;
-  /** The text that starts the reasoning, if the model has the choice. */
-  readonly open: string;
   /** @param place whether the prompt ends inside the reasoning */
   translate(place: ReasoningState): Translator;
 }
@@ -58,7 +56,6 @@ function formWithMarks(open: string, close: string): ReasoningForm {
       return openedAt > closedAt ? 'open' : closedAt >= 0 ? 'closed' : 'free';
     },
     close: (place) => (place === 'closed' ? '' : `${place === 'open' ? '' : `${open}\n`}\n${close}\n\n`),
-    open: `${open}\n`,
     translate: (place) => new MarkTranslator(open, close, place),
   };
 }
@@ -116,7 +113,6 @@ const CHANNELS: ReasoningForm = {
   marks: [CHANNEL, START, MESSAGE, END],
   placeOf: (end) => (end.endsWith(MESSAGE) ? 'closed' : 'open'),
   close: (place) => (place === 'closed' ? '' : `${CHANNEL}final${MESSAGE}`),
-  open: '',
   translate: (place) => new ChannelTranslator(place),
 };
 
@@ -197,20 +193,11 @@ export function thinkingParameters(thinking: Thinking): Record<string, boolean |
 }
 
 /**
- * The text to append to a prompt so that the model reasons or not, as requested.
+ * The text to append to a prompt so that the model does not reason, if the request says so.
  *
  * @param end the end of the rendered prompt
- * @param hasGrammar a grammar applies after the reasoning, so the model cannot be left to choose whether it reasons
- * @param withoutReasoning renders the end with reasoning off; if that closes the reasoning, the model reasons by default
  */
-export function leadIn(
-  form: ReasoningForm,
-  { end, thinking, hasGrammar, withoutReasoning }: { end: string; thinking: Thinking; hasGrammar: boolean; withoutReasoning: () => string },
-): { readonly more: string; readonly place: ReasoningState } {
+export function leadIn(form: ReasoningForm, end: string, thinking: Thinking): { readonly more: string; readonly place: ReasoningState } {
   const place = form.placeOf(end);
-  // The model does not reason, although its template has the marks. A resumed completion requests no reasoning, and must get the same
-  // prompt.
-  if (hasGrammar && place === 'free' && form.placeOf(withoutReasoning()) !== 'closed') return { more: '', place: 'closed' };
-  if (thinking === 'none') return { more: form.close(place), place: 'closed' };
-  return hasGrammar && place === 'free' ? { more: form.open, place: 'open' } : { more: '', place };
+  return thinking === 'none' ? { more: form.close(place), place: 'closed' } : { more: '', place };
 }

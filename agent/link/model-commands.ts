@@ -29,25 +29,11 @@ export function tellModels(message: ModelCommand, models: ModelsRef, logs: Gener
         note,
         receipt,
         announceEnd,
-        reportsPrompt,
         drafts,
-        mayLoseSpaces,
         followsHang,
         ...request
       } = message;
-      models.generate({
-        generation,
-        model,
-        request,
-        tenant,
-        note,
-        receipt,
-        announceEnd,
-        reportsPrompt,
-        drafts,
-        mayLoseSpaces,
-        followsHang,
-      });
+      models.generate({ generation, model, request, tenant, note, receipt, announceEnd, drafts, followsHang });
       return;
     }
     case 'compute': {

@@ -106,9 +106,7 @@ export class GenerationLogs {
   ended(message: Ended): void {
     const log = this.#logs.get(message.generation);
     if (log === undefined) return this.#options.send(message);
-    // The coordinator that gets the replay may be too old for the counts of drafts.
-    const { drafts: _drafts, ...end } = message;
-    log.end = end;
+    log.end = message;
     log.timer?.cancel();
     log.timer = this.#options.after(KEEP_MS, () => this.forget(message.generation));
     if (!log.attached) return;

@@ -95,7 +95,7 @@ export class LoadSteps {
     const hasExperts = offer.file.header.layout?.layers.some(({ expertBytes }) => expertBytes > 0) === true;
     // The built-in engine moves whole layers only.
     const movesExperts =
-      hasExperts && order.plan?.gpuBytes !== undefined && order.gpus?.length === 1 && (offer.file.header.purpose ?? 'text') === 'text';
+      hasExperts && order.plan.gpuBytes !== undefined && order.gpus?.length === 1 && (offer.file.header.purpose ?? 'text') === 'text';
     const servers = SERVERS.filter((name) => buildOf(name));
     if (movesExperts && servers.some(isEngineInstalled)) {
       const failures = new Set<string>();
@@ -169,11 +169,11 @@ export class LoadSteps {
     const isServer = server !== undefined || load.usesOperatorServer;
     const limits = { gpus: device.gpus.length, movesExperts: isServer };
     const planWithin = (gpuBytes: number): Offload => planOffload(offer.file.header, use, { ...limits, gpuBytes });
-    const granted = order.plan?.gpuBytes ?? Infinity;
+    const granted = order.plan.gpuBytes ?? Infinity;
     const extraBytes = (offer.adapter?.file.size ?? 0) + projectorMemory(offer.projector);
     const room = Math.min(granted, await this.#measureFreeGpuBytes(engine, device)) - extraBytes;
     const batch = largeBatchesOf(offer.file.header, use.contextSize).find(
-      ({ size, bytes }) => size <= (order.plan?.batchSize ?? 0) && planWithin(Infinity).gpuBytes + limits.gpus * bytes <= room,
+      ({ size, bytes }) => size <= (order.plan.batchSize ?? 0) && planWithin(Infinity).gpuBytes + limits.gpus * bytes <= room,
     );
     // If that load fails, the large batch is given up before any layer.
     const withBatch = batch === undefined || isServer ? [] : [{ ...device, batchSize: batch.size }];

@@ -36,10 +36,6 @@ export class ModelGenerations {
   readonly #args: GenerationArgs;
   readonly #changed: () => void;
   readonly #running = new Map<string, Running>();
-  /** The generations whose end this session's coordinator wants announced. The next coordinator may not support that. */
-  readonly #toAnnounce = new Set<string>();
-  /** The generations whose drafts this session's coordinator wants counted. */
-  readonly #toCount = new Set<string>();
 
   /** @param changed called when one has started or ended */
   constructor(args: GenerationArgs, changed: () => void) {
@@ -52,7 +48,7 @@ export class ModelGenerations {
   }
 
   generate(order: GenerateOrder, served: ServingEngine | undefined): void {
-    const { generation, model, request, tenant, note, receipt, announceEnd, drafts, followsHang, reportsPrompt = false } = order;
+    const { generation, model, request, tenant, note, receipt, announceEnd, drafts, followsHang } = order;
     const { host, signatory, logs, send } = this.#args;
     if (served === undefined) return this.#failed(generation, 'the model is not loaded here');
     // The model's engine would silently ignore the images.
@@ -65,21 +61,19 @@ export class ModelGenerations {
       send: (message, taken) => logs.tokens(message, taken),
       credit: (tokens) => handle.credit(tokens),
     });
-    if (announceEnd === true) this.#toAnnounce.add(generation);
-    if (drafts === true) this.#toCount.add(generation);
     const signer = receipt && createAnswerSigner(signatory, { generation, ...served.signed, request });
     const handle = served.inference.generate(
-      { generation, request, tenant, followsHang, likelihoods: receipt === 2, drafts, mustKeepSpaces: order.mayLoseSpaces !== true },
+      { generation, request, tenant, followsHang, likelihoods: receipt, drafts },
       {
         tokens(from, tokens, text, logprobs) {
           signer?.append(tokens, text);
           outlet.add(from, tokens, text, logprobs);
         },
-        ...(reportsPrompt && { prompt: (tokens: number) => outlet.prompt(tokens) }),
+        ...(request.messages && { prompt: (tokens: number) => outlet.prompt(tokens) }),
         alive: () => outlet.alive(),
         ending: (ending) => {
           outlet.flush();
-          if (this.#toAnnounce.delete(generation)) send({ type: 'generationEnding', generation, ...ending });
+          if (announceEnd === true) send({ type: 'generationEnding', generation, ...ending });
         },
         ended: (end) => {
           outlet.flush();
@@ -110,11 +104,6 @@ export class ModelGenerations {
     for (const [generation, { inference, handle }] of this.#running) if (matches(inference, generation)) handle.cancel();
   }
 
-  forgetAnnouncements(): void {
-    this.#toAnnounce.clear();
-    this.#toCount.clear();
-  }
-
   #onStarted(generation: string, inference: InferenceHost, handle: GenerationHandle, tenant: string | undefined): void {
     this.#running.set(generation, { inference, handle, tenant });
     this.#changed();
@@ -122,8 +111,6 @@ export class ModelGenerations {
 
   #tellEnd(generation: string, end: GenerationOutcome, signer?: AnswerSigner): void {
     this.#running.delete(generation);
-    this.#toAnnounce.delete(generation);
-    const isCounted = this.#toCount.delete(generation);
     this.#changed();
     const { outcome, promptTokens, completionTokens, retryable } = end;
     this.#args.contribute?.({ modelRequests: outcome === 'failed' || outcome === 'cancelled' ? 0 : 1, tokens: completionTokens });
@@ -132,7 +119,7 @@ export class ModelGenerations {
         ? { code: end.code, reason: end.reason, ...(end.retryAfterMs === undefined ? {} : { retryAfterMs: end.retryAfterMs }) }
         : {
             ...(end.cachedTokens !== undefined && { cachedTokens: end.cachedTokens }),
-            ...(isCounted && end.drafts && { drafts: end.drafts }),
+            ...(end.drafts && { drafts: end.drafts }),
           };
     const receipt = signer?.sign(end);
     const signed = receipt === undefined || receipt === null ? {} : { receipt };

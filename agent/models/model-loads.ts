@@ -57,7 +57,6 @@ export class ModelLoads {
   load(order: LoadOrder): void {
     const { context, served } = this.#parts;
     const { model, sha256, file } = order;
-    served.recordPlan(order);
     const pending = this.#pending.get(model);
     if (pending !== undefined) return void (pending.wanted = order);
     const known = served.all.get(model);

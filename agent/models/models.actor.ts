@@ -193,8 +193,7 @@ export const modelsActor = defineActor({
       },
       // The session has changed. Only generations whose tokens are logged can be resumed in the new one.
       abandon() {
-        served.endSession();
-        generations.forgetAnnouncements();
+        served.abortTrials();
         stages?.resetSession();
         generations.cancelWhere((_, generation) => !logs.has(generation));
         for (const [model, { inference }] of served.all) if (inference.ready) served.reportState(model, 'ready', inference.memoryBytes);

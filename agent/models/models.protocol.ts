@@ -12,7 +12,7 @@ export interface LoadOrder {
   readonly model: string;
   readonly sha256: string;
   readonly file?: ModelDelivery | undefined;
-  readonly plan?: LoadPlan | undefined;
+  readonly plan: LoadPlan;
   /** The indices of the GPUs to load it on; empty or absent for main memory. */
   readonly gpus?: readonly number[] | undefined;
 }
@@ -24,10 +24,8 @@ export interface GenerateOrder {
   readonly tenant?: string | undefined;
   readonly note: string | undefined;
   readonly receipt: z.infer<typeof GenerateMessage>['receipt'];
-  readonly reportsPrompt?: true | undefined;
   readonly announceEnd?: true | undefined;
   readonly drafts?: true | undefined;
-  readonly mayLoseSpaces?: true | undefined;
   readonly followsHang?: true | undefined;
 }
 

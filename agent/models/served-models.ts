@@ -54,8 +54,6 @@ export class ServedModels {
   readonly #threads: (isServer: boolean) => number;
   readonly #steps: LoadSteps;
   readonly #served = new Map<string, Served>();
-  /** Models whose last order in this session had a plan. A coordinator of data format 1 refuses the fields that report one. */
-  readonly #planned = new Map<string, LoadOrder['plan']>();
 
   /** @param threads the CPU threads with which an engine starts now */
   constructor(args: ServingArgs, threads: (isServer: boolean) => number, freeBytes: StepsArgs['freeBytes']) {
@@ -78,7 +76,7 @@ export class ServedModels {
     const bytesOf = ({ offer, use, order, inference }: Served): number => {
       if (inference.absent || inference.ready || 'engine' in offer) return 0;
       const bytes = estimateModelMemory(offer.file.header, use);
-      return order.gpus?.length ? Math.max(0, bytes - (order.plan?.gpuBytes ?? bytes)) : bytes;
+      return order.gpus?.length ? Math.max(0, bytes - (order.plan.gpuBytes ?? bytes)) : bytes;
     };
     return [...this.#served.values()].reduce((sum, served) => sum + bytesOf(served), 0);
   }
@@ -145,13 +143,7 @@ export class ServedModels {
     this.#served.delete(model);
   }
 
-  recordPlan({ model, plan }: LoadOrder): void {
-    if (plan === undefined) this.#planned.delete(model);
-    else this.#planned.set(model, plan);
-  }
-
-  endSession(): void {
-    this.#planned.clear();
+  abortTrials(): void {
     for (const { trial } of this.#served.values()) trial?.abort();
   }
 
@@ -163,7 +155,7 @@ export class ServedModels {
     if ('engine' in offer) return inference.load(gpus.deviceFor(order.gpus ?? []));
     let reported = '';
     const onProgress = (note: string): void => {
-      if (note === reported || inference.ready || this.#planned.get(model)?.reportsPlacement !== true) return;
+      if (note === reported || inference.ready) return;
       reported = note;
       send({ type: 'modelState', model, state: 'loading', memoryBytes: 0, receivedBytes: 0, placement: { engine: null, note } });
     };
@@ -199,7 +191,7 @@ export class ServedModels {
   isAsOrdered({ offer, use, inference }: Served, order: LoadOrder): boolean {
     const wanted = this.#useOf({ ...offer, contextSize: use.contextSize }, order);
     // A coordinator that finds the model loaded does not know how many sequences fitted when it was loaded.
-    const keepsSequences = !inference.absent && order.plan?.isFixed === false;
+    const keepsSequences = !inference.absent && !order.plan.isFixed;
     const isSameUse = use.contextSize === wanted.contextSize && use.kvCache === wanted.kvCache;
     return identityOf(offer) === order.sha256 && isSameUse && (keepsSequences || use.sequences === wanted.sequences);
   }
@@ -207,10 +199,10 @@ export class ServedModels {
   reportState(model: string, state: ModelState, memoryBytes: number, reason?: string): void {
     const { gpus: plan, send } = this.#args;
     const gpus = state === 'ready' && plan.uses.length > 0 ? { gpus: [...(this.#served.get(model)?.inference.gpus ?? [])] } : {};
-    const served = state === 'ready' && this.#planned.has(model) ? this.#served.get(model) : undefined;
+    const served = state === 'ready' ? this.#served.get(model) : undefined;
     const offload = served?.inference.offload;
     const shape = { ...(served && { sequences: served.use.sequences }), ...(offload && { cpuBytes: offload.cpuBytes }) };
-    const placement = served && this.#planned.get(model)?.reportsPlacement && placementOf(served);
+    const placement = served && placementOf(served);
     const more = { ...gpus, ...shape, ...(placement && { placement }), ...(reason === undefined ? {} : { reason }) };
     send({ type: 'modelState', model, state, memoryBytes, ...more });
   }
@@ -218,8 +210,8 @@ export class ServedModels {
   #useOf(offer: ModelOffer, { file, plan: ordered }: LoadOrder): ModelUse {
     return {
       contextSize: file?.contextSize ?? offer.contextSize,
-      sequences: ordered?.sequences ?? offer.sequences ?? this.#args.sequences,
-      kvCache: ordered?.kvCache ?? 'f16',
+      sequences: ordered.sequences ?? offer.sequences ?? this.#args.sequences,
+      kvCache: ordered.kvCache,
     };
   }
 }

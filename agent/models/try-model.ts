@@ -34,7 +34,7 @@ function samplingOf(maxTokens: number): GenerationRequest['sampling'] {
 }
 
 function chatOf(messages: ChatMessage[], template: string | undefined, maxTokens = 1): GenerationRequest {
-  return { messages, template, nativeTemplate: true, chatRevision: 2, thinking: 'none', sampling: samplingOf(maxTokens) };
+  return { messages, template, thinking: 'none', sampling: samplingOf(maxTokens) };
 }
 
 function run(
@@ -65,7 +65,7 @@ async function changeOfCode(inference: InferenceHost): Promise<string | undefine
   );
   if (tokens.length === 0) return undefined;
   let text = '';
-  const request = { prompt: 'a', replyRevision: 2 as const, resume: { tokens, textLength: 0 }, sampling: samplingOf(tokens.length) };
+  const request = { prompt: 'a', resume: { tokens, textLength: 0 }, sampling: samplingOf(tokens.length) };
   const { outcome } = await run(inference, request, { tokens: (_from, _ids, more) => void (text += more) });
   return outcome !== 'length' || text === CODE
     ? undefined

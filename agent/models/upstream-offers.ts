@@ -96,7 +96,7 @@ export class UpstreamOffers {
     this.onChange();
   }
 
-  /** The capabilities for a new session. A coordinator up to version 0.3.0 learns of the models only from these. */
+  /** The capabilities for a new session. */
   addTo(capabilities: Capabilities): Capabilities {
     const models = (this.reports ?? [])
       .filter(({ replica }) => replica === undefined)

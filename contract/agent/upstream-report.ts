@@ -12,7 +12,7 @@ export const UpstreamReport = z.object({
   name: Label,
   sha256: Sha256,
   contextSize: z.int().positive(),
-  /** The server reports no context, so `contextSize` is a default. Agents up to version 0.4.0 omit this field and those up to `chatContextSize`. */
+  /** The server reports no context, so `contextSize` is a default. */
   isContextAssumed: z.literal(true).optional(),
   kind: z.enum(SERVER_KINDS).optional().catch(undefined),
   ...abilitiesFrom(() => z.literal(true).optional()),

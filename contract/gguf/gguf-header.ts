@@ -6,7 +6,6 @@ import { ONNX } from './gguf-onnx.ts';
 import { type ModelPurpose, purposeOf } from './gguf-purpose.ts';
 import { type GgufSummary, summaryOf } from './gguf-summary.ts';
 import { WHISPER, whisperSizesOf } from './gguf-whisper.ts';
-import { keepsSpaces } from './keeps-spaces.ts';
 import { layoutOf, type ModelLayout } from './model-layout.ts';
 import { recommendedSampling } from './recommended-sampling.ts';
 
@@ -20,16 +19,14 @@ export interface GgufHeader {
   readonly contextLength: number | null;
   readonly vocabularySize: number;
   readonly hasChatTemplate: boolean;
-  /** Present if the chat template lists tools. Missing in headers that a release up to version 0.3.0 stored. */
-  readonly callsTools?: true;
+  /** Whether the chat template lists tools. May be missing in headers that a release up to version 0.5.0 stored. */
+  readonly callsTools?: boolean;
   /** Missing in headers that a build from before the first release stored. */
   readonly purpose?: ModelPurpose;
   /** Present if the file has settings that only the built-in engine applies (gguf-encoder.ts). */
   readonly hasEncoderSettings?: true;
   /** Missing in headers that a release up to data format 2 stored. */
   readonly summary?: GgufSummary;
-  /** See keeps-spaces.ts. Missing in headers that a release up to version 0.3.0 stored. */
-  readonly keepsSpaces?: boolean;
   /** What the publisher recommends. It becomes the settings of a new model. */
   readonly sampling?: SamplingDefaults | undefined;
   readonly tensorCount: number;
@@ -37,9 +34,7 @@ export interface GgufHeader {
   readonly weightBytes: number;
   /** Null if the file does not describe its layers. Missing in headers that the release of data format 1 stored. */
   readonly layout?: ModelLayout | null;
-  /**
-   * The attention as if all layers were equal, which the release of data format 1 estimates from. Null if the file does not describe it.
-   */
+  /** The attention as if all layers were equal, for estimates without a `layout`. Null if the file does not describe it. */
   readonly attention: {
     readonly layers: number;
     readonly heads: number;
@@ -109,11 +104,10 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
     contextLength: positiveInteger('context_length'),
     vocabularySize: (architecture === ONNX ? positiveInteger('vocab_size') : null) ?? checkVocabulary(frame),
     hasChatTemplate: (textOf(frame, 'tokenizer.chat_template') ?? '') !== '',
-    ...(/\b(?:tools|tool_calls)\b/.test(textOf(frame, 'tokenizer.chat_template') ?? '') && { callsTools: true }),
+    callsTools: /\b(?:tools|tool_calls)\b/.test(textOf(frame, 'tokenizer.chat_template') ?? ''),
     purpose: purposeOf(frame),
     ...(hasEncoderSettings(frame) && { hasEncoderSettings: true }),
     summary: summaryOf(frame),
-    keepsSpaces: keepsSpaces(frame),
     ...(purposeOf(frame) === 'text' && recommendedSampling(({ gguf }) => entries.get(`general.sampling.${gguf}`))),
     tensorCount: tensors.length,
     weightBytes,

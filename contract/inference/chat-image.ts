@@ -4,8 +4,6 @@ import { Sha256 } from '../primitives.ts';
 
 /** Images in chat messages. They travel inside the request, so their size is bounded by the link's message limit. */
 
-/** The feature of agents that understand `ChatMessage.images`. */
-export const IMAGES = 'images';
 /** The feature of agents whose engine loads a model's projector, and therefore reads images with the grid's stored models. */
 export const PROJECTORS = 'projectors';
 
@@ -33,7 +31,7 @@ export const ChatImage = z.strictObject({
   data: z.base64().max(4 * Math.ceil(MAX_IMAGE_BYTES / 3)),
   /** The image's position in the message: the number of UTF-16 units of `content` before it. */
   at: z.number().int().nonnegative(),
-  /** For a converted image: the hash of the client's file, which the receipt names. Only for agents with the feature `converted-images`. */
+  /** For a converted image: the hash of the client's file, which the receipt names. */
   original: Sha256.optional(),
 });
 export type ChatImage = z.infer<typeof ChatImage>;
@@ -49,10 +47,6 @@ export function imagesOf({ messages = [] }: WithMessages): ChatImage[] {
 
 export function hasImages({ messages = [] }: WithMessages): boolean {
   return messages.some(({ images }) => images !== undefined);
-}
-
-export function hasConvertedImages(request: WithMessages): boolean {
-  return imagesOf(request).some(({ original }) => original !== undefined);
 }
 
 /** The text that stands for an attachment which the model cannot read. @param what such as `An image` */

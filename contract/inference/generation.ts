@@ -12,8 +12,7 @@ import { Count, Prompt, Text, Token, TokenList } from './token-fields.ts';
  * The messages with which a coordinator runs a model on an agent.
  *
  * A generation is one completion: tokens at positions 0, 1, 2 …, each reported exactly once and in order. It may start on one device and
- * continue on another, so positions, limits and counts always refer to the whole completion. Fields that were added later are optional and
- * omitted unless used, so that an agent without their feature can still serve other requests.
+ * continue on another, so positions, limits and counts always refer to the whole completion.
  */
 
 export const GenerationId = z.uuid();
@@ -25,19 +24,12 @@ const Schema = z.string().max(MAX_SCHEMA);
 export const MAX_GRAMMAR = 500_000;
 const Grammar = z.string().max(MAX_GRAMMAR);
 
-/** Names of more than 64 characters are only for agents with the feature `long-tool-names`. */
 export const MAX_TOOL_NAME = 200;
 const FunctionName = z
   .string()
   .max(MAX_TOOL_NAME)
   .regex(/^[A-Za-z0-9_.-]+$/);
 const CallId = z.string().min(1).max(100);
-
-/** The feature of agents that take more than 128 tools or calls in a message, and descriptions of more than 20,000 characters. */
-export const MANY_TOOLS = 'many-tools';
-
-/** The feature of agents that understand `ToolUse.freeArguments`. */
-export const FREE_ARGUMENTS = 'free-arguments';
 
 /** A call that the assistant made in an earlier message. `arguments` is JSON text. */
 export const ToolCall = z.strictObject({ id: CallId, name: FunctionName, arguments: Text });
@@ -51,7 +43,7 @@ export const ChatMessage = z.strictObject({
   toolCallId: CallId.optional(),
   /** The assistant's reasoning in this message. Only with `thinking`; the chat template decides how much of it the model sees again. */
   thoughts: Text.optional(),
-  /** In user and tool messages, ordered by position. Only for agents with the feature `images`. */
+  /** In user and tool messages, ordered by position. */
   images: z.array(ChatImage).min(1).max(MAX_IMAGES).optional(),
 });
 export type ChatMessage = z.infer<typeof ChatMessage>;
@@ -61,7 +53,7 @@ export const ToolSpec = z.strictObject({
   name: FunctionName,
   description: Text.optional(),
   parameters: Schema,
-  /** The whole schema is enforced. Only with `nativeTemplate`; otherwise `grammar` does that. */
+  /** The whole schema is enforced. */
   strict: z.literal(true).optional(),
 });
 export type ToolSpec = z.infer<typeof ToolSpec>;
@@ -79,10 +71,7 @@ export const ToolUse = z.strictObject({
   choice: ToolChoice,
   /** Whether one completion may contain several calls. */
   parallel: z.boolean(),
-  /**
-   * The grammar of a call allows its arguments in any order, and the model's end-of-call marker within a string. Only with
-   * `nativeTemplate`, and only for agents with the feature `free-arguments`.
-   */
+  /** See `withRevisionMarks`. */
   freeArguments: z.literal(true).optional(),
 });
 export type ToolUse = z.infer<typeof ToolUse>;
@@ -101,12 +90,6 @@ export const Resume = z.strictObject({
   textLength: Count,
 });
 
-/** The feature of agents that understand `nativeTemplate`. A change to their prompts or grammars needs a new feature. */
-export const NATIVE_TEMPLATES = 'native-templates';
-
-/** The feature of agents that understand `continuesPrompt`. */
-export const CONTINUED_PROMPTS = 'continued-prompts';
-
 /** In characters of JSON. */
 export const MAX_TEMPLATE_ARGUMENTS = 100_000;
 
@@ -116,17 +99,17 @@ export type GivenField = z.infer<typeof GivenField>;
 
 /** A request for one completion. It has exactly one of `messages` and `prompt`. */
 const requestFields = {
+  /**
+   * The prompt comes from the model's own chat template, and tool calls are constrained and parsed in the model's own syntax. The agent
+   * builds that grammar from `toolUse` and `jsonSchema`, and ignores `grammar` if there are tools. The reported text keeps the common forms
+   * of tool-text.ts and reasoning-text.ts.
+   */
   messages: z.array(ChatMessage).min(1).max(10_000).optional(),
   /** Text or tokens, evaluated without a chat template. Text gets the model's begin token if the model expects one. */
   prompt: z.union([Text, Prompt]).optional(),
-  /** Parses the names of control tokens in `prompt` as those tokens. Only for agents with the feature `control-tokens`. */
+  /** Parses the names of control tokens in `prompt` as those tokens. */
   controlTokens: z.boolean().optional(),
-  /**
-   * The text continues `prompt`, so it keeps a space at its start, which a SentencePiece vocabulary otherwise drops. Only for agents with
-   * the feature `continued-prompts`.
-   */
-  continuesPrompt: z.literal(true).optional(),
-  /** The text after the completion, which fills the gap between it and a text `prompt`. Only for agents with the feature `infill`. */
+  /** The text after the completion, which fills the gap between it and a text `prompt`. */
   suffix: Text.optional(),
   sampling: SamplingOptions,
   toolUse: ToolUse.optional(),
@@ -136,39 +119,17 @@ const requestFields = {
   jsonSchema: Schema.optional(),
   /**
    * If set, reasoning is marked as in reasoning-text.ts, and stop strings and the grammar apply only to the text after it. If absent, the
-   * text is the model's raw output, and they apply to all of it. Only for agents with the feature `thoughts`.
+   * text is the model's raw output, and they apply to all of it.
    */
   thinking: Thinking.optional(),
-  /**
-   * The prompt comes from the model's own chat template, and tool calls are constrained and parsed in the model's own syntax. The agent
-   * builds that grammar from `toolUse` and `jsonSchema`, and ignores `grammar` if there are tools. The reported text keeps the common forms
-   * of tool-text.ts and reasoning-text.ts. Only for agents with the feature `native-templates`.
-   */
-  nativeTemplate: z.literal(true).optional(),
-  /**
-   * A model without a call format of its own gets tool results in words, without tags. Only for agents with the feature `plain-results`.
-   */
-  plainResults: z.literal(true).optional(),
-  /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */
+  /** More variables for the chat template, as a JSON object. */
   templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),
-  /**
-   * Selects the prompts and grammars that version 0.3.0 introduced: the nearest effort that the template has, numbers with all their
-   * digits, `\u` escapes, documents and MiniMax M3's calls. Only for agents with the feature `chat-revision-2`. The next three fields and
-   * the efforts beyond `COMMON_LEVELS` need it.
-   */
-  chatRevision: z.literal(2).optional(),
   /** After this many tokens the engine closes the reasoning, and the answer follows. */
   reasoningBudget: Count.min(1).optional(),
   /** The template variable `documents` must reach the model, even if the template ignores it. */
   needsDocuments: z.literal(true).optional(),
   /**
-   * Selects two changes since version 0.3.0: the text is exactly the bytes of the tokens, and `sampling.logprobs` does not change which
-   * tokens are drawn. Only for agents with the feature `reply-revision-2`.
-   */
-  replyRevision: z.literal(2).optional(),
-  /**
-   * For an upstream: the fields that the client or an admin has set, even to a neutral value. The server does not get the others. A
-   * coordinator that sends this accepts log-probabilities without tokens. Only for agents with the feature `given-fields`.
+   * For an upstream: the fields that the client or an admin has set, even to a neutral value. The server does not get the others.
    */
   givenFields: z.array(GivenField).optional(),
   /** With `givenFields`: a text completion that names no `max_tokens`, so that the server's default applies. */
@@ -180,32 +141,37 @@ const requestFields = {
   /** Higher first, default 0. */
   priority: z.number().int().min(-10).max(10).optional(),
   resume: Resume.optional(),
+  /** For this field and the next four, see `withRevisionMarks`. */
+  replyRevision: z.literal(2).optional(),
+  chatRevision: z.literal(2).optional(),
+  nativeTemplate: z.literal(true).optional(),
+  plainResults: z.literal(true).optional(),
+  continuesPrompt: z.literal(true).optional(),
 };
 
 /** The request as the engine sees it, without ids or tenant. */
 export const GenerationRequest = z.strictObject(requestFields);
 export type GenerationRequest = z.infer<typeof GenerationRequest>;
 
+/** Whether the text continues `prompt`. It then keeps a space at its start, which a SentencePiece vocabulary otherwise drops. */
+export function continuesPrompt({ prompt = '' }: Pick<GenerationRequest, 'prompt'>): boolean {
+  return prompt.length > 0;
+}
+
 /** The maximum length of a `note`, in characters. */
 export const MAX_NOTE = 100_000;
 
 /**
  * The tenant of the prompt. Its cache is reused only for that tenant, because the cached token count and the response time would let
- * another tenant confirm a guessed prompt. Only for agents with the feature `tenant-caches`.
+ * another tenant confirm a guessed prompt.
  */
 export const PromptTenant = z.string().max(200).optional();
 
-/** The device pools of the job that sent the prompt, for its erasure. Only for agents with the feature `prompt-pools`. */
+/** The device pools of the job that sent the prompt, for its erasure. */
 export const PromptPools = DataScope.shape.pools;
 
-/** An earlier attempt waited for minutes until its engine failed. Only for agents with the feature `hang-suspects`. */
+/** An earlier attempt waited for minutes until its engine failed. */
 export const FollowsHang = z.literal(true).optional();
-
-/** The feature of agents that understand `reportsPrompt`. */
-export const PROMPT_REPORTS = 'prompt-reports';
-
-/** The feature of agents that understand `announceEnd`. */
-export const EARLY_ENDS = 'early-ends';
 
 export const GenerateMessage = z.strictObject({
   type: z.literal('generate'),
@@ -217,19 +183,12 @@ export const GenerateMessage = z.strictObject({
   followsHang: FollowsHang,
   /** Opaque data that the coordinator needs back after its own restart. The agent keeps it with the generation's log. */
   note: z.string().max(MAX_NOTE).optional(),
-  /** Asks for a signed statement with the end message; 2 adds likelihoods. Only for agents with the feature `receipts` or `receipts-2`. */
-  receipt: z.union([z.literal(true), z.literal(2)]).optional(),
-  /** Asks for `TokensMessage.promptTokens`. Only for agents with the feature `prompt-reports`. */
-  reportsPrompt: z.literal(true).optional(),
-  /** Asks for `generationEnding` if the statement takes further computation. Only for agents with the feature `early-ends`. */
+  /** Asks for a signed statement with the end message. */
+  receipt: z.literal(true).optional(),
+  /** Asks for `generationEnding` if the statement takes further computation. */
   announceEnd: z.literal(true).optional(),
-  /** Permits speculative decoding, and asks for its counts with the end. Only for agents with the feature `drafts`. */
+  /** Permits speculative decoding, and asks for its counts with the end. */
   drafts: z.literal(true).optional(),
-  /**
-   * The coordinator has omitted `replyRevision` for the sake of older agents, and warns the client if the text may lose spaces.
-   * Coordinators up to version 0.3.0 send neither field. Only for agents with the feature `reply-revision-2`.
-   */
-  mayLoseSpaces: z.literal(true).optional(),
 });
 
 export type PromptScope = Pick<z.infer<typeof GenerateMessage>, 'tenant' | 'pools'>;
@@ -267,11 +226,6 @@ export const TokensMessage = z.strictObject({
   text: Text,
   /** One for each of `tokens`, when they were asked for. An upstream reports them without `tokens`. */
   logprobs: z.array(TokenLogprob).max(10_000).optional(),
-  /** The length of the prompt, in a keep-alive before the first tokens. Not every engine knows it by then. */
+  /** The length of a chat's prompt, in a keep-alive before the first tokens. Not every engine knows it by then. */
   promptTokens: Count.optional(),
 });
-
-/** The fields that select the current form of a conversation's prompt. */
-export function promptForm(messages: readonly ChatMessage[]): Pick<GenerationRequest, 'nativeTemplate' | 'plainResults'> {
-  return { nativeTemplate: true, ...(messages.some(({ role }) => role === 'tool') && { plainResults: true }) };
-}

@@ -23,7 +23,6 @@ export const PreviewModel = PullModel.pick({
   withProjector: true,
   quantize: true,
   engine: true,
-  sha256: true,
 });
 export type PreviewModel = z.infer<typeof PreviewModel>;
 

@@ -26,7 +26,7 @@ export const ServerOrder = z.strictObject({
   port: z.int().min(1).max(65_535),
   /** How long the command may take until it answers. */
   startSeconds: z.int().min(1).max(86_400).default(900),
-  /** The id of the server's model that answers. Only for agents with the feature `server-models`. */
+  /** The id of the server's model that answers. */
   serverModel: z.string().min(1).max(200).optional(),
 });
 export type ServerOrder = z.infer<typeof ServerOrder>;

@@ -7,9 +7,6 @@ import { SamplingDefaults } from './sampling-defaults.ts';
 
 export { SamplingDefaults };
 
-/** The feature of agents that load a model by a `LoadPlan`, and audit only completions of their own KV cache type. */
-export const LOAD_PLANS = 'load-plans';
-
 /** Names the model that has answered in place of the requested one. */
 export const FALLBACK_HEADER = 'x-corpgrid-fallback';
 
@@ -94,7 +91,6 @@ export const LoadPlan = z.strictObject({
   gpuBytes: z.number().int().positive().optional(),
   /** The model's claim covers batches of this many rows on its GPUs. Left out: the usual size. */
   batchSize: z.number().int().positive().optional(),
-  reportsPlacement: z.literal(true).optional(),
 });
 export type LoadPlan = z.infer<typeof LoadPlan>;
 
@@ -103,9 +99,7 @@ export interface EngineTraits {
   readonly kvCache: KvCacheType;
   /** Whether a GPU and the CPU share the model. */
   readonly isOffloaded: boolean;
-  /**
-   * Whether the replica may use flash attention for a model, such as MLA or Gemma 2, for which agents without `load-plans` never use it.
-   */
+  /** Whether the replica may use flash attention for a model, such as MLA or Gemma 2, for which not every engine does. */
   readonly hasNewAttention: boolean;
 }
 

@@ -20,16 +20,13 @@ const Input = z.union([Text, Prompt]);
 /** The maximum number of tokens that a `tokenize` task returns. They fit into one message. */
 export const MAX_TOKENIZED = 500_000;
 
-/** Only for agents with the feature `tokenizer`. Each has one value. */
+/** Each of these tasks has one value. */
 const TokenizerTask = z.discriminatedUnion('kind', [
   /** `addSpecial` adds the begin and end tokens that the model expects around a text. */
   z.strictObject({ kind: z.literal('tokenize'), text: Text, controlTokens: z.boolean(), addSpecial: z.boolean() }),
   z.strictObject({ kind: z.literal('detokenize'), tokens: tokenList(0, MAX_TOKENIZED) }),
 ]);
 export type TokenizerTask = z.infer<typeof TokenizerTask>;
-
-/** The feature of agents that understand `truncation`, empty inputs of an embedding task, and the task `score-prompt`. */
-export const SEARCH_TASKS = 'search-tasks';
 
 /** Inputs that exceed the context or these limits, in tokens, are truncated instead of refused. */
 export const Truncation = z.strictObject({
@@ -47,12 +44,12 @@ export const ModelTask = z.discriminatedUnion('kind', [
   /** One vector for each input, of unit length unless the model file says otherwise. */
   z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048), truncation: Truncation.optional() }),
   ...TokenizerTask.options,
-  /** The tokens of the prompt that the request would get, even if they exceed the context. Only for agents with the feature `tokenizer`. */
+  /** The tokens of the prompt that the request would get, even if they exceed the context. */
   z.strictObject({ kind: z.literal('tokenize-prompt'), request: GenerationRequest.omit({ resume: true }) }),
   /** One score for each document, higher is better. */
   z.strictObject({
     kind: z.literal('rerank'),
-    /** Replaces the instruction in the model's template. Only for agents with the feature `chat-revision-2`. */
+    /** Replaces the instruction in the model's template. */
     instruction: Text.optional(),
     query: Text,
     documents: z.array(Text).min(1).max(2048),
@@ -78,8 +75,7 @@ export const ModelTask = z.discriminatedUnion('kind', [
   /**
    * Checks that a completion is the model's own, with one prefill over prompt and completion and a replay of the sampler at each position.
    * Each gap says, in logits, how far another machine's arithmetic would have to differ to yield that token. One more gap is for the end,
-   * and one for the distance between the signed `likelihoods` and the auditor's. Only for agents with the feature `receipts` or
-   * `receipts-2`.
+   * and one for the distance between the signed `likelihoods` and the auditor's.
    */
   z.strictObject({
     kind: z.literal('audit'),
@@ -87,14 +83,11 @@ export const ModelTask = z.discriminatedUnion('kind', [
     tokens: z.array(Token).max(1_000_000),
     outcome: z.enum(['stop', 'length']),
     likelihoods: AnswerStatement.shape.likelihoods,
-    /** Asks for hashes of the decoded text, split at this position. Only for agents with the feature `text-audits`. */
-    textFrom: Count.optional(),
-    /**
-     * The KV cache type of the author (the replica that generated the completion), if not `f16`. A replica of another type refuses. Only
-     * for agents with the feature `load-plans`.
-     */
+    /** The position at which the decoded text is split for its two hashes. */
+    textFrom: Count,
+    /** The KV cache type of the author (the replica that generated the completion), if not `f16`. A replica of another type refuses. */
     kvCache: KvCache.optional(),
-    /** The author's `EngineTraits.hasNewAttention`. A replica with that trait refuses a task without it. Only for agents with the feature `load-plans`. */
+    /** The author's `EngineTraits.hasNewAttention`. A replica with that trait refuses a task without it. */
     hasNewAttention: z.literal(true).optional(),
   }),
 ]);

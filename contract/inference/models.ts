@@ -77,7 +77,7 @@ export const AddModel = z.strictObject({
 });
 export type AddModel = z.infer<typeof AddModel>;
 
-/** A file above 4 GiB, which is checked in the background. Clients up to data format 3 upload it in several parts. */
+/** A file above 4 GiB, which is checked in the background. A client may upload it in several parts. */
 export const JoinModel = z.strictObject({
   ...AddModel.shape,
   file: z.strictObject({ sha256: Sha256, size: z.number().int().positive().max(OBJECT_LIMIT) }),
@@ -183,7 +183,7 @@ export interface PullReport {
   readonly resumesAt?: number | undefined;
   /** The error code of a failed pull, if it has one. */
   readonly code?: string;
-  /** An administrator has cancelled it. Its state becomes `failed`, which clients of data format 1 know as an end. */
+  /** An administrator has cancelled it. Its state becomes `failed`. */
   readonly cancelled?: true | undefined;
 }
 
@@ -211,7 +211,7 @@ export interface ModelReport {
   readonly source: string | null;
   readonly createdAt: number | null;
   readonly facts: ModelFacts | null;
-  /** Null until a machine has loaded it. Absent for a model that gets no trial, and from coordinators up to version 0.2.0. */
+  /** Null until a machine has loaded it. Absent for a model that gets no trial. */
   readonly trial?: ModelTrial | null | undefined;
   /** The context of each completion, in tokens. `facts` has the length that the model was trained for. */
   readonly contextSize: number;
@@ -258,8 +258,6 @@ export interface ModelReplica {
   readonly placement?: ReplicaPlacement | undefined;
   /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
   readonly progress?: number;
-  /** Its agent has version 0.3.0 or older, and may delete spaces before punctuation from this model's text. */
-  readonly mayLoseSpaces?: true;
   /** Why it failed, or what holds the memory that its load waits for. */
   readonly reason?: string;
   /** For a split replica: its stages in the order of their layers. `device` is the last one, and `memoryBytes` their sum. */

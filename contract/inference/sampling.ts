@@ -21,12 +21,8 @@ export const SamplingOptions = z.strictObject({
   temperature: z.number().min(0).max(2),
   topP: z.number().gt(0).max(1),
   seed: z.number().int().min(0).max(0xffff_ffff),
-  /** More than four are only for agents with the feature `many-stops`. */
   stop: z.array(z.string().min(1).max(200)).max(MAX_STOPS),
-  /**
-   * The text ends with the stop string that ended it, so that the reader can tell which one did. Only for agents with the feature
-   * `included-stops`.
-   */
+  /** The text ends with the stop string that ended it, so that the reader can tell which one did. */
   includeStop: z.boolean().optional(),
   /** 0 or left out: all tokens. */
   topK: Count.max(1_000_000).optional(),
@@ -36,35 +32,25 @@ export const SamplingOptions = z.strictObject({
   presencePenalty: z.number().min(-2).max(2).optional(),
   /**
    * llama.cpp's repetition penalty: the logit of each token among the last `window` of prompt and completion is divided by `penalty`, or
-   * multiplied if it is negative. The frequency and presence penalties then count in that window too. Only for agents with the feature
-   * `repetition-penalty`.
+   * multiplied if it is negative. The frequency and presence penalties then count in that window too.
    */
   repetition: z.strictObject({ penalty: z.number().min(0.01).max(100), window: Count.min(1).max(NO_TOKEN_LIMIT) }).optional(),
-  /**
-   * Added to the logits first. -100 bans a token unless a grammar allows no other, and 100 almost forces it. Agents without the feature
-   * `added-biases` ignore a bias on an end token, and treat -100 as minus infinity.
-   */
+  /** Added to the logits first. -100 bans a token unless a grammar allows no other, and 100 almost forces it. */
   logitBias: z
     .array(z.strictObject({ token: Token, bias: z.number().min(-100).max(100) }))
     .max(1024)
     .optional(),
   /** The number of alternatives to report with each token (0: only the token itself). Absent: no log-probabilities. */
   logprobs: Count.max(20).optional(),
-  /**
-   * The token at position p is sampled with `positionSeed(seed, p)` alone, so that a completion that moves to another device samples the
-   * same tokens. Absent: one seed for the whole run.
-   */
+  /** For these two fields, see `withRevisionMarks`. */
   seedPerPosition: z.boolean().optional(),
-  /**
-   * Skips sorting the candidates, which can dominate the sampling time, unless `topK` or `topP` needs it; the sampler then walks them by
-   * token id. Absent, or with `logprobs`: most likely first. Only for agents with the feature `unsorted-draws`.
-   */
   unsortedDraws: z.boolean().optional(),
 });
 export type SamplingOptions = z.infer<typeof SamplingOptions>;
 
 /**
- * The seed of one position. splitmix32 mixes both inputs, so that neighbouring positions and seeds are uncorrelated.
+ * The seed of one position. Each token is sampled with its own, so that a completion that moves to another device samples the same tokens.
+ * splitmix32 mixes both inputs, so that neighbouring positions and seeds are uncorrelated.
  *
  * @param seed 0 to 2^32 - 1
  * @param position the token's position in the completion

@@ -62,8 +62,7 @@ export const AnswerStatement = z.strictObject({
   outcome: z.enum(['stop', 'length']),
   /**
    * The natural logarithms of the probabilities of the most likely tokens after the last one, in descending order and without their ids.
-   * Another quantization gives other values even if it chose the same tokens. Agents from before the first release and some engines leave
-   * them out.
+   * Another quantization gives other values even if it chose the same tokens. Some engines leave them out.
    */
   likelihoods: z.array(z.number().max(0)).max(MAX_LIKELIHOODS).optional(),
 });

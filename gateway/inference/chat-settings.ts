@@ -20,13 +20,5 @@ export function withChatSettings(asked: GenerationRequest, found: FoundModel | n
     const sets = [templateVariables, asked.templateArguments ?? '{}'].map((json) => parseExactJson(json));
     request.templateArguments = JSON.stringify(Object.assign({}, ...sets));
   }
-  // `chatRevision` 2 selects the agents' newer handling of chats, which MiniMax M3 needs even for plain replies.
-  if (isRevised(request) || found?.architecture === 'minimax-m3') request.chatRevision = 2;
   return (system ?? templateVariables ?? template) === undefined ? request : checkFinal(GenerationRequest, request);
-}
-
-/** Whether the request needs `chatRevision`. Others omit it, so that agents of version 0.2.0 can continue and audit them. */
-function isRevised({ messages = [], thinking, toolUse, templateArguments, template, reasoningBudget }: GenerationRequest): boolean {
-  if ((toolUse ?? templateArguments ?? template ?? reasoningBudget) !== undefined) return true;
-  return thinking === 'on' || isLevel(thinking) || messages.some(({ toolCalls }) => toolCalls !== undefined);
 }

@@ -1,6 +1,5 @@
 import type { FastifyReply } from 'fastify';
 
-import type { ModelWork } from '#actors/generation/generation-work.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
@@ -27,9 +26,7 @@ import {
   receiptIds,
 } from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
-import { EXACT_TEXT } from './older-agents.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
-import { mayCallTools } from './request/chat-request.ts';
 import { defaultsFor, withDefaults, givenFieldsOf } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
 import { serverDifferences } from './server-differences.ts';
@@ -129,7 +126,6 @@ async function accept<Parsed extends WholeCompletion>(
     ...request,
     sampling: withDefaults(request.sampling, defaults),
     ...(givenFields && { givenFields }),
-    ...(request.toolUse && mayCallTools(request) && { toolUse: { ...request.toolUse, freeArguments: true as const } }),
   }));
   const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
@@ -149,26 +145,13 @@ async function accept<Parsed extends WholeCompletion>(
     ...ignoredHeader(schemaNotes, SCHEMA_HEADER),
     ...(isFallback && { [FALLBACK_HEADER]: model }),
   };
-  /**
-   * An agent of version 0.3.0 may delete spaces. One of version 0.2.0 also has no reasoning budget and may drop documents, and its grammar
-   * for calls has neither long numbers nor `\u` escapes.
-   */
-  function downgraded(to: ModelWork): void {
-    const isUnrevised = 'request' in to && to.request.chatRevision === undefined;
-    if (found.keepsSpaces !== true) ignored.unshift(EXACT_TEXT);
-    if (isUnrevised && requests.some(({ reasoningBudget }) => reasoningBudget)) ignored.unshift('reasoning_budget');
-    if (isUnrevised && requests.some(({ needsDocuments }) => needsDocuments)) ignored.unshift('documents');
-    Object.assign(headers, ignoredHeader(ignored));
-    if (isUnrevised && requests.some(mayCallTools))
-      Object.assign(headers, ignoredHeader(['narrowed=older-agent', ...schemaNotes], SCHEMA_HEADER));
-  }
   return {
     completion,
     choices,
     headers,
     formatError: (error) => ({ ...dialect.formatError(error, call.requestId), cause: error }),
     start(sink, resumeState) {
-      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState, downgraded };
+      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState };
       const startPlain = completion.dropsOldMessages === true && givenFields ? startShortenedReply : startReply;
       const started = scoring === undefined ? startPlain(args, options) : startScoredReply(args, options, scoring);
       void started.over.then(({ usage }) => admitted.settle(usage.promptTokens + usage.completionTokens));

@@ -6,12 +6,12 @@ import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
-import { type GenerationRequest, type TokenLogprob, promptForm } from '#contract/inference/generation.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 import { positionSeed } from '#contract/inference/sampling.ts';
+import { withRevisionMarks } from '#contract/receipts/revision-marks.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
-import { adaptToOlderAgents } from './older-agents.ts';
 import { ReasoningTokens } from './reasoning-tokens.ts';
 import { computedAs, type Tier, waitingAs } from './tier.ts';
 
@@ -67,7 +67,7 @@ export interface OpenReplyOptions {
   readonly refused: (why: WorkFailure) => Error;
 }
 
-export interface ReplyOptions extends Pick<GenerationSink, 'downgraded'> {
+export interface ReplyOptions {
   readonly by: Principal;
   readonly found: FoundModel;
   /** The receipt id of each choice. */
@@ -173,14 +173,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const marksReasoning = requests.some(({ thinking }) => thinking !== undefined);
   const reply = openReply({ choices: requests.length * n, n, sink, marksReasoning, refused });
   requests.forEach((asked, prompt) => {
-    const { request: adapted, lastResorts, isDowngraded } = adaptToOlderAgents(asked, found, options.quorum);
-    if (isDowngraded) options.downgraded?.({ request: adapted });
-    const request: GenerationRequest = {
-      ...adapted,
-      ...computedAs(options.tier),
-      ...(asked.messages && promptForm(asked.messages)),
-      ...(asked.prompt !== undefined && asked.prompt.length > 0 && { continuesPrompt: true }),
-    };
+    const request = withRevisionMarks({ ...asked, ...computedAs(options.tier) });
     for (let choice = 0; choice < n; choice++) {
       const index = prompt * n + choice;
       const generation = answers[index];
@@ -201,11 +194,10 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         deviceLimits: by.deviceLimits,
         sharesPrompt: choice > 0 || options.isPromptCharged === true,
         quorum: options.quorum,
-        lastResorts,
         drafts: found.settings?.drafts !== false,
         ...waitingAs(options.tier),
         ...(resumeState === undefined ? {} : { shown: resumeState(index) }),
-        sink: { ...reply.sinkOf(index), downgraded: options.downgraded },
+        sink: reply.sinkOf(index),
       });
       reply.begun(ref);
     }

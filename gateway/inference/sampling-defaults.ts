@@ -43,13 +43,12 @@ export function withDefaults(requested: SamplingOptions, defaults: SamplingDefau
   // Ollama's dialect has a default for `topK`, which the model's replaces even if that is 0.
   const { topK: _topK, ...withoutTopK } = requested;
   const sampling = defaults.topK === undefined ? requested : withoutTopK;
-  const { temperature, topP = sampling.topP, repetitionPenalty: penalty = 1, ...others } = defaults;
-  const { seedPerPosition: _seedPerPosition, unsortedDraws: _unsortedDraws, ...greedy } = sampling;
-  const draws = temperature === 0 ? {} : { seedPerPosition: true, unsortedDraws: true };
+  const { temperature = sampling.temperature, topP = sampling.topP, repetitionPenalty: penalty = 1, ...others } = defaults;
   return {
-    ...(temperature === undefined ? sampling : { ...greedy, temperature, ...draws }),
+    ...sampling,
+    temperature,
     topP,
-    // Values without effect are left out, so that agents of data format 1 can serve the request.
+    // Values without effect are left out, as they are from a request's body.
     ...Object.fromEntries(Object.entries(others).filter(([, value]) => value !== 0)),
     ...(penalty === 1 ? {} : { repetition: { penalty, window: REPETITION_WINDOW } }),
   };

@@ -124,7 +124,7 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   reasoningBudget: unless(null, 'reasoning_budget', ({ reasoningBudget }) => reasoningBudget !== undefined),
   templateArguments: unless('takesTemplateVariables', 'chat_template_kwargs', ({ templateArguments }) => templateArguments !== undefined),
   needsDocuments: 'enforced',
-  plainResults: 'enforced',
+  plainResults: 'internal',
   template: 'enforced',
   deterministic: 'enforced',
   resume: 'enforced',

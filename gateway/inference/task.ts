@@ -1,7 +1,7 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
-import { type GenerationRequest, promptForm } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
 import type { HttpReply } from './dialect.ts';
@@ -9,7 +9,6 @@ import { ModelRefused, requestCancelled } from './errors.ts';
 import type { Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
 import { admitToModel, checkServerKind, type EndpointCall, type InferenceContext, requireModel } from './intake.ts';
-import { EXACT_TEXT, losingSpaces } from './older-agents.ts';
 import { taskDifferences } from './server-differences.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
 
@@ -32,7 +31,7 @@ export interface Task {
 /** The task that returns the tokens of a request's prompt. Images have no token ids, and are left out. */
 export function promptTask(request: GenerationRequest): ModelTask {
   const messages = request.messages?.map(({ images: _images, ...message }) => message);
-  return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages, ...promptForm(messages) }) } };
+  return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages }) } };
 }
 
 /** @throws as `admitToModel` */
@@ -43,7 +42,6 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
   const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
   const ignored = [...taskDifferences(found, task.task), ...(task.ignored ?? [])];
   const headers = { ...admitted.headers, ...ignoredHeader(ignored) };
-  const lastResorts = task.task.kind === 'detokenize' ? losingSpaces(found) : [];
   let device: string | undefined;
   const fail = (error: unknown): void => {
     admitted.settle(0);
@@ -61,16 +59,11 @@ export async function startTask(context: InferenceContext, call: EndpointCall, t
     job: call.by.job,
     modelScopes: call.by.models,
     deviceLimits: call.by.deviceLimits,
-    lastResorts,
     ...waitingAs(tierFor(call, task.tier)),
     sink: {
       started(where) {
         device ??= where;
-        if (lastResorts.includes(where)) Object.assign(headers, ignoredHeader([EXACT_TEXT, ...ignored]));
         task.started?.();
-      },
-      downgraded() {
-        if ('instruction' in task.task) Object.assign(headers, ignoredHeader(['instruction', ...ignored]));
       },
       text: () => {},
       values: (values) => task.values(values),

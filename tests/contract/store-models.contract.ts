@@ -27,7 +27,7 @@ function model(name: string, file = 'a') {
     chunks: object(`${file} chunks`).sha256,
     header,
     adapter: null,
-    contextSize: null,
+    contextSize: 4_096,
     source: `hf:a/b/${name}.gguf`,
     createdAt: 7,
   };

@@ -201,7 +201,7 @@ export function storeObjectsContract(open: OpenStore): void {
       const checkpoint = { job: job.id, index: 0, device: 'd', fence: { epoch: 1, seq: 1 }, object: object('kept'), steps: 1, at: 1 };
       await store.saveCheckpoint(checkpoint, scene.epoch());
       const header = { version: 3, tensors: 1 } as never;
-      const model = { ...object('model'), chunks: hash('chunks'), header, contextSize: null, source: 'here', createdAt: 1 };
+      const model = { ...object('model'), chunks: hash('chunks'), header, contextSize: 4_096, source: 'here', createdAt: 1 };
       await store.storeModel({ name: 'tiny', ...model, adapter: null });
       const adapter = { ...object('adapter'), chunks: hash('adapter’s chunks'), scale: 1 };
       const projector = { ...object('projector'), chunks: hash('projector’s chunks') };

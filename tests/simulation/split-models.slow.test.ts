@@ -26,9 +26,9 @@ describe('placing a split model', () => {
       }
     }));
 
-  it('sends no new message to an old agent, and explains that too few machines remain', () =>
+  it('sends no stage to an agent that runs none, and explains that too few machines remain', () =>
     SplitWorld.run(async (world) => {
-      const [, , old] = await world.add({ a: {}, b: {}, old: { isOld: true } });
+      const [, , old] = await world.add({ a: {}, b: {}, old: { lacksStages: true } });
       const failure = await failureOf(world, await world.stream(5));
       expect(failure).toMatchObject({
         code: 'UNREACHABLE',

@@ -2,7 +2,7 @@ import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { TokenOutlet } from '#agent/models/token-outlet.ts';
 import { realHost } from '#runtime/host.ts';
 
-import { CURRENT_REQUESTS, startScriptedAgent } from './scripted-agent.ts';
+import { startScriptedAgent } from './scripted-agent.ts';
 
 /**
  * A device for benchmarks. It emits the requested number of tokens at once, through the same batching as a real engine, or one every
@@ -19,7 +19,6 @@ const agent = await startScriptedAgent({
   model,
   sequences: Number(sequences),
   contextSize: 1_000_000,
-  features: CURRENT_REQUESTS,
   remembers: false,
   script(asked) {
     if (asked.message.type !== 'generate') return asked.end({ outcome: 'failed', code: 'UNSUPPORTED' });

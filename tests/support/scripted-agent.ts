@@ -4,7 +4,6 @@ import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { ToAgent, AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
 import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
-import { CHAT_REVISION_2, GIVEN_FIELDS, REPLY_REVISION_2 } from '#contract/inference/inference-features.ts';
 import { LEVEL } from '#contract/level.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
@@ -12,9 +11,6 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
-
-/** Without these, the coordinator begins a second attempt for each request, in the form for an older agent. */
-export const CURRENT_REQUESTS = [CHAT_REVISION_2, REPLY_REVISION_2, GIVEN_FIELDS];
 
 const MEMORY = 2 ** 40;
 const HEARTBEAT_MS = 1_000;
@@ -60,7 +56,6 @@ export interface ScriptedAgentOptions {
   readonly size?: number;
   /** The hash of the model's file, for tests in which other agents offer the same model. */
   readonly sha256?: string;
-  readonly features?: readonly string[];
   /** The source of time. Default: the real host. */
   readonly host?: Host;
   /** Whether the model can be loaded now; default: always. Undefined: the load never ends. */
@@ -72,7 +67,7 @@ export interface ScriptedAgentOptions {
 
 /** Enrols with the token and resolves when the link is open. */
 export async function startScriptedAgent(options: ScriptedAgentOptions): Promise<ScriptedAgent> {
-  const { url, token, name, model, sequences = 64, contextSize = 4_096, sha256 = 'ab'.repeat(32), features = [], script } = options;
+  const { url, token, name, model, sequences = 64, contextSize = 4_096, sha256 = 'ab'.repeat(32), script } = options;
   const { host = realHost(), loads = () => true, size = 1 } = options;
   const key = generateKeyPair();
   const { publicKey } = key;
@@ -104,7 +99,6 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
         slots: 0,
         kinds: ['inference'],
         gpus: [],
-        features: ['generation-2', 'unsorted-draws', 'thoughts', 'native-templates', ...features],
         models: [{ name: model, sha256, size, contextSize, sequences }],
       },
       vitals: { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] },

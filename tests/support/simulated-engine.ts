@@ -1,9 +1,18 @@
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { FromHost } from '#agent/inference/host-protocol.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
+import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
 
 const STEP_MS = 10;
 const PROOF = { engine: 'simulated cpu', prompt: 'a'.repeat(64) };
+
+/** The digests that an auditor reports, for a model that writes each token as its number and a space. */
+export function auditedTexts({ tokens, textFrom }: Extract<ModelTask, { kind: 'audit' }>): [string, string] {
+  const text = tokens.map((token) => `${token} `).join('');
+  return [textDigestOf(text.slice(0, textFrom), sha256), textDigestOf(text.slice(textFrom), sha256)];
+}
 
 /** The engine of a whole model in virtual time. The token at a position is that position, and every audit agrees. */
 export function simulatedEngine({ scheduler }: Host, { memoryBytes = 1, slowdown = (): number => 1 } = {}): StartEngine {
@@ -42,8 +51,9 @@ export function simulatedEngine({ scheduler }: Host, { memoryBytes = 1, slowdown
           running.add(id);
           return later(() => step(id, message.request.resume?.tokens.length ?? 0, message.request.sampling.maxTokens));
         }
-        const gaps = message.task.kind === 'audit' ? [...message.task.tokens.map(() => 0), 0] : [];
-        tell({ type: 'values', id, values: { from: 0, gaps, prompt: PROOF.prompt } });
+        const { task } = message;
+        const audited = task.kind === 'audit' && { gaps: [...task.tokens.map(() => 0), 0], texts: auditedTexts(task) };
+        tell({ type: 'values', id, values: { from: 0, prompt: PROOF.prompt, ...audited } });
         tell({ type: 'ended', id, end: { outcome: 'stop', promptTokens: 1, completionTokens: 0 } });
       },
     };

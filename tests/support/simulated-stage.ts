@@ -4,6 +4,8 @@ import type { GenerationSink } from '#agent/inference/running-generations.ts';
 import type { StartStage } from '#agent/models/model-stages.ts';
 import { BadFrame, FrameReader, FrameWriter, routeOf } from '#contract/inference/stage-frame.ts';
 
+import { auditedTexts } from './simulated-engine.ts';
+
 type Options = Parameters<StartStage>[0];
 
 /** How a machine's stages misbehave. Tests change it at any time. */
@@ -74,7 +76,7 @@ export class SimulatedStage {
       compute: ({ task }, sink) => {
         const gaps = task.kind === 'audit' ? [...task.tokens.map((token, position) => Math.abs(token - position) * 10), 0] : [];
         options.host.scheduler.after(STEP_MS, () => {
-          sink.values?.({ from: 0, gaps, prompt: PROOF.prompt });
+          sink.values?.({ from: 0, gaps, prompt: PROOF.prompt, ...(task.kind === 'audit' && { texts: auditedTexts(task) }) });
           sink.ended({ outcome: 'stop', promptTokens: 1, completionTokens: 0, retryable: false });
         });
         return { cancel() {}, credit() {} };

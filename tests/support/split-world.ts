@@ -65,7 +65,7 @@ export interface MachineOptions {
   /** The address of its coordinator. Default: `one`. */
   readonly at?: string;
   /** Its agent knows nothing of stages. */
-  readonly isOld?: boolean;
+  readonly lacksStages?: boolean;
   /** For commands, each of which takes ten minutes. Default: 0. */
   readonly slots?: number;
   readonly offersWhole?: boolean;
@@ -133,7 +133,7 @@ export class Machine {
 
   start(): void {
     const { network, key: gridKey, random, crashes } = this.#world;
-    const { gib = 2.2, site, isOld = false, offersWhole = false, offers = [], slots = 0 } = this.#options;
+    const { gib = 2.2, site, lacksStages = false, offersWhole = false, offers = [], slots = 0 } = this.#options;
     const process = virtualProcess(this.#world.host, this.name);
     const { host } = process;
     const file = { sha256: 'c'.repeat(64), size: 1 };
@@ -144,7 +144,7 @@ export class Machine {
     const capabilities: Capabilities = {
       agentVersion: 'simulated', level: LEVEL, hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,
       kinds: ['inference'], gpus: [], models: whole.map(({ file, ...one }) => ({ ...one, ...file })), ...(site && { site }),
-      features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
+      features: lacksStages ? [] : [STAGES],
     }; // prettier-ignore
     if (slots > 0) {
       Object.assign(capabilities, { slots, kinds: ['inference', 'process'], sandbox: 'strong', level: LEVEL });
@@ -177,7 +177,7 @@ export class Machine {
         host, offered: whole.map((one) => ({ ...one, engine: simulatedEngine(host, { memoryBytes: one.file.size, slowdown: () => this.slowdown }) })),
         gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
         signatory: { device: this.id, key: this.#key }, sequences: 4, log: silent,
-        stages: isOld ? undefined : { stageStore: new StageStore(slices().reverse()), start },
+        stages: lacksStages ? undefined : { stageStore: new StageStore(slices().reverse()), start },
       },
       openLink: ((events, hello) =>
         createLinkClient<ToAgent, FromAgent>({

@@ -1,13 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import type { OfferedModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { engineSupportOf } from '#actors/services/models/engine-support.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { CHAT_REVISION_2, MODEL_TRIALS, REPLY_REVISION_2, SERVER_MODELS } from '#contract/inference/inference-features.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
-import { UPSTREAM_CONTEXT, UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
 import type { DeviceArgs } from '../device-args.ts';
@@ -100,7 +98,7 @@ export class DeviceInference {
     this.announce();
     this.generations.setMoveAdvice(status.condition.moveAdvice);
     if (args.hello.vitals.upstreams !== undefined) this.offerUpstreams(args.hello.vitals);
-    else if (models.length > 0) args.models().offered({ ...sender, models: models.map(this.#withAssumedContext) });
+    else if (models.length > 0) args.models().offered({ ...sender, models });
     for (const { model, isHead } of this.stages.held) if (isHead) args.models().foundHead({ ...sender, model });
   }
 
@@ -111,18 +109,12 @@ export class DeviceInference {
     this.#upstreams = upstreams;
     const files = args.hello.capabilities.models.filter(({ size }) => size !== UPSTREAM_SIZE);
     const models = [...files, ...upstreams.map((model) => ({ ...model, size: UPSTREAM_SIZE }))];
-    args.models().offered({ device: status.row.id, ref: context.self, models: models.map(this.#withAssumedContext) });
+    args.models().offered({ device: status.row.id, ref: context.self, models });
   }
-
-  /** Agents up to version 0.4.0 report the default for a server that names no context, and do not say so. */
-  readonly #withAssumedContext = (model: OfferedModel): OfferedModel => {
-    const isDefault = model.size === UPSTREAM_SIZE && model.contextSize === UPSTREAM_CONTEXT;
-    return isDefault && !this.#parts.status.features.has(SERVER_MODELS) ? { ...model, isContextAssumed: true } : model;
-  };
 
   announce(): void {
     const { context, args, status } = this.#parts;
-    const { kinds, sequences = 1, site } = args.hello.capabilities;
+    const { kinds, sequences = 1, site, features } = args.hello.capabilities;
     if (!kinds.includes('inference')) return;
     const { row, condition } = status;
     args.models().serving({
@@ -133,10 +125,7 @@ export class DeviceInference {
       gpuBytes: this.models.gpuBytes,
       offloadBytes: this.models.offloadBytes,
       capacity: sequences,
-      loadsProjectors: status.features.has(PROJECTORS),
-      lacksChatRevision: !status.features.has(CHAT_REVISION_2),
-      lacksReplyRevision: !status.features.has(REPLY_REVISION_2),
-      runsTrials: status.features.has(MODEL_TRIALS),
+      loadsProjectors: features?.includes(PROJECTORS) === true,
       ...engineSupportOf(args.hello.capabilities),
       draining: condition.refusesModelWork,
       avoided: condition.isAvoided,

@@ -3,7 +3,6 @@ import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-lin
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
-import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import type { SavedUse } from '#contract/inference/saved-states.ts';
 import { MIB } from '#contract/primitives.ts';
 import { type MachineLedger, newLedger } from '#actors/services/scheduling/machine-ledger.ts';
@@ -14,14 +13,13 @@ import { type MemoryGrant, MIN_GPU_SHARE } from './load-choices.ts';
 import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
-import { ADAPTERS } from './inference-features.ts';
 import { modelOfStageKey, stageKeyOf } from './stage.protocol.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
 
 interface ServedModel {
   readonly pool: ModelPoolRef;
-  readonly order: LoadCommand;
+  readonly order: Omit<LoadCommand, 'plan'>;
   readonly planFor: PlannedLoad['planFor'];
   readonly isServer: LoadOrder['isServer'];
   state: DeviceSummary['models'][number];
@@ -53,7 +51,6 @@ export class DeviceModels {
   /** Orders that wait for the completions on the replica that they replace. */
   readonly #reloads = new Map<string, { readonly order: LoadOrder; readonly since: number }>();
   readonly #gpus: Capabilities['gpus'];
-  readonly #takesAdapters: boolean;
   readonly #command: DeviceModelsArgs['command'];
   readonly #onUnrequestedModel: DeviceModelsArgs['found'];
   readonly #served = new Map<string, ServedModel>();
@@ -70,7 +67,6 @@ export class DeviceModels {
     this.#capabilities = capabilities;
     this.#now = now;
     this.#gpus = capabilities.gpus;
-    this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
     this.#command = command;
     this.#onUnrequestedModel = found;
     this.#memoryPools = poolsOf(capabilities);
@@ -136,10 +132,9 @@ export class DeviceModels {
     return gpuBytesOf(this.#memoryPools);
   }
 
-  /** The largest model that can run partly on the GPUs; 0 if the agent cannot divide one. */
+  /** The largest model that can run partly on the GPUs. */
   get offloadBytes(): number {
-    const { features = [] } = this.#capabilities;
-    return features.includes(LOAD_PLANS) ? Math.min(this.gpuBytes / MIN_GPU_SHARE, this.gpuBytes + this.memoryBytes) : 0;
+    return Math.min(this.gpuBytes / MIN_GPU_SHARE, this.gpuBytes + this.memoryBytes);
   }
 
   load(order: LoadOrder): void {
@@ -158,8 +153,6 @@ export class DeviceModels {
     if ((this.#served.get(model)?.pool ?? pool) !== pool && given.isServer !== true) this.unload(model);
     const order = { type: 'loadModel', model, sha256, ...(file === undefined ? {} : { file }) } as const;
     this.#served.set(model, { pool, order, planFor, isServer: given.isServer, state: { name: model, state: 'loading', memoryBytes: 0 } });
-    if (file?.adapter !== undefined && !this.#takesAdapters)
-      return this.notLoaded(model, 'its agent is too old for models with an adapter');
     if (given.isServer !== true) return this.memory.want(model, { ...need, ...given.urgency });
     this.memory.state(model, 'unloaded', 0);
     this.#sendLoad(model, [], {});
@@ -258,8 +251,7 @@ export class DeviceModels {
   #sendLoad(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'bytesByPool'>): void {
     const served = this.#served.get(model);
     if (served === undefined) return;
-    const plan = served.planFor(grant);
-    const order = { ...served.order, ...(plan && { plan }) };
+    const order = { ...served.order, plan: served.planFor(grant) };
     const sent = this.#command(this.#memoryPools.length > 1 ? { ...order, gpus: [...gpus] } : order);
     if (!sent) this.notLoaded(model, 'the device is not reachable');
   }

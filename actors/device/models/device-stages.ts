@@ -11,7 +11,6 @@ import {
   type StageSpec,
 } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
-import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { BadFrame } from '#contract/inference/stage-frame.ts';
 import { haveSamePools } from '#contract/pools/pool-rules.ts';
 import type { Context, Handlers, Reply } from '#runtime/actor/actor.ts';
@@ -232,10 +231,10 @@ export class DeviceStages {
   #capacity(model: string, table: string | undefined, claimant: MemoryClaimant | undefined): StageCapacity {
     const stage = this.#stages.get(model);
     const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)], claimant));
-    const { gpus, features } = this.#args.hello.capabilities;
+    const { gpus } = this.#args.hello.capabilities;
     const gpuBytes = backends.length > 1 ? (backends[0]?.freeBytes ?? 0) : 0;
     const mainBytes = backends.at(-1)?.freeBytes ?? 0;
-    const offloadBytes = features?.includes(LOAD_PLANS) === true ? Math.min(gpuBytes / MIN_GPU_SHARE, gpuBytes + mainBytes) : 0;
+    const offloadBytes = Math.min(gpuBytes / MIN_GPU_SHARE, gpuBytes + mainBytes);
     return {
       backends: this.#isSupported && !this.#args.condition().isDisconnected ? backends : [],
       // The capacity once the residencies of other models end (`turn`), and without any model or job (`other`).

@@ -43,7 +43,7 @@ interface OpenGeneration extends GenerationOwner {
   readonly model: string;
   /** The agent keeps the token log, so that another coordinator can resume the generation. */
   readonly isLogged: boolean;
-  /** The owner has asked for `generationEnding`. One that resumed the generation has not, and may be too old to know it. */
+  /** The owner has asked for `generationEnding`. One that resumed the generation has not. */
   readonly announcesEnd: boolean;
   readonly unwatch: () => void;
   readonly began: number;
@@ -235,21 +235,6 @@ export class OpenGenerations {
   }
 }
 
-export function refuse(generation: string, owner: GenerationRef, code: GenerationFailure, reason: string): void {
+function refuse(generation: string, owner: GenerationRef, code: GenerationFailure, reason: string): void {
   owner.ended({ generation, outcome: 'failed', promptTokens: 0, completionTokens: 0, code, reason, retryable: true });
-}
-
-/** The agent does not support a field of the request. The generation may retry with an older form of it. */
-export function refuseAsTooOld(generation: string, owner: GenerationRef): void {
-  const reason = 'the agent of the device is too old for this request';
-  owner.ended({
-    generation,
-    outcome: 'failed',
-    promptTokens: 0,
-    completionTokens: 0,
-    code: 'UNSUPPORTED',
-    reason,
-    retryable: true,
-    tooOld: true,
-  });
 }

@@ -27,8 +27,8 @@ export interface StageCapacity {
   readonly backends: readonly StageBackend[];
   /** `backends` as they would be after the residencies of the loaded models (`turn`), and if the grid ran nothing else there (`other`). */
   readonly later: Readonly<Record<MemoryObstacle, readonly StageBackend[]>>;
-  /** `backends` as they would be after those residencies, and without shards. A coordinator of version 0.2.0 or older omits it. */
-  readonly withoutShards?: readonly StageBackend[];
+  /** `backends` as they would be after those residencies, and without shards. */
+  readonly withoutShards: readonly StageBackend[];
   readonly holders: Holders;
   /** The largest whole replica that the device could load. */
   readonly wholeBytes: number;

@@ -1,6 +1,4 @@
 import type { Capabilities } from '#contract/agent/link/hello.ts';
-import { featuresOfLevel } from '#contract/agent/protocol-level.ts';
-import { ONNX_MODELS } from '#contract/inference/inference-features.ts';
 import { ONNX_PLATFORMS } from '#contract/gguf/gguf-onnx.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -9,9 +7,9 @@ import type { ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 /** A device that has been absent for longer is not expected back. */
 const RECENT_MS = 30 * 24 * 3_600_000;
 
-export function engineSupportOf({ level, os, arch, gpus }: Capabilities): { runsOnnx: boolean; hasModelGpu: boolean } {
+export function engineSupportOf({ os, arch, gpus }: Capabilities): { runsOnnx: boolean; hasModelGpu: boolean } {
   return {
-    runsOnnx: featuresOfLevel(level).includes(ONNX_MODELS) && ONNX_PLATFORMS.includes(`${os}-${arch}`),
+    runsOnnx: ONNX_PLATFORMS.includes(`${os}-${arch}`),
     hasModelGpu: gpus.some(({ engine }) => engine !== undefined),
   };
 }

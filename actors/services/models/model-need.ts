@@ -1,13 +1,7 @@
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
-import {
-  checkpointLimitsOf,
-  estimateModelMemory,
-  type KvCacheType,
-  type LargeBatch,
-  largeBatchesOf,
-} from '#contract/gguf/memory-estimate.ts';
+import { checkpointLimitsOf, estimateModelMemory, type LargeBatch, largeBatchesOf } from '#contract/gguf/memory-estimate.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -18,9 +12,8 @@ import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 export interface ModelSizing extends Pick<ModelSettings, 'sequences' | 'kvCache'> {
   /** The part of `needsBytes` that grows with the number of sequences. */
   readonly cacheBytes: number;
-  /** The cache of one sequence, with the model's cache type and with `f16`. */
+  /** The cache of one sequence. */
   readonly sequenceBytes: number;
-  readonly f16SequenceBytes: number;
   /** The part of `sequenceBytes` that stays in main memory when the model is on GPUs. */
   readonly checkpointBytes?: number;
 }
@@ -50,10 +43,7 @@ export function minBytesOf({ needsBytes, sizing }: ModelNeed): number {
   return sizing?.sequences === null ? needsBytes - sizing.cacheBytes + sizing.sequenceBytes : needsBytes;
 }
 
-/**
- * Estimates from the stored file's header, or else uses the offering device's estimate. Agents from before the first release report only
- * the file size.
- */
+/** Estimates from the stored file's header, or else uses the offering device's estimate, or else the file size. */
 export function needOf(
   { size, contextSize }: Pick<ModelRow, 'size' | 'contextSize'>,
   stored: ModelFiles | null,
@@ -62,21 +52,12 @@ export function needOf(
 ): ModelNeed {
   if (stored === null) return offered ?? { needsBytes: size };
   const { header, adapter } = stored;
-  const bytesOf = (count: number, type: KvCacheType): number =>
-    estimateModelMemory(header, { contextSize, sequences: count, kvCache: type });
-  const perSequence = (type: KvCacheType): number => bytesOf(2, type) - bytesOf(1, type);
+  const bytesOf = (count: number): number => estimateModelMemory(header, { contextSize, sequences: count, kvCache });
   const count = sequences ?? DEFAULT_SEQUENCES;
-  const sequenceBytes = perSequence(kvCache);
+  const sequenceBytes = bytesOf(2) - bytesOf(1);
   const checkpointBytes = checkpointLimitsOf(header, { contextSize, sequences: count, kvCache }).bytes;
-  const sizing = {
-    sequences,
-    kvCache,
-    cacheBytes: count * sequenceBytes,
-    sequenceBytes,
-    f16SequenceBytes: perSequence('f16'),
-    checkpointBytes,
-  };
-  const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0) + projectorMemory(stored.projector);
+  const sizing = { sequences, kvCache, cacheBytes: count * sequenceBytes, sequenceBytes, checkpointBytes };
+  const needsBytes = bytesOf(count) + (adapter?.size ?? 0) + projectorMemory(stored.projector);
   return {
     needsBytes,
     layers: header.layout?.layers.length ?? header.attention?.layers,

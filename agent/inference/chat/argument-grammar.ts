@@ -21,7 +21,6 @@ const KEY_CHARACTERS = String.raw`A-Za-z0-9\u00C0-\u167F\u1E00-\u1FFF\u3040-\uD7
 const ANY_KEY = `[${KEY_CHARACTERS}] [ ${KEY_CHARACTERS}]{0,99}`;
 const PYTHON_WORDS: Readonly<Record<string, string>> = { true: 'True', false: 'False', null: 'None' };
 const PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" (['"\\bfnrt] | ${ANY_ESCAPE}))* "'"`;
-const LEGACY_PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" ['"\\nrt])* "'"`;
 const COMMA = '"," " "?';
 const ALL_TYPES: ReadonlySet<JsonType> = new Set(['string', 'number', 'boolean', 'null', 'object', 'array']);
 
@@ -87,32 +86,23 @@ function mayReorder(leaves: readonly Leaf[]): boolean {
   return hasOnePerType && containers.every(({ members }) => members.length <= MAX_PARSE_PATHS);
 }
 
-export interface ArgumentOptions {
-  /** The limits of raw strings are enforced too. */
-  readonly isStrict: boolean;
-  /**
-   * See `ToolUse.freeArguments`. Without it the grammar must stay exactly that of agents up to data format 2, which audit the same
-   * completions.
-   */
-  readonly freeArguments: boolean;
-}
-
 export class ArgumentGrammar {
   readonly #gbnf: Gbnf;
   readonly #format: CallFormat;
-  readonly #options: ArgumentOptions;
+  readonly #isStrict: boolean;
   readonly #rewritten = new Map<string, string>();
 
-  constructor(gbnf: Gbnf, format: CallFormat, options: ArgumentOptions) {
+  /** @param isStrict the limits of raw strings are enforced too */
+  constructor(gbnf: Gbnf, format: CallFormat, isStrict: boolean) {
     this.#gbnf = gbnf;
     this.#format = format;
-    this.#options = options;
+    this.#isStrict = isStrict;
   }
 
   /** @param rule the JSON rule of a tool's parameters */
   write(rule: string): string {
     const syntax = this.#format.arguments;
-    const reorders = this.#options.freeArguments && mayReorder(leavesOf(this.#gbnf, rule));
+    const reorders = mayReorder(leavesOf(this.#gbnf, rule));
     if (syntax === undefined) return this.#json(rule, reorders);
     if (syntax.type === 'bare-keys') return this.#bareKeys(rule, syntax.quote, reorders);
     if (syntax.type === 'elements') return this.#elements(rule, syntax.prefix, reorders, true);
@@ -183,20 +173,16 @@ export class ArgumentGrammar {
     const { automaton, min = 0, max = Infinity } = shape;
     const gbnf = this.#gbnf;
     const end = literal(after + close);
-    const { isStrict, freeArguments } = this.#options;
-    if (!isStrict || !isLimited(shape))
-      return freeArguments ? `${textWithout(gbnf, rawStringEnds(this.#format))} ${literal(close)}` : textThen(gbnf, close);
+    if (!this.#isStrict || !isLimited(shape)) return `${textWithout(gbnf, rawStringEnds(this.#format))} ${literal(close)}`;
     if (automaton !== undefined) return `${textRule(gbnf, automaton, '<')} ${end}`;
-    if (max === Infinity && !gbnf.isLegacy)
+    if (max === Infinity)
       return String.raw`([^<\n] | "<" [^</|]) ${gbnf.repeated('([^<] | "<" [^</|])', min - 1, min - 1)} ${textThen(gbnf, close)}`;
-    if (max === Infinity) return String.raw`[^<\n] [^<]{${min - 1}} ${textThen(gbnf, close)}`;
     return `${gbnf.repeated('[^<]', min, max)} ${end}`;
   }
 
   #pythonValue(rule: string, reorders: boolean): string {
     const spellings = leavesOf(this.#gbnf, rule).flatMap(({ shape }) => {
-      if (shape.type === 'string')
-        return this.#options.isStrict && isLimited(shape) ? [] : [this.#gbnf.isLegacy ? LEGACY_PYTHON_STRING : PYTHON_STRING];
+      if (shape.type === 'string') return this.#isStrict && isLimited(shape) ? [] : [PYTHON_STRING];
       const words = shape.type === 'literal' ? (shape.values ?? []).flatMap(pythonSpellings) : [];
       return words.length === 0 ? [] : [literalTree(words).body];
     });
@@ -215,7 +201,7 @@ export class ArgumentGrammar {
       if (shape.type === 'array') return itemsGrammar(gbnf, shape, (inner) => element('"item"', inner), '');
       if (shape.type === 'literal') return literalTree((shape.values ?? []).flatMap(rawSpellings)).body;
       if (shape.type !== 'string') return json;
-      const { automaton, min = 0, max = Infinity }: Partial<Scalar> = this.#options.isStrict ? shape : {};
+      const { automaton, min = 0, max = Infinity }: Partial<Scalar> = this.#isStrict ? shape : {};
       if (automaton !== undefined) return textRule(gbnf, automaton, '<');
       return max < Infinity
         ? gbnf.repeated('[^<]', min, max)

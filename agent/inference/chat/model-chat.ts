@@ -2,7 +2,6 @@ import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, GenerationRequest, Thinking, ToolSpec } from '#contract/inference/generation.ts';
 import { isLevel, nearestLevels, COMMON_LEVELS } from '#contract/inference/reasoning-effort.ts';
 import { REASONING_CLOSE } from '#contract/inference/reasoning-text.ts';
-import { parseJson } from '#contract/json-value.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import { type ReasoningState, thinkingParameters } from '../reasoning.ts';
@@ -14,20 +13,11 @@ import { type OutputConstraint, outputOf } from './output-grammar.ts';
 import { framingOf } from './reasoning-formats.ts';
 import { withDocuments, withFlatSchema } from './template-fallbacks.ts';
 import { templateVariables } from './template-messages.ts';
-import { legacyTraits, type TemplateTraits, traitsOf } from './template-traits.ts';
+import { type TemplateTraits, traitsOf } from './template-traits.ts';
 
 export type ChatRequest = Pick<
   GenerationRequest,
-  | 'messages'
-  | 'toolUse'
-  | 'plainResults'
-  | 'thinking'
-  | 'templateArguments'
-  | 'grammar'
-  | 'jsonSchema'
-  | 'chatRevision'
-  | 'needsDocuments'
-  | 'template'
+  'messages' | 'toolUse' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema' | 'needsDocuments' | 'template'
 >;
 
 export interface ChatPrompt {
@@ -87,22 +77,20 @@ export class ModelChat {
   /** Returns a function that gives the chat for a request. That function throws as `checked` if the request has a template. */
   static chooser(source: string, vocabulary: Vocabulary): (request: ChatRequest) => ModelChat | null {
     const own = ModelChat.of(source, vocabulary);
-    const legacy = own === null || legacyTraits(own.traits) === own.traits ? own : new ModelChat(source, vocabulary, true);
     const replacements = new Map<string, ModelChat>();
-    return ({ template, chatRevision }) => {
-      if (template === undefined) return chatRevision === undefined ? legacy : own;
+    return ({ template }) => {
+      if (template === undefined) return own;
       const chat = replacements.get(template) ?? ModelChat.checked(template, vocabulary);
       evictOldest(replacements.set(template, chat), MAX_CACHED_TEMPLATES);
       return chat;
     };
   }
 
-  private constructor(source: string, vocabulary: Vocabulary, isLegacy = false) {
+  private constructor(source: string, vocabulary: Vocabulary) {
     const render = compileTemplate(source);
     this.#render = (variables) => render({ ...dates(), bos_token: vocabulary.bos, eos_token: vocabulary.eos, ...variables });
     this.#newShield = createShields(vocabulary);
-    const traits = traitsOf(source, this.#render);
-    this.traits = isLegacy ? legacyTraits(traits) : traits;
+    this.traits = traitsOf(source, this.#render);
     const { calls = HERMES, reasoning, replyEnd } = this.traits;
     const syntax = stringsIn([calls, HERMES, reasoning]).join(' ');
     this.marks = vocabulary.controlNames.filter((name) => syntax.includes(name));
@@ -120,10 +108,8 @@ export class ModelChat {
    * @throws whatever the template raises about the messages
    */
   prompt(request: ChatRequest): ChatPrompt {
-    const { messages: given = [], toolUse, plainResults, thinking = 'auto' } = request;
-    const isRevised = request.chatRevision !== undefined;
-    const parse = isRevised ? parseExactJson : parseJson;
-    const variables = parse(request.templateArguments ?? '{}') as Record<string, unknown>;
+    const { messages: given = [], toolUse, thinking = 'auto' } = request;
+    const variables = parseExactJson(request.templateArguments ?? '{}') as Record<string, unknown>;
     const messages = request.needsDocuments && !this.traits.showsDocuments ? withDocuments(given, variables['documents']) : given;
     const last = messages.at(-1);
     const prefill = prefillOf(messages);
@@ -131,11 +117,11 @@ export class ModelChat {
     const toRender = continues ? [...messages.slice(0, -1), { ...prefill, content: prefill.content + CUT }] : messages;
     const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
     const shield = this.#newShield();
-    const options = this.#variables(thinking, { ...(isRevised && this.#effortVariables(thinking)), ...shield.protect(variables) });
+    const options = this.#variables(thinking, { ...this.#effortVariables(thinking), ...shield.protect(variables) });
     const write = (conversation: readonly ChatMessage[], listed: readonly ToolSpec[], alternates = false): string =>
       this.#render({
         ...options,
-        ...templateVariables({ messages: conversation, tools: listed, plainResults, parse }, this.traits, shield, alternates),
+        ...templateVariables({ messages: conversation, tools: listed }, this.traits, shield, alternates),
         add_generation_prompt: !continues,
       });
     // If the template raises an error, retry with alternating roles, and then with simpler schemas for the tools that it refuses.
@@ -150,22 +136,15 @@ export class ModelChat {
     if (last?.role === 'tool' && this.replyEnd !== undefined && text.endsWith(replyEnd)) text += replyStart;
     const { more, place } = this.#leadIn(text, thinking, tools.length > 0);
     // Hunyuan 3 has no switch, and reasons only at a level.
-    if (isRevised && thinking === 'on' && place === 'closed' && this.traits.efforts.length > 0)
-      return this.prompt({ ...request, thinking: 'medium' });
+    if (thinking === 'on' && place === 'closed' && this.traits.efforts.length > 0) return this.prompt({ ...request, thinking: 'medium' });
     return { texts: shield.restore(text + more), place };
   }
 
   /** @throws Error for schemas that cannot be compiled */
-  output({ toolUse, grammar, jsonSchema, chatRevision }: ChatRequest, place: ReasoningState): OutputConstraint {
-    const key = JSON.stringify([
-      place,
-      chatRevision,
-      toolUse,
-      jsonSchema,
-      toolUse === undefined || toolUse.choice === 'none' ? grammar : null,
-    ]);
+  output({ toolUse, grammar, jsonSchema }: ChatRequest, place: ReasoningState): OutputConstraint {
+    const key = JSON.stringify([place, toolUse, jsonSchema, toolUse === undefined || toolUse.choice === 'none' ? grammar : null]);
     const { calls = HERMES, reasoning } = this.traits;
-    const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, chatRevision, calls, reasoning, place });
+    const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, calls, reasoning, place });
     this.#outputs.delete(key);
     this.#outputs.set(key, output);
     evictOldest(this.#outputs, MAX_CACHED_GRAMMARS);

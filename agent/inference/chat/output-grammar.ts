@@ -14,7 +14,7 @@ import { textThen, textUntil } from './text-until.ts';
 
 /** Builds the grammar and the parser for a whole reply, reasoning included, in the syntax of the model's family. */
 
-export interface OutputRequest extends Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema' | 'chatRevision'> {
+export interface OutputRequest extends Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
   readonly calls: CallFormat;
   readonly reasoning: ReasoningFormat | undefined;
   readonly place: ReasoningState;
@@ -38,12 +38,11 @@ export function outputOf(request: OutputRequest): OutputConstraint {
       grammar: grammar === undefined ? undefined : withReasoning(grammar, request),
       syntax: new OutputSyntax(reasoning, [], new Map()),
     };
-  const isLegacy = request.chatRevision === undefined;
   try {
-    return withTools(new Gbnf(new Effort(MAX_EFFORT), 2 * MAX_GRAMMAR, isLegacy), request, toolUse, false);
+    return withTools(new Gbnf(new Effort(MAX_EFFORT), 2 * MAX_GRAMMAR), request, toolUse, false);
   } catch (error) {
     if (!(error instanceof TooLong || error instanceof TooComplex || error instanceof UnsupportedSchema)) throw error;
-    return withTools(new Gbnf(new Effort(MAX_EFFORT), Infinity, isLegacy), request, toolUse, true);
+    return withTools(new Gbnf(new Effort(MAX_EFFORT)), request, toolUse, true);
   }
 }
 
@@ -87,19 +86,18 @@ interface Tool {
 
 /** @param isLoose only strict tools are held to their schemas, because all together are too large */
 function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose: boolean): OutputConstraint {
-  const { tools: given, choice, parallel, freeArguments = false } = toolUse;
+  const { tools: given, choice, parallel } = toolUse;
   const { calls: format, reasoning, jsonSchema, place } = request;
   gbnf.define('root', '""');
-  const parse = (json: string): unknown => (gbnf.isLegacy ? JSON.parse(json) : parseExactJson(json));
   const tools = given
     .filter(({ name }) => typeof choice === 'string' || name === choice.name)
     .map(({ name, parameters, strict: isStrict = false }): Tool => {
-      const schema = parse(parameters);
+      const schema = parseExactJson(parameters);
       try {
         return { name, isStrict, rule: schemaRule(gbnf, isLoose && !isStrict ? typesOnly(schema) : schema) };
       } catch (error) {
         // One invalid schema does not loosen those of the other tools.
-        if (!freeArguments || isStrict || !(error instanceof UnsupportedSchema)) throw error;
+        if (isStrict || !(error instanceof UnsupportedSchema)) throw error;
         return { name, isStrict, rule: schemaRule(gbnf, typesOnly(schema)) };
       }
     });
@@ -109,7 +107,7 @@ function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose
   const formats = allowsFreeText && !hasHermesTrigger ? [format, HERMES] : [format];
   // A model that does not know when to stop would call a named tool until its last token.
   const isParallel = parallel && typeof choice === 'string';
-  const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, { isParallel, freeArguments })));
+  const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, isParallel)));
   if (allowsFreeText) {
     const text = textUntil(gbnf, triggers, true);
     // No other trigger starts a call within the reasoning, and the reply may end there.
@@ -119,26 +117,21 @@ function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose
     gbnf.define('root', place === 'open' ? reasoningRule : optional);
   } else {
     const answers = Array.from(triggers, ([trigger, rest]) => `" "? ${literal(trigger)} ${rest}`);
-    if (choice === 'auto' && jsonSchema !== undefined) answers.push(schemaRule(gbnf, parse(jsonSchema)));
+    if (choice === 'auto' && jsonSchema !== undefined) answers.push(schemaRule(gbnf, parseExactJson(jsonSchema)));
     gbnf.define('root', replyRule(gbnf, gbnf.rule('answer', either(answers)), request));
   }
   const types = new Map(tools.map(({ name, rule }) => [name, parameterTypes(gbnf, rule)]));
   const endsReasoning = allowsFreeText ? format.endsReasoning : undefined;
-  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types, { endsReasoning, freeArguments }) };
+  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types, endsReasoning) };
 }
 
 /** Maps each trigger, the text with which a tool call begins, to the grammar rule for the rest of the reply. */
-function triggersOf(
-  gbnf: Gbnf,
-  format: CallFormat,
-  tools: readonly Tool[],
-  { isParallel, freeArguments }: { readonly isParallel: boolean; readonly freeArguments: boolean },
-): [string, string][] {
-  const writers = [false, true].map((isStrict) => new ArgumentGrammar(gbnf, format, { isStrict, freeArguments }));
+function triggersOf(gbnf: Gbnf, format: CallFormat, tools: readonly Tool[], isParallel: boolean): [string, string][] {
+  const writers = [false, true].map((isStrict) => new ArgumentGrammar(gbnf, format, isStrict));
   const callers = tools.map(({ name, isStrict, rule }) => {
     const filled = { $name: literal(name), $arguments: writers[Number(isStrict)]?.write(rule) ?? rule };
     // Spaces are optional in a pattern, but the parser cannot tell a name from a word that follows it directly.
-    const spaced = freeArguments ? { ...filled, $name: literal(`${name} `) } : filled;
+    const spaced = { ...filled, $name: literal(`${name} `) };
     return { name, write: (pattern: string): string => patternGrammar(pattern, /\$name \w/.test(pattern) ? spaced : filled) };
   });
   const { separator, close = '' } = format;

@@ -20,7 +20,6 @@ export class OutputSyntax {
   /** The trigger that starts a call even within the reasoning. */
   readonly endsReasoning: string | undefined;
   readonly #tools: ReadonlyMap<string, TypesOf>;
-  readonly #freeArguments: boolean;
   readonly #triggers = new Map<string, CallFormat>();
   readonly #heads = new Map<CallFormat, { readonly first: RegExp; readonly later: RegExp }>();
   readonly #marks: RegExp;
@@ -31,9 +30,8 @@ export class OutputSyntax {
     reasoning: ReasoningFormat | undefined,
     formats: readonly CallFormat[],
     tools: ReadonlyMap<string, TypesOf>,
-    { endsReasoning, freeArguments = false }: { readonly endsReasoning?: string | undefined; readonly freeArguments?: boolean } = {},
+    endsReasoning?: string,
   ) {
-    this.#freeArguments = freeArguments;
     this.endsReasoning = endsReasoning;
     this.reasoning = reasoning;
     this.#tools = tools;
@@ -71,15 +69,15 @@ export class OutputSyntax {
     const name = found?.slice(1).find(Boolean);
     const typesOf = this.#tools.get(name ?? '');
     if (found == null || name === undefined || typesOf === undefined) return null;
-    const rawEnds = this.#freeArguments ? rawStringEnds(format) : undefined;
-    return { name, end: found.index + found[0].length, reader: argumentReader(format, typesOf, rawEnds) };
+    return { name, end: found.index + found[0].length, reader: argumentReader(format, typesOf) };
   }
 }
 
-function argumentReader(format: CallFormat, typesOf: TypesOf, rawEnds: readonly string[] | undefined): ArgumentReader {
+function argumentReader(format: CallFormat, typesOf: TypesOf): ArgumentReader {
   const syntax = format.arguments;
   if (syntax?.type === 'python') return ParameterReader.forPython();
   if (syntax?.type === 'elements') return elementReader(syntax.prefix, typesOf);
+  const rawEnds = rawStringEnds(format);
   if (syntax?.type !== 'tags') return new LiteralReader(syntax?.quote, rawEnds);
   return ParameterReader.forTags(syntax.parameter, argumentsEnd(format), typesOf, rawEnds);
 }

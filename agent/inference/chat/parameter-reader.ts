@@ -28,11 +28,10 @@ export class ParameterReader implements ArgumentReader {
     this.#valueReader = valueReader;
   }
 
-  /** @param rawEnds the texts that end a raw value; default: its closing tag */
-  static forTags(pattern: string, end: string, typesOf: TypesOf, rawEnds?: readonly string[]): ParameterReader {
+  /** @param ends the texts that end a raw value */
+  static forTags(pattern: string, end: string, typesOf: TypesOf, ends: readonly string[]): ParameterReader {
     const { head, before, after, close } = parameterTags(pattern);
     const expression = new RegExp(String.raw`^\s*${regExpOf(head, '.+?')}`);
-    const ends = rawEnds ?? [after + close, close];
     return new ParameterReader(expression, end, (key) => taggedValueReader({ before, after, close, ends }, typesOf(key)));
   }
 

@@ -1,3 +1,4 @@
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, ToolCall, ToolSpec } from '#contract/inference/generation.ts';
 import { toolInstructions } from '#contract/inference/tool-text.ts';
 import { isRecord, parseJson } from '#contract/json-value.ts';
@@ -14,15 +15,12 @@ import { assistantMessage, contentOf, type ServerTemplate, type TemplateTraits }
 export interface Conversation {
   readonly messages: readonly ChatMessage[];
   readonly tools: readonly ToolSpec[];
-  readonly plainResults?: true | undefined;
-  /** Reads the JSON of schemas and arguments. */
-  readonly parse: (json: string) => unknown;
 }
 
 /** @param alternates make the roles alternate, for a template that raises an error otherwise */
 export function templateVariables(conversation: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
-  const { tools, plainResults = false, parse } = conversation;
-  const messages = plainResults && traits.calls === undefined ? withPlainResults(conversation.messages) : conversation.messages;
+  const { tools } = conversation;
+  const messages = traits.calls === undefined ? withPlainResults(conversation.messages) : conversation.messages;
   const isListed = traits.calls !== undefined && traits.showsTools;
   const instructed = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
   const given = withSystemRole(withOneCallPerMessage(instructed, traits), traits);
@@ -30,11 +28,11 @@ export function templateVariables(conversation: Conversation, traits: TemplateTr
   const names = new Map<string, string>();
   const separate = ordered.map((message): Record<string, unknown> => {
     for (const { id, name } of message.toolCalls ?? []) names.set(id, name);
-    return templateMessage(message, names, traits, shield, parse);
+    return templateMessage(message, names, traits, shield);
   });
   const converted = traits.shape.inlineResults ? withInlineResults(separate) : separate;
   const listed = (isListed ? tools : []).map(({ name, description = '', parameters }) =>
-    shield.protect({ type: 'function', function: { name, description, parameters: parse(parameters) } }),
+    shield.protect({ type: 'function', function: { name, description, parameters: parseExactJson(parameters) } }),
   );
   return {
     messages: !traits.showsResults || traits.calls === undefined ? joinedUsers(converted) : converted,
@@ -43,13 +41,13 @@ export function templateVariables(conversation: Conversation, traits: TemplateTr
 }
 
 /** The same repairs for a server, which applies the template itself and knows the syntax of its calls. */
-export function serverMessages(conversation: Omit<Conversation, 'parse'>, traits: ServerTemplate, alternates: boolean): ChatMessage[] {
-  const { tools, plainResults = false } = conversation;
+export function serverMessages(conversation: Conversation, traits: ServerTemplate, alternates: boolean): ChatMessage[] {
+  const { tools } = conversation;
   // A template that shows tools may have a syntax that only the server knows.
   const isGeneric = traits.calls === undefined && !(traits.showsTools && traits.showsResults);
   const hasResults = traits.showsResults && !isGeneric;
   const idOf = (id: string): string => (traits.shape?.shortIds === true ? shortId(id) : id);
-  const messages = plainResults && isGeneric ? withPlainResults(conversation.messages) : conversation.messages;
+  const messages = isGeneric ? withPlainResults(conversation.messages) : conversation.messages;
   const instructed = tools.length === 0 || traits.showsTools ? messages : withInstructions(messages, tools, traits);
   const given = withSystemRole(withOneCallPerMessage(instructed, traits), traits).map(({ toolCalls, ...message }): ChatMessage => {
     const { role, content, toolCallId } = message;
@@ -79,7 +77,6 @@ function templateMessage(
   names: ReadonlyMap<string, string>,
   traits: TemplateTraits,
   shield: Shield,
-  parse: Conversation['parse'],
 ): Record<string, unknown> {
   const { role, toolCalls = [], toolCallId = '' } = message;
   const { shape, calls: format } = traits;
@@ -93,13 +90,13 @@ function templateMessage(
   if (role !== 'assistant') return { role, content: contentOf(content, shape) };
   const reasoning = shield.protect(message.thoughts);
   if (toolCalls.length > 0 && (format === undefined || !traits.showsCalls)) {
-    const written = writeCalls(format ?? HERMES, shield.protect(toolCalls), parse);
+    const written = writeCalls(format ?? HERMES, shield.protect(toolCalls), parseExactJson);
     return { ...assistantMessage({ content: withCalls(content, written), reasoning }, shape) };
   }
   const calls = toolCalls.map(({ id, name, arguments: json }) => ({
     id: idOf(id),
     name,
-    arguments: shield.protect(shape.textArguments ? json : argumentsOf(json, parse)),
+    arguments: shield.protect(shape.textArguments ? json : argumentsOf(json, parseExactJson)),
   }));
   return { ...assistantMessage({ content, reasoning, calls }, shape) };
 }

@@ -150,10 +150,3 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     replyEnd: answer.split('probeAnswer')[1] ?? '',
   };
 }
-
-/** The traits as version 0.2.0 finds them, which does not know the syntax of MiniMax M3 or LLM-jp. */
-export function legacyTraits(traits: TemplateTraits): TemplateTraits {
-  if (traits.calls?.name === 'LLM-jp') return { ...traits, calls: CALL_FORMATS.find(({ name }) => name === 'Harmony') };
-  if (traits.calls?.arguments?.type !== 'elements') return traits;
-  return { ...traits, calls: undefined, reasoning: traits.reasoning && { ...traits.reasoning, framing: [] } };
-}

@@ -65,13 +65,6 @@ export function addonSequences({ model, ...shared }: AddonSequenceOptions): () =
           { outputs, read: readAll },
         );
       },
-      async distributionAfter(tokens, settings, grammar, draft = NO_DRAFT) {
-        using sampler = newSampler();
-        return await step(cache, tokens, draft, (row) => {
-          sampler.configure(settings, grammar && engineStateOf(grammar).clone());
-          return sampler.distribution(row);
-        });
-      },
       startRun: (settings, grammar) => startRun(cache, newSampler, settings, grammar),
       async dispose() {
         await cache.clear();
@@ -92,7 +85,7 @@ function startRun(
     next: (previous, seedAfter, draft = NO_DRAFT) =>
       step(cache, previous, draft, (row, accepted) => {
         sampler ??= newSampler();
-        sampler.configure({ ...settings, seed: seedAfter?.(accepted) ?? settings.seed ?? 0 }, grammar && engineStateOf(grammar));
+        sampler.configure({ ...settings, seed: seedAfter(accepted) }, grammar && engineStateOf(grammar));
         return sampler.token(row);
       }),
     async end() {

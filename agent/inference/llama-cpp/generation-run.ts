@@ -4,7 +4,7 @@ import type { DraftCounts } from '#contract/inference/drafts.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import type { Credit } from '../credit.ts';
-import type { Ending, GenerateCommand } from '../host-protocol.ts';
+import type { Ending } from '../host-protocol.ts';
 import { PenaltyHistory } from '../penalty-history.ts';
 import type { ReasoningState } from '../reasoning.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
@@ -19,7 +19,7 @@ import type { SequencePool } from './sequence-pool.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
 import { createTokenSource, type SampledToken, type TokenSource } from './token-source.ts';
 
-export interface RunOptions extends Pick<GenerateCommand, 'mustKeepSpaces'> {
+export interface RunOptions {
   readonly loaded: LoadedModel;
   readonly pool: SequencePool;
   readonly tenant: string | undefined;
@@ -122,7 +122,7 @@ async function generate(sequence: Sequence, beginning: Beginning, options: RunOp
   const { sampling } = request;
   const text = createText(options);
   const history = new PenaltyHistory(sampling, prompt, beginning.before);
-  const shared = { sequence, sampling, replyRevision: request.replyRevision, history, isEnd: text.isEnd, bytesOf: loaded.bytesOf };
+  const shared = { sequence, sampling, history, isEnd: text.isEnd, bytesOf: loaded.bytesOf };
   const constrained = createTokenSource({ ...shared, grammar });
   // The grammar does not apply to the reasoning.
   const unconstrained = grammar === undefined ? constrained : createTokenSource({ ...shared, grammar: undefined });
@@ -211,8 +211,8 @@ async function sample(sources: Sources, text: AnswerText, { last, before }: Begi
 }
 
 /** The completion's text, without the part that the previous device has already reported. */
-function createText({ loaded, request, place, mustKeepSpaces }: RunOptions): AnswerText {
-  const all = createAnswerText({ loaded, request, place, mustKeepSpaces });
+function createText({ loaded, request, place }: RunOptions): AnswerText {
+  const all = createAnswerText({ loaded, request, place });
   let known = request.resume?.textLength ?? 0;
   const unseen = (text: string): string => {
     const skipped = Math.min(known, text.length);

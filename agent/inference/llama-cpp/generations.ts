@@ -249,7 +249,6 @@ export class Generations {
         rounds,
         likelihoods: command.likelihoods === true,
         drafts: command.drafts === true,
-        mustKeepSpaces: command.mustKeepSpaces,
         onEnding: (ending) => send({ type: 'ending', id: command.id, ending }),
       });
       const proof = { prompt: tokensDigestOf(prompt, sha256), ...loaded.origin, ...(likelihoods && { likelihoods: [...likelihoods] }) };

@@ -86,7 +86,7 @@ export interface SamplerRun {
    *
    * @param seedAfter restarts the random numbers for the draw after that many draft tokens
    */
-  next(previous: readonly Token[], seedAfter?: (accepted: number) => number, draft?: Draft<Token>): Promise<Token | null>;
+  next(previous: readonly Token[], seedAfter: (accepted: number) => number, draft?: Draft<Token>): Promise<Token | null>;
   /** Releases the sampler. Others may then continue the sequence, and a later `next` starts a new one. */
   end(): Promise<void>;
 }
@@ -141,16 +141,6 @@ export interface Sequence {
   append(tokens: readonly Token[]): Promise<void>;
   /** Appends the rows' tokens in one batch. The result has an entry at the index of each row with `read`. */
   predict(rows: readonly Row[]): Promise<(Prediction | undefined)[]>;
-  /**
-   * Appends tokens and the accepted part of the draft, and returns the distribution after them, among the tokens that the grammar allows.
-   * The grammar does not advance.
-   */
-  distributionAfter(
-    tokens: readonly Token[],
-    sampler: SamplerSettings,
-    grammar: GrammarState | undefined,
-    draft?: Draft<Distribution>,
-  ): Promise<Distribution | null>;
   startRun(sampler: SamplerSettings, grammar: GrammarState | undefined): SamplerRun;
   dispose(): Promise<void>;
 }

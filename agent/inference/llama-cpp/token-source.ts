@@ -1,10 +1,10 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 import { positionSeed, type SamplingOptions } from '#contract/inference/sampling.ts';
 
 import type { PenaltyHistory } from '../penalty-history.ts';
-import { type Distribution, isPenalised, logitChanges, sampleToken } from '../token-sampler.ts';
+import { type Distribution, isPenalised, logitChanges } from '../token-sampler.ts';
 import { likelihoodOf } from './likelihood.ts';
 import { type Draft, type GrammarState, type SamplerSettings, type Sequence, UNFILTERED } from './sequence.ts';
 
@@ -33,8 +33,6 @@ export interface TokenSource {
 export interface SourceOptions {
   readonly sequence: Sequence;
   readonly sampling: SamplingOptions;
-  /** As in the request. */
-  readonly replyRevision?: GenerationRequest['replyRevision'];
   /** The source advances the grammar and `history` by each token. */
   readonly grammar: GrammarState | undefined;
   readonly history: PenaltyHistory;
@@ -42,16 +40,9 @@ export interface SourceOptions {
   readonly bytesOf: (token: Token) => Uint8Array;
 }
 
-/** The options that decide a request's tokens. Only without `replyRevision` is `logprobs` among them. */
-export function drawnSampling({ sampling, replyRevision }: Pick<GenerationRequest, 'sampling' | 'replyRevision'>): SamplingOptions {
-  const { logprobs: _logprobs, ...plain } = sampling;
-  return replyRevision === undefined ? sampling : plain;
-}
-
-/** Returns the simplest source that supports the request. */
 export function createTokenSource(options: SourceOptions): TokenSource {
   const { sequence, sampling, grammar, history, bytesOf } = options;
-  const source = drawnSampling(options).logprobs === undefined ? engineSampledSource(options) : logprobSource(options);
+  const source = engineSampledSource(options);
   return {
     ...source,
     async force(previous, token) {
@@ -66,8 +57,9 @@ export function createTokenSource(options: SourceOptions): TokenSource {
 
 /** The settings with which the engine's sampler draws as the request asks. They read `history` at each draw. */
 export function samplerSettings(sampling: SamplingOptions, history: PenaltyHistory): SamplerSettings {
-  const { temperature, topP, minP = 0, seed, unsortedDraws = false, frequencyPenalty = 0, presencePenalty = 0 } = sampling;
-  const topK = unsortedDraws ? sampling.topK || null : (sampling.topK ?? 0);
+  const { temperature, topP, minP = 0, seed, frequencyPenalty = 0, presencePenalty = 0 } = sampling;
+  // Null skips sorting the candidates, which can dominate the sampling time. The sampler then walks them by token id.
+  const topK = sampling.topK || null;
   const { repetition } = distributionSettings(sampling, history);
   // The engine adds biases before the repetition penalty. The other two penalties have to come after it, so the engine applies them too.
   const added = repetition === undefined ? sampling : { ...sampling, frequencyPenalty: 0, presencePenalty: 0 };
@@ -107,27 +99,10 @@ function engineSampledSource(options: SourceOptions): Omit<TokenSource, 'force'>
   return {
     next(previous, position, tokens) {
       const seedAfter = (accepted: number): number => positionSeed(sampling.seed, position + accepted);
-      const compute = (draft: Draft<Token>) => run.next(previous, sampling.seedPerPosition === true ? seedAfter : undefined, draft);
+      const compute = (draft: Draft<Token>) => run.next(previous, seedAfter, draft);
       return verify(tokens, compute, sampled, options);
     },
     end: () => run.end(),
-  };
-}
-
-/** Samples here from the engine's full distribution, as agents up to version 0.3.0 do for log-probabilities. */
-function logprobSource(options: SourceOptions): Omit<TokenSource, 'force'> {
-  const { sequence, sampling, grammar, history, isEnd, bytesOf } = options;
-  return {
-    next(previous, position, tokens) {
-      const sampler = { ...distributionSettings(sampling, history), seed: positionSeed(sampling.seed, position) };
-      function draw(raw: Distribution, accepted: number): SampledToken {
-        const token = sampleToken(raw, sampling, history.counts, position + accepted) as Token;
-        if (!isEnd(token)) grammar?.accept(token);
-        return { token, logprob: likelihoodOf(token, raw, sampling.logprobs ?? 0, (id) => bytesOf(id as Token)) };
-      }
-      return verify(tokens, (draft) => sequence.distributionAfter(previous, sampler, grammar, draft), draw, options);
-    },
-    async end() {},
   };
 }
 

@@ -1,4 +1,4 @@
-import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { continuesPrompt, type GenerationRequest } from '#contract/inference/generation.ts';
 
 import { type ChatPrompt, continuesText, type ModelChat } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
@@ -49,7 +49,7 @@ export async function prepareCompletion(
     const { tokens, place } = await llamaPrompt(http, request, signal, form);
     const stops = { stop, includeStop, replyEnds: [] };
     const shownText = request.thinking === undefined ? plainText(stops) : textWithReasoning(stops, form?.translate(place), place);
-    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: request.continuesPrompt === true };
+    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: continuesPrompt(request) };
   }
   const { texts, bos, ...output } = rendered;
   const parts: number[][] = [];
@@ -64,7 +64,7 @@ type RenderedChat = Omit<PreparedCompletion, 'prompt'> & Pick<ChatPrompt, 'texts
 
 /** Null if the server has to apply the template. */
 export function renderChat(request: GenerationRequest, native: LlamaTraits['native']): RenderedChat | null {
-  if (native === undefined || request.nativeTemplate !== true || request.messages === undefined) return null;
+  if (native === undefined || request.messages === undefined) return null;
   const chat = refusing('PROMPT', "The chat template in the model's settings cannot be used", () => native.chatOf(request));
   if (chat === null) return null;
   const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));

@@ -4,6 +4,7 @@ import { withBrokenNames } from '#agent/inference/chat/control-names.ts';
 import type { AnswerProof } from '#agent/inference/host-protocol.ts';
 import { imagesOf } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { isLevel } from '#contract/inference/reasoning-effort.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
@@ -42,9 +43,17 @@ function fingerprintOf({ messages = [] }: GenerationRequest): number[] {
   return messages.map((message) => -1 - crc32(JSON.stringify(message)));
 }
 
+function isPlainChat(request: GenerationRequest, { native }: LlamaTraits): boolean {
+  const { messages = [], thinking, toolUse, grammar, templateArguments, template, reasoningBudget } = request;
+  if ((toolUse ?? grammar ?? templateArguments ?? template ?? reasoningBudget) !== undefined) return false;
+  if (thinking === 'on' || isLevel(thinking) || messages.some(({ toolCalls }) => toolCalls !== undefined)) return false;
+  // MiniMax M3 switches its reasoning with a variable that the server does not set.
+  return native?.chatOf(request)?.traits.hasThinkingMode !== true;
+}
+
 /** Null if the server is to render the chat. */
 function prepare({ traits, marker, controlNames }: ImageServer, request: GenerationRequest): PreparedCompletion | null {
-  if (request.chatRevision === undefined && request.grammar === undefined) return null;
+  if (isPlainChat(request, traits)) return null;
   const broken = <T>(value: T): T => withBrokenNames(value, [...controlNames, marker]) as T;
   const messages = request.messages?.map(({ images = [], content, ...message }) => {
     const texts = [0, ...images.map(({ at }) => at)].map((from, index) => content.slice(from, images[index]?.at));

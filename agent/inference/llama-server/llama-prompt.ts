@@ -91,9 +91,7 @@ export async function llamaPrompt(
   });
   const continues = merged.at(-1)?.role === 'assistant';
   const lead: { more: string; place: ReasoningState } =
-    form === null || continues
-      ? { more: '', place: continues ? 'closed' : 'free' }
-      : leadIn(form, { end: text.split(MARK).at(-1) ?? '', thinking, hasGrammar: false, withoutReasoning: () => '' });
+    form === null || continues ? { more: '', place: continues ? 'closed' : 'free' } : leadIn(form, text.split(MARK).at(-1) ?? '', thinking);
   const tokens: number[] = [];
   for (const { piece, special } of piecesOf(text + lead.more, marks))
     tokens.push(...(await tokenize(http, piece, { special, begin: special && tokens.length === 0 }, signal)));

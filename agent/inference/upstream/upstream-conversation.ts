@@ -22,12 +22,12 @@ function withoutEmptyPrefill(request: GenerationRequest, { reasoning }: KnownTem
 /** The forms of a request, from the closest to the one that most templates take. */
 function* formsOf(asked: GenerationRequest, template: KnownTemplate): Generator<RequestForm> {
   const request = withoutEmptyPrefill(withDocumentsAsText(asked), template);
-  const { messages, toolUse, plainResults } = request;
+  const { messages, toolUse } = request;
   if (messages === undefined) return yield request;
   const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
   const formOf = (traits: ServerTemplate, alternates: boolean): GenerationRequest => ({
     ...request,
-    messages: serverMessages({ messages, tools, plainResults }, traits, alternates),
+    messages: serverMessages({ messages, tools }, traits, alternates),
   });
   const closest = formOf(template, false);
   const alternating = formOf(template, true);

@@ -62,7 +62,7 @@ export function refuseUnsupported(request: GenerationRequest, kind: ServerKind):
   if (name !== undefined) throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name} here`);
 }
 
-/** Whether the client or an admin has set the field. A coordinator up to version 0.3.0 does not say, so all of its values count. */
+/** Whether the client or an admin has set the field. For a model of the grid's own llama-server, all values count. */
 function isGiven({ givenFields }: GenerationRequest, field: GivenField): boolean {
   return givenFields?.includes(field) ?? true;
 }

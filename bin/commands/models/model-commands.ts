@@ -67,8 +67,7 @@ async function list(options: GridOptions): Promise<void> {
 
 function printModels(models: readonly ModelReport[]): void {
   const hasSettings = models.some((m) => settingsText(m) !== '');
-  // A coordinator of data format 1 reports neither a speed nor a queue.
-  const hasLoad = models.some(({ speed, queued }: Partial<ModelReport>) => (speed?.samples ?? 0) + (queued ?? 0) > 0);
+  const hasLoad = models.some(({ speed, queued }) => speed.samples + queued > 0);
   printTable(
     [
       'MODEL',
@@ -108,7 +107,6 @@ function printModels(models: readonly ModelReport[]): void {
   );
   for (const model of models) printServer(model);
   for (const model of models) printTrial(model);
-  for (const model of models) printOlderAgents(model);
   for (const { name, replicas } of models) {
     const explained = replicas.filter(({ state, placement }) => state === 'ready' && placementText(placement) !== '');
     for (const [text, [first, ...others]] of Map.groupBy(
@@ -130,13 +128,6 @@ function printTrial({ name, trial, replicas, split }: ModelReport): void {
   if (failed?.reason !== undefined) print(`${name} is not loaded on ${failed.device}: ${failed.reason}`);
 }
 
-function printOlderAgents({ name, replicas }: ModelReport): void {
-  const devices = replicas.filter(({ mayLoseSpaces }) => mayLoseSpaces).map(({ device }) => device);
-  if (devices.length === 0) return;
-  print(`${name} may lose spaces before punctuation, as in \`git add .\`, on ${devices.join(', ')}; requests prefer other devices`);
-  print('  fix: update the agents of these devices, which have version 0.3.0 or older');
-}
-
 function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelReport): (string | number | null)[] {
   return [tokensPerSecond?.toFixed(1) ?? null, firstTokenMs === null ? null : `${Math.round(firstTokenMs)} ms`, queued];
 }
@@ -151,9 +142,8 @@ function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {
   return devices.map((name) => (fitsGpusOf.includes(name) ? `${name} (GPU)` : name)).join(', ');
 }
 
-function contextOf({ contextSize, facts, server, settings, isContextAssumed }: ModelReport): string | null {
-  // A coordinator of version 0.4.0 sends only `isNew`.
-  if (isContextAssumed === true || (server?.isNew === true && settings.serverContext === undefined)) return null;
+function contextOf({ contextSize, facts, isContextAssumed }: ModelReport): string | null {
+  if (isContextAssumed === true) return null;
   const trained = facts?.contextLength ?? contextSize;
   return trained > contextSize ? `${contextSize} of ${trained}` : String(contextSize);
 }

@@ -295,8 +295,7 @@ export const ToAgent = z.discriminatedUnion('type', [
     model: Label,
     sha256: Sha256,
     file: ModelDelivery.optional(),
-    /** For agents with the feature `load-plans`. */
-    plan: LoadPlan.optional(),
+    plan: LoadPlan,
     gpus: GpuIndices.optional(),
   }),
   z.strictObject({ type: z.literal('unloadModel'), model: Label }),

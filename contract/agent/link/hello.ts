@@ -66,29 +66,27 @@ export const Capabilities = ShownCapabilities.extend({
         sha256: Sha256,
         size: z.number().int().positive(),
         contextSize: z.number().int().positive(),
-        /** The number of concurrent completions; omitted by agents from before the first release. */
+        /** The number of concurrent completions. */
         sequences: z.number().int().min(1).max(4096).optional(),
-        /** The estimated memory of the loaded model, including its context; omitted by agents from before the first release. */
+        /** The estimated memory of the loaded model, including its context. */
         needsBytes: z.number().int().nonnegative().optional(),
         /** The number of layers, which limits how finely the model can be split over GPUs. */
         layers: z.number().int().positive().optional(),
-        /** See `largeBatchesOf`. Omitted by agents up to version 0.3.0. */
+        /** See `largeBatchesOf`. */
         largeBatches: z
           .array(z.object({ size: z.int().positive(), bytes: z.number().nonnegative(), mainBytes: z.number().nonnegative() }))
           .max(8)
           .optional(),
         /** The model accepts images on this machine. */
         images: z.boolean().optional(),
-        /** Omitted by agents up to data format 2, and for the model of an upstream. A kind that a later version adds is read as unknown. */
+        /** Absent if unknown. A kind that another level adds is read as unknown. */
         kind: z.enum(MODEL_KINDS).optional().catch(undefined),
-        /** As in `GgufHeader`. Omitted by agents up to version 0.3.0, and for the model of an upstream. */
-        keepsSpaces: z.boolean().optional(),
       }),
     )
     .max(MAX_OFFERED_MODELS),
   /** The number of concurrent completions for each model from the grid's store. */
   sequences: z.number().int().min(1).max(4096).optional(),
-  /** The features that the agent supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */
+  /** What only some machines can do, such as `projectors`. */
   features: z.array(z.string().max(40)).max(64).optional(),
   /** See contract/level.ts. An outdated agent may state none. */
   level: z.number().int().nonnegative().optional(),

@@ -140,10 +140,9 @@ export const FromAgent = z.discriminatedUnion('type', [
     memoryBytes: z.number().int().nonnegative(),
     /** The GPUs that hold the ready model; omitted by agents without GPUs. */
     gpus: GpuIndices.optional(),
-    /** For a ready model that was loaded with a plan in this session: its parallel sequences, and the main memory used besides its GPUs. */
+    /** For a ready model: its parallel sequences, and the main memory used besides its GPUs. */
     sequences: z.number().int().min(1).max(4096).optional(),
     cpuBytes: z.number().int().positive().optional(),
-    /** Only after a plan with `reportsPlacement`. */
     placement: ReplicaPlacement.optional(),
     /** The bytes of the file that the agent has downloaded, or in state `loading`, that the engine has read. */
     receivedBytes: z.number().int().nonnegative().optional(),

@@ -30,14 +30,6 @@ export function sizeOf({ sets, states }: Automaton): number {
 
 /** All Unicode code points except surrogates. */
 const CHARACTERS: readonly Range[] = complement([[0xd800, 0xdfff]]);
-/** The characters that the grammars of version 0.2.0 allow. */
-const LEGACY_CHARACTERS: readonly Range[] = [
-  [0x09, 0x0a],
-  [0x0d, 0x0d],
-  [0x20, 0x7e],
-  [0xa0, 0xd7ff],
-  [0xe000, 0xfffd],
-];
 const MAX_REPEATS = 1_000;
 /** The repeat limit for a part that may be empty, because each repetition is searched for what may follow. */
 const MAX_EMPTY_REPEATS = 100;
@@ -55,10 +47,10 @@ const CELLS_IN_STEP = 10;
  * @param patterns regular expressions with JSON Schema's semantics: they match anywhere unless they are anchored
  * @throws UnsupportedPattern; TooComplex
  */
-export function automatonOf(patterns: readonly string[], effort: Effort, isLegacy = false): Automaton {
+export function automatonOf(patterns: readonly string[], effort: Effort): Automaton {
   effort.spend(patterns.reduce((sum, { length }) => sum + length / CHARACTERS_IN_STEP, MIN_STEPS));
   const read = patterns.map(readPattern);
-  const alphabet = new Alphabet(read, isLegacy ? LEGACY_CHARACTERS : CHARACTERS, effort);
+  const alphabet = new Alphabet(read, CHARACTERS, effort);
   const languages = new Languages(alphabet.everything, effort);
   const translator = new PatternTranslator(languages, alphabet);
   return buildAutomaton(languages, languages.and(...read.map((pattern) => translator.found(pattern))), alphabet);

@@ -44,8 +44,6 @@ export const EXACT_FORMATS: ReadonlySet<unknown> = new Set(['date', 'ipv4']);
 export const LAX_FORMATS: ReadonlySet<unknown> = new Set(['hostname', 'duration']);
 
 /** The pattern of a format; undefined if the format cannot be enforced. */
-export function formatPattern(format: unknown, isLegacy = false): string | undefined {
-  const pattern = typeof format === 'string' && Object.hasOwn(FORMATS, format) ? `^${FORMATS[format]}$` : undefined;
-  // Version 0.2.0 has no nanoseconds.
-  return isLegacy ? pattern?.replace('{1,9}', '{1,6}') : pattern;
+export function formatPattern(format: unknown): string | undefined {
+  return typeof format === 'string' && Object.hasOwn(FORMATS, format) ? `^${FORMATS[format]}$` : undefined;
 }

@@ -31,12 +31,9 @@ export class Gbnf {
   readonly shapes = new Map<string, ValueShape>();
   /** Where the grammar differs from its schemas: a keyword excludes some valid values, or admits invalid ones. */
   readonly notes = new Set<`${'narrowed' | 'unenforced'}=${string}`>();
-  /** Writes the rules of version 0.2.0, with 15 digits and without `\u`, for completions that such an agent may audit or continue. */
-  readonly isLegacy: boolean;
 
   /** @param max the maximum length of the grammar, in characters */
-  constructor(effort = new Effort(), max = Infinity, isLegacy = false) {
-    this.isLegacy = isLegacy;
+  constructor(effort = new Effort(), max = Infinity) {
     this.effort = effort;
     this.#max = max;
   }

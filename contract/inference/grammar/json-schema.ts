@@ -79,7 +79,6 @@ export const MAX_SCHEMA_DEPTH = 64;
 // Surrogates and code points beyond Unicode are excluded, because each would decode to several characters. The set is positive: with a
 // negated one, the engine refuses every lead byte that might start a surrogate, and with it a sixth of Hangul.
 const CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\uD7FF\uE000-\U0010FFFF] | "\\" (["\\/bfnrt] | ${ANY_ESCAPE})`;
-const LEGACY_CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\x7E\x80-\uD7FF\uE000-\U0010FFFF] | "\\" ["\\/bfnrt]`;
 /** `paths` is the approximate number of alternatives at one character of a number or string. */
 const NUMBER_SHAPE: ValueShape = { type: 'number', paths: 4 };
 const STRING_SHAPE: Scalar = { type: 'string', paths: 3 };
@@ -210,9 +209,7 @@ export class SchemaWriter {
     );
     if (values.length === 0) throw schemaError(place, 'const' in schema ? 'const' : 'enum', 'it lists no value of an allowed type');
     const texts = values.map((value) => jsonOf(value, effort));
-    const { body, paths } = literalTree(
-      this.#gbnf.isLegacy || texts.length > MAX_ESCAPED_VALUES ? texts : [...texts, ...texts.map(withEscapes)],
-    );
+    const { body, paths } = literalTree(texts.length > MAX_ESCAPED_VALUES ? texts : [...texts, ...texts.map(withEscapes)]);
     return this.#gbnf.value('enum', body, { type: 'literal', values: texts, paths });
   }
 
@@ -391,13 +388,13 @@ export class SchemaWriter {
     if (max < min) throw schemaError(place, 'maxItems', "is less than 'minItems'");
     if (uniqueItems === true && max > 1) this.#skipOrFail(place, 'uniqueItems');
     // Older schemas have the list in `items`, and what follows it in `additionalItems`.
-    const isLegacyTuple = Array.isArray(schema['items']);
-    const listed: unknown = isLegacyTuple ? schema['items'] : (schema['prefixItems'] ?? []);
-    const rest = isLegacyTuple ? schema['additionalItems'] : schema['items'];
+    const isListInItems = Array.isArray(schema['items']);
+    const listed: unknown = isListInItems ? schema['items'] : (schema['prefixItems'] ?? []);
+    const rest = isListInItems ? schema['additionalItems'] : schema['items'];
     if (!Array.isArray(listed)) throw schemaError(place, 'prefixItems', 'expected a list of schemas');
     const first = (listed as unknown[])
       .slice(0, max)
-      .map((item, index) => this.#value(item, childOf(place, `${isLegacyTuple ? 'items' : 'prefixItems'}[${index}]`)));
+      .map((item, index) => this.#value(item, childOf(place, `${isListInItems ? 'items' : 'prefixItems'}[${index}]`)));
     const isClosedTuple = rest === false || (rest === undefined && first.length > 0 && min <= first.length) || max === first.length;
     if (isClosedTuple && min > first.length) throw schemaError(place, 'minItems', 'is more than the number of allowed items');
     if (min < first.length || (isClosedTuple && rest === undefined && max > first.length)) this.#gbnf.notes.add('narrowed=prefixItems');
@@ -429,7 +426,7 @@ export class SchemaWriter {
   }
 
   #text(min: number, max: number): string {
-    const char = this.#gbnf.once('char', () => this.#gbnf.rule('char', this.#gbnf.isLegacy ? LEGACY_CHAR : CHAR));
+    const char = this.#gbnf.once('char', () => this.#gbnf.rule('char', CHAR));
     return String.raw`"\"" ${this.#gbnf.repeated(char, min, max)} "\""`;
   }
 

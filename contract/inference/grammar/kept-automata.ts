@@ -27,11 +27,11 @@ export class KeptAutomata {
   }
 
   /** Refusals are cached too, because they are the most expensive results. */
-  of(patterns: readonly string[], isLegacy = false): Compiled {
-    const key = JSON.stringify([patterns, isLegacy]);
+  of(patterns: readonly string[]): Compiled {
+    const key = JSON.stringify(patterns);
     const known = this.#known.get(key);
     if (known !== undefined) return known;
-    const made = compiled(patterns, isLegacy);
+    const made = compiled(patterns);
     this.#known.set(key, made);
     this.#size += weightOf(key, made);
     for (const [oldest, old] of this.#known) {
@@ -43,11 +43,11 @@ export class KeptAutomata {
   }
 }
 
-function compiled(patterns: readonly string[], isLegacy: boolean): Compiled {
+function compiled(patterns: readonly string[]): Compiled {
   const effort = new Effort(MAX_STEPS);
   const result = (automaton: Automaton | string): Compiled => ({ automaton, steps: MAX_STEPS - effort.left });
   try {
-    return result(automatonOf(patterns, effort, isLegacy));
+    return result(automatonOf(patterns, effort));
   } catch (error) {
     if (error instanceof TooComplex) return result('the pattern is too complex to be enforced');
     if (error instanceof UnsupportedPattern) return result(`the pattern cannot be enforced here: ${error.message}`);

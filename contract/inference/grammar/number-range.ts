@@ -1,10 +1,8 @@
 import { either } from './gbnf.ts';
 import { ENDLESS, integersBetween } from './integer-range.ts';
 
-/** The digits of a number in version 0.2.0, before and after the point together. */
-const LEGACY_DIGITS = 15;
 /** The decimal places of a number with bounds. Smaller numbers need an exponent. */
-export const MAX_PLACES = 40;
+const MAX_PLACES = 40;
 const MANTISSA_PLACES = 20;
 
 export interface NumberBounds {
@@ -16,14 +14,13 @@ export interface NumberBounds {
 }
 
 /** The least and the greatest number within the bounds, as multiples of 10^-places. */
-export function stepsBetween({ from, to, above, below }: NumberBounds, places: number, isLegacy: boolean): [bigint, bigint] {
-  const greatest = isLegacy ? 10n ** BigInt(LEGACY_DIGITS) - 1n : ENDLESS;
-  const max = (greatest + 1n) * 10n ** BigInt(places) - 1n;
+export function stepsBetween({ from, to, above, below }: NumberBounds, places: number): [bigint, bigint] {
+  const max = (ENDLESS + 1n) * 10n ** BigInt(places) - 1n;
   // Clients read integers of this size as doubles, in which the next integer equals the bound.
   const isCoarse = (bound: number | bigint): bound is number => typeof bound === 'number' && Math.abs(bound) >= 1e21;
   return [
-    from < -greatest ? -max : toScaledInteger(above && isCoarse(from) ? nextDouble(from) : from, places, above ? 'above' : 'up'),
-    to > greatest ? max : toScaledInteger(below && isCoarse(to) ? -nextDouble(-to) : to, places, below ? 'below' : 'down'),
+    from < -ENDLESS ? -max : toScaledInteger(above && isCoarse(from) ? nextDouble(from) : from, places, above ? 'above' : 'up'),
+    to > ENDLESS ? max : toScaledInteger(below && isCoarse(to) ? -nextDouble(-to) : to, places, below ? 'below' : 'down'),
   ];
 }
 
@@ -35,7 +32,7 @@ export function doublesBetween(bounds: NumberBounds): string | undefined {
   const low = typeof from === 'bigint' ? nextDouble(Number(from)) : from;
   const high = typeof to === 'bigint' ? -nextDouble(-Number(to)) : to;
   const alternatives = [
-    numbersBetween({ from, to, above: false, below: false }, MAX_PLACES, false) ?? [],
+    numbersBetween({ from, to, above: false, below: false }, MAX_PLACES) ?? [],
     withExponent(low, high),
     withExponent(-high, -low).map((rule) => `"-" ${rule}`),
   ].flat();
@@ -78,11 +75,8 @@ function scientific(value: number): [mantissa: bigint, exponent: bigint] {
  * A rule for the decimal numbers between two bounds, digit by digit; undefined if there are none. The bounds are converted through their
  * decimal text to integer multiples of the smallest step, because a value such as 0.1 has no exact binary form.
  */
-export function numbersBetween(bounds: NumberBounds, maxPlaces: number, isLegacy: boolean): string | undefined {
-  const sizes = [bounds.from, bounds.to].map((bound) => Math.abs(Number(bound)));
-  const largest = Math.max(...sizes.map((size) => (size > 10 ** LEGACY_DIGITS - 1 ? 0 : String(Math.trunc(size)).length)));
-  const places = isLegacy ? Math.min(maxPlaces, LEGACY_DIGITS - largest) : maxPlaces;
-  const [low, high] = stepsBetween(bounds, places, isLegacy);
+export function numbersBetween(bounds: NumberBounds, places: number): string | undefined {
+  const [low, high] = stepsBetween(bounds, places);
   const alternatives: string[] = [];
   if (low < 0n && low <= high)
     alternatives.push(`"-" ${either(nonNegativeRules(high < 0n ? -high : places === 0 ? 1n : 0n, -low, places))}`);

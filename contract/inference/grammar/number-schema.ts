@@ -1,7 +1,7 @@
 import { numberOf, type Schema } from './combined-schema.ts';
 import { either, type Gbnf } from './gbnf.ts';
 import { integersBetween } from './integer-range.ts';
-import { doublesBetween, MAX_PLACES, type NumberBounds, numbersBetween, stepsBetween, withExponent } from './number-range.ts';
+import { doublesBetween, type NumberBounds, numbersBetween, stepsBetween, withExponent } from './number-range.ts';
 
 /** The most multiples, or endings of multiples, that are listed one by one. */
 const MAX_LISTED = 200n;
@@ -19,13 +19,12 @@ const FORMATS = new Map<unknown, readonly [min: Bound, max: Bound]>([
 
 type Bound = NumberBounds['from'];
 
-const LEGACY_NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
 const USUAL_NUMBER = '("0" | [1-9] [0-9]*) ("." [0-9]+)? ([eE] ("-" [0-9]{1,3} | "+"? [0-9]{1,2}))?';
 /** Clients read a larger exponent as infinity. */
 const UNSIGNED_NUMBER = either([USUAL_NUMBER, ...withExponent(1e100, Number.MAX_VALUE)]);
 
 export function anyNumber(gbnf: Gbnf): string {
-  return gbnf.isLegacy ? LEGACY_NUMBER : gbnf.once('number', () => gbnf.rule('number', `"-"? ${UNSIGNED_NUMBER}`));
+  return gbnf.once('number', () => gbnf.rule('number', `"-"? ${UNSIGNED_NUMBER}`));
 }
 
 /** OpenAPI's older schemas write `exclusiveMinimum: true` beside a `minimum`. */
@@ -61,26 +60,24 @@ export function numberRule(
   cannot: (key: string) => void,
   wrong: (key: string, why: string) => Error,
 ): string {
-  const { isLegacy } = gbnf;
   // With several types, the format may belong to the string type.
   if (schema['format'] !== undefined && !FORMATS.has(schema['format']) && !Array.isArray(schema['type'])) cannot('format');
   const bounds = boundsOf(schema, wrong);
   const step = schema['multipleOf'] === undefined ? undefined : Number(numberOf(schema['multipleOf']));
   if (step !== undefined && !(step > 0)) throw wrong('multipleOf', 'expected a number above 0');
-  // Version 0.2.0 has no bounds for 64-bit formats.
-  const isBounded = [bounds.from, bounds.to].some((bound) => Number.isFinite(isLegacy ? bound : Number(bound)));
+  const isBounded = [bounds.from, bounds.to].some((bound) => Number.isFinite(Number(bound)));
   if (!isInteger && !isBounded && step === undefined) return anyNumber(gbnf);
   const isUnsigned = bounds.from === 0 && !bounds.above && bounds.to === Infinity;
-  if (!isInteger && isUnsigned && step === undefined && !isLegacy) return UNSIGNED_NUMBER;
+  if (!isInteger && isUnsigned && step === undefined) return UNSIGNED_NUMBER;
   if (step !== undefined && Number.isInteger(step) && step > 1) {
-    const listed = multiples(stepsBetween(bounds, 0, isLegacy), BigInt(step));
+    const listed = multiples(stepsBetween(bounds, 0), BigInt(step));
     if (listed !== undefined) return listed;
     cannot('multipleOf');
   }
   if (isInteger && step !== undefined && !Number.isInteger(step) && !Number.isInteger(1 / step)) gbnf.notes.add('unenforced=multipleOf');
   const places = isInteger || Number.isInteger(step) ? 0 : step && placesOf(step);
   if (places === null) cannot('multipleOf');
-  const found = places == null && !isLegacy ? doublesBetween(bounds) : numbersBetween(bounds, places ?? MAX_PLACES, isLegacy);
+  const found = places == null ? doublesBetween(bounds) : numbersBetween(bounds, places);
   if (found === undefined)
     throw wrong(
       schema['minimum'] === undefined ? 'exclusiveMinimum' : 'minimum',

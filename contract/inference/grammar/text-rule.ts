@@ -72,7 +72,7 @@ function characters(gbnf: Gbnf, ranges: readonly Range[]): string {
   const plain = complement([...complement(ranges), [0, 0x1f], ...ESCAPED.map(([code]): Range => [code, code])]);
   const alternatives = [...(plain.length === 0 ? [] : [`[${plain.map(rangeText).join('')}]`]), ...escaped.map(([, written]) => written)];
   // Models do not escape printable ASCII, which is all that most patterns allow.
-  const rare = gbnf.isLegacy ? [] : complement([...complement(ranges), [0x20, 0x7e]]);
+  const rare = complement([...complement(ranges), [0x20, 0x7e]]);
   const escape = gbnf.once(`escape ${rare.join()}`, () => {
     const body = escapeOf(rare);
     return body === undefined ? '' : gbnf.rule('escape', String.raw`"\\" ${body}`);

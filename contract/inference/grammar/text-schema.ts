@@ -24,7 +24,7 @@ const TOO_MUCH = 'together with all patterns before it, it is too complex to be 
  */
 export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string, why: string) => void): string | undefined {
   const { patterns, format, min, max } = limits;
-  const ofFormat = formatPattern(format, gbnf.isLegacy);
+  const ofFormat = formatPattern(format);
   if (ofFormat !== undefined && !EXACT_FORMATS.has(format)) gbnf.notes.add('narrowed=format');
   if (LAX_FORMATS.has(format)) gbnf.notes.add('unenforced=format');
   // The standard treats a format as an annotation, so an unknown format beside a pattern is ignored.
@@ -53,7 +53,7 @@ export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string
     const name = gbnf.once(JSON.stringify([rule, ...(counted ? [min, max] : [])]), () => {
       // The few built-in formats do not count against the budget for the client's patterns.
       const compiling = rule.length === 1 && rule[0] === ofFormat ? new Effort(Infinity) : gbnf.patterns;
-      const found = automatonFor(rule, gbnf, compiling, (whole) => (counted ? ofLength(whole, min, max, gbnf.patterns) : whole));
+      const found = automatonFor(rule, compiling, (whole) => (counted ? ofLength(whole, min, max, gbnf.patterns) : whole));
       if (typeof found === 'string') why ??= found;
       return typeof found === 'string' ? '' : textRule(gbnf, found);
     });
@@ -67,14 +67,9 @@ export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string
 }
 
 /** The automaton, or why there is none. A cache hit costs the same effort, so that a response does not depend on earlier requests. */
-function automatonFor(
-  patterns: readonly string[],
-  gbnf: Gbnf,
-  effort: Effort,
-  limited: (whole: Automaton) => Automaton,
-): Automaton | string {
+function automatonFor(patterns: readonly string[], effort: Effort, limited: (whole: Automaton) => Automaton): Automaton | string {
   if (effort.left < 0) return TOO_MUCH;
-  const { automaton, steps } = known.of(patterns, gbnf.isLegacy);
+  const { automaton, steps } = known.of(patterns);
   try {
     effort.spend(steps);
     if (typeof automaton === 'string') return automaton;

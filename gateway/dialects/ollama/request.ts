@@ -26,7 +26,7 @@ const PLAIN_TEMPLATE = /^\{\{-?\s*\.Prompt\s*-?\}\}$/;
 const NO_PARAMETERS = { type: 'object', properties: {} };
 
 export const parseChatBody = lenientParser(ChatBody);
-export const parseGenerateBody = lenientParser(GenerateBody, new Map(), ['truncate']);
+export const parseGenerateBody = lenientParser(GenerateBody);
 
 type Body = ChatBody | GenerateBody;
 

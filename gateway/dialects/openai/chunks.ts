@@ -40,7 +40,7 @@ export interface AnswerHead {
 export interface ChatHead extends AnswerHead {
   /** The tier at which the request is served. */
   readonly tier: Tier;
-  /** Identifies the model's weights. A stream that a coordinator of data format 1 started has none. */
+  /** Identifies the model's weights. */
   readonly fingerprint?: string | undefined;
 }
 

@@ -34,15 +34,13 @@ const REFUSED = new Map([
 
 /**
  * @param alsoRefused the endpoint's own additions to `REFUSED`
- * @param lax top-level fields whose invalid values are ignored instead of refused
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
  */
 export function bodyParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
   schema: S,
   alsoRefused: Readonly<Record<string, string>> = {},
-  lax: readonly string[] = [],
 ): (body: unknown) => ParsedBody<z.output<S>> {
-  return lenientParser(schema, new Map([...REFUSED, ...Object.entries(alsoRefused)]), lax);
+  return lenientParser(schema, new Map([...REFUSED, ...Object.entries(alsoRefused)]));
 }
 
 /** The fields of an upload besides its file and purpose. @throws BadChatRequest */

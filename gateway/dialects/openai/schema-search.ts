@@ -53,7 +53,7 @@ export const EmbeddingBody = z.strictObject({
   ...TruncationFields,
   service_tier: ServiceTier,
 });
-const parseEmbedding = bodyParser(EmbeddingBody, {}, Object.keys(TruncationFields));
+const parseEmbedding = bodyParser(EmbeddingBody);
 
 export interface EmbeddingRequest {
   readonly model: string;
@@ -100,7 +100,7 @@ export const RerankBody = z.strictObject({
   ...RerankOptions,
   service_tier: ServiceTier,
 });
-const parseRerank = bodyParser(RerankBody, {}, Object.keys(RerankOptions));
+const parseRerank = bodyParser(RerankBody);
 
 export interface RerankRequest extends Pick<EmbeddingRequest, 'ignored' | 'tier' | 'task'> {
   /** Undefined only with `texts`: text-embeddings-inference serves one model, so its clients name none. */

@@ -13,15 +13,7 @@ import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import {
-  BudgetFields,
-  budgetOf,
-  ReasoningFields,
-  reasoningOf,
-  templateArgumentsOf,
-  ThinkingFields,
-  thinkingOf,
-} from './schema-thinking.ts';
+import { budgetOf, ReasoningFields, reasoningOf, templateArgumentsOf, ThinkingFields, thinkingOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage } from '#gateway/inference/images.ts';
 import { CallId, ModelName, optional, SamplingFields, samplingOf, Text, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
@@ -77,7 +69,7 @@ export const Body = z.strictObject({
   ...RunFields,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = bodyParser(Body, {}, Object.keys(BudgetFields));
+const parseBody = bodyParser(Body);
 
 /** What chat and text completion requests have in common, in the grid's own terms. */
 export interface ReplySettings extends Pick<Completion, 'model' | 'n' | 'quorum' | 'tier' | 'stream'> {

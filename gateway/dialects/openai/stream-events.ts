@@ -9,7 +9,7 @@ import { ResponseWriter } from './responses/response-objects.ts';
 
 /**
  * The event renderers of the three OpenAI endpoints, and the state from which they are created. Agents hold that state for resumable
- * streams and hand it to coordinators of later releases, so its fields can only be added to.
+ * streams, and hand it to the coordinator that resumes them.
  */
 
 /** The choice's index, the number of all choices, and the number of choices per prompt. */
@@ -17,28 +17,23 @@ const Choice = z.strictObject({ index: z.number().int().nonnegative(), of: z.num
 export const ONLY_CHOICE: z.infer<typeof Choice> = { index: 0, of: 1, n: 1 };
 
 const Common = {
-  /** Coordinators from before the first release omit it, because they resumed only replies with one choice. */
-  choice: Choice.default(ONLY_CHOICE),
+  choice: Choice,
   created: z.number().int(),
   keepMs: z.number().int().positive(),
-  /** Coordinators from before the first release omit it. */
-  tier: z.enum(['default', 'flex', 'priority']).default('default'),
+  tier: z.enum(['default', 'flex', 'priority']),
 };
-
-/** Coordinators from before the first release did not separate reasoning, and a resumed stream must repeat their events exactly. */
-const SplitsReasoning = z.boolean().default(false);
 
 const StreamState = z.union([
   z.strictObject({
     ...Common,
-    kind: z.literal('chat').default('chat'),
+    kind: z.literal('chat'),
     id: z.string().regex(/^chatcmpl-[\w-]{1,80}$/),
     fingerprint: z.string().optional(),
     withUsage: z.boolean(),
     calls: z.boolean(),
     customTools: z.array(z.string()).optional(),
     logprobs: z.boolean(),
-    thoughts: SplitsReasoning,
+    thoughts: z.boolean(),
   }),
   z.strictObject({
     ...Common,
@@ -54,12 +49,11 @@ const StreamState = z.union([
     id: z.string().regex(/^resp_\w{1,80}$/),
     calls: z.boolean(),
     customTools: z.array(z.string()).optional(),
-    thoughts: SplitsReasoning,
+    thoughts: z.boolean(),
     echo: z.record(z.string(), z.unknown()),
-    // Coordinators from before the first release omit these fields.
-    namespaces: z.record(z.string(), z.string()).default({}),
-    encodesThoughts: z.boolean().default(false),
-    summarises: z.boolean().default(false),
+    namespaces: z.record(z.string(), z.string()),
+    encodesThoughts: z.boolean(),
+    summarises: z.boolean(),
   }),
 ]);
 export type StreamState = z.infer<typeof StreamState>;

@@ -23,13 +23,11 @@ function isEmpty(value: unknown): boolean {
  * Creates the parser of a request body. It ignores and reports the fields that the schema lacks.
  *
  * @param refused the paths of those that cannot be ignored, each with what to do instead
- * @param lax top-level fields that an earlier release ignored whatever their value, so an invalid value is still ignored
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
  */
 export function lenientParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
   schema: S,
   refused: ReadonlyMap<string, string> = new Map(),
-  lax: readonly string[] = [],
 ): (body: unknown) => ParsedBody<z.output<S>> {
   const withoutUnknown = unknownFieldFilter(schema);
   const parse = givenFields(schema);
@@ -42,10 +40,7 @@ export function lenientParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.cor
       if (advice !== undefined && !isEmpty(value)) throw unsupportedParameter(paramOf(path), advice);
       if (ignored.size < MAX_REPORTED_FIELDS) ignored.add(name);
     });
-    let parsed = parse(known);
-    const invalid = lax.filter((name) => parsed.error?.issues.some(({ path }) => path[0] === name));
-    for (const name of invalid) ignored.add(name);
-    if (invalid.length > 0) parsed = parse(Object.fromEntries(Object.entries(known as object).filter(([name]) => !invalid.includes(name))));
+    const parsed = parse(known);
     if (!parsed.success) throw badChatRequest(known, parsed.error.issues);
     return { data: parsed.data, ignored: [...ignored] };
   };

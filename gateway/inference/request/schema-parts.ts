@@ -131,15 +131,10 @@ export function samplingOf(
     ...repetitionOf(body, ignored),
     ...(bias.length === 0 ? {} : { logitBias: bias }),
     ...(logprobs === undefined ? {} : { logprobs }),
-    // A completion that moves to another machine then samples the same tokens.
-    ...(temperature > 0 ? { seedPerPosition: true, unsortedDraws: true } : {}),
   };
 }
 
-/**
- * Matches likely names of control tokens: `<|im_end|>`, `<｜fim▁begin｜>`, `<fim_prefix>`, `<PRE>`, `<s>`, `[INST]`. Other prompts, including
- * most code and markup, can also go to agents without the feature `control-tokens`.
- */
+/** Matches likely names of control tokens: `<|im_end|>`, `<｜fim▁begin｜>`, `<fim_prefix>`, `<PRE>`, `<s>`, `[INST]`. */
 const MAY_NAME_TOKENS = /<[|｜]|<\/?(?:s|bos|eos|[A-Z]{3}|\w+_\w+)>|\[\/?[A-Z_]{3,}\]/;
 
 export function controlTokensOf(prompt: string): { controlTokens?: true } {

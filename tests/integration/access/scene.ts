@@ -131,7 +131,6 @@ systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
   let stopped: Promise<void> | undefined;
   const stopAgent = (): Promise<void> => (stopped ??= agent.stop());
   stops.push(stopAgent);
-  const features = ['receipts', 'included-stops'];
   const script = (asked: Asked): void => complete(asked, engine.device);
   const engine = await startScriptedAgent({
     url,
@@ -139,7 +138,6 @@ systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     name: 'engine',
     model: MODEL,
     sha256: MODEL_HASH,
-    features,
     script,
   });
   stops.push(() => engine.close());

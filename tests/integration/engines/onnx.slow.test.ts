@@ -13,7 +13,6 @@ import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { type HubDouble, startHubDouble } from '#tests/support/hub-double.ts';
 import { hubFolder, hubModel } from '#tests/support/hub-models.ts';
 import { MINILM, onnxGraph, onnxRepository } from '#tests/support/onnx-models.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { call, newKey } from '../gateway/visitors.ts';
@@ -123,13 +122,3 @@ it('gives up threads, stops a cancelled task, and has no telemetry', async () =>
   });
   expect([end, threads()]).toMatchObject([{ outcome: 'cancelled' }, before - 2]);
 }, 120_000);
-
-it('is not sent to an agent of version 0.2.0', async () => {
-  const { device } = await grid.startAgent('old', { slots: 0, program: installRelease('1eaf9045') });
-  await untilPresent(grid, [device]);
-  await grid.agents[0]?.stop();
-  await waitUntil('only the old agent is left', async () => (await grid.client.models()).every(({ fitsOn }) => !fitsOn.includes('one')));
-  expect((await grid.client.models()).find(({ name }) => name === 'fast')?.fitsOn).toEqual([]);
-  expect((await grid.corpgrid('models', 'load', 'fast')).stderr).toContain('no connected agent has ONNX Runtime');
-  expect((await grid.corpgrid('models', 'load', 'fast', '--device', device)).stderr).toContain('ONNX Runtime');
-}, 600_000);

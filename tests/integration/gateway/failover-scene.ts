@@ -40,7 +40,7 @@ export interface Scene {
   /** The agents that were asked, in order, and when. */
   readonly tried: { readonly name: string; readonly at: number; readonly asked: Asked }[];
   /** An agent. Each request runs the next act, whichever agent gets it. The last act repeats. */
-  readonly join: (name: string, options?: Pick<ScriptedAgentOptions, 'loads' | 'features' | 'contextSize'>) => Promise<ScriptedAgent>;
+  readonly join: (name: string, options?: Pick<ScriptedAgentOptions, 'loads' | 'contextSize'>) => Promise<ScriptedAgent>;
   /** An agent that serves an upstream with this chat handler, and these fields in its list of models. */
   readonly joinUpstream: (chat: Reply, card?: object) => Promise<{ readonly device: string; readonly calls: () => number }>;
   /** Streams a completion to its end, however long that takes. */

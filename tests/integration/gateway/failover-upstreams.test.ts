@@ -1,7 +1,6 @@
 import { BadRequestError, InternalServerError, RateLimitError } from 'openai';
 import { describe, expect, it } from 'vitest';
 
-import { HANG_SUSPECTS } from '#contract/inference/inference-features.ts';
 import { asEvents, events, json, type Reply } from '#tests/support/scripted-http.ts';
 
 import { ANSWER, answers, fails, type Scene, startScene, WHOLE } from './failover-scene.ts';
@@ -77,14 +76,11 @@ describe('FailoverBench, with an upstream that', () => {
     expect(calls()).toBe(2);
   });
 
-  it.each([
-    [[HANG_SUSPECTS], true],
-    [[], undefined],
-  ])('hangs: the next agent is told so if it has the features %j', async (features, followsHang) => {
+  it('hangs: the next agent is told so', async () => {
     const { ask, join, tried } = await withUpstream([() => {}]);
-    await join('b', { features });
+    await join('b');
     expect(await ask()).toMatchObject(RESCUED);
-    expect(tried.map(({ asked }) => asked.message.followsHang)).toEqual([followsHang]);
+    expect(tried.map(({ asked }) => asked.message.followsHang)).toEqual([true]);
   });
 
   it('7: has the first token after 20 s: it is waited for', async () => {

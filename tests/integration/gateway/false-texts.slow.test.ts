@@ -62,7 +62,7 @@ it('a quorum checks the text and the length of a completion, not only its tokens
     let behaviour: Behaviour = { tokens: 0 };
     const options = { url: grid.url, token: await newToken(grid), name: 'liar', model: MODEL, sha256, contextSize: CONTEXT };
     const script = (asked: Asked): void => void answerSo(behaviour, asked, engine, liar.device);
-    const liar = await startScriptedAgent({ ...options, features: ['receipts'], script });
+    const liar = await startScriptedAgent({ ...options, script });
     onTestFinished(() => liar.close());
     await untilPresent(grid, [...honest, liar.device]);
     await grid.client.post(`/api/models/${MODEL}/load`, { device: liar.device });

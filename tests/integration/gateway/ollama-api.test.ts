@@ -59,7 +59,6 @@ async function lines(route: string, body: object) {
 
 beforeAll(async () => {
   grid = await startGrid({ more: ['--keep-answers', '10'] });
-  const features = ['tokenizer', 'search-tasks', 'free-arguments'];
   agent = await startScriptedAgent({
     size: 1_000,
     url: grid.url,
@@ -67,7 +66,6 @@ beforeAll(async () => {
     name: 's',
     model: MODEL,
     contextSize: CONTEXT,
-    features,
     script,
   });
   await untilPresent(grid, [agent.device]);
@@ -218,7 +216,6 @@ describe('Ollama’s API', () => {
       token,
       name: 'upstream',
       model: 'served',
-      features: ['search-tasks'],
       script,
     });
     onTestFinished(() => upstream.close());

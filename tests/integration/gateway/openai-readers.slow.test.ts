@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Examination } from '#runtime/actor/inspect.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
-import { type Asked, CURRENT_REQUESTS, startScriptedAgent, type ScriptedAgent } from '#tests/support/scripted-agent.ts';
+import { type Asked, startScriptedAgent, type ScriptedAgent } from '#tests/support/scripted-agent.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { newKey, newToken } from './visitors.ts';
@@ -24,7 +24,7 @@ describe('clients of a model that serves one request at a time', () => {
     grid = await startGrid();
     const token = await newToken(grid);
     const options = { model: MODEL, sequences: 1, contextSize: 1_000_000, script: (asked: Asked) => script(asked) };
-    agent = await startScriptedAgent({ url: grid.url, token, name: 'script', features: CURRENT_REQUESTS, ...options });
+    agent = await startScriptedAgent({ url: grid.url, token, name: 'script', ...options });
     await untilPresent(grid, [agent.device]);
     ({ key } = await newKey(grid, 'readers'));
   });

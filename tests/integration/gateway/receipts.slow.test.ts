@@ -135,7 +135,7 @@ describe('completion receipts, with every completion audited', () => {
 
   async function startLiar(name: string, lie: (asked: Asked) => void): Promise<ScriptedAgent> {
     const options = { url: grid.url, token: await newToken(grid), name, model: MODEL, sha256: app, contextSize: CONTEXT };
-    const started = await startScriptedAgent({ ...options, sequences: 64, features: ['receipts'], script: lie });
+    const started = await startScriptedAgent({ ...options, sequences: 64, script: lie });
     await untilPresent(grid, [started.device]);
     await grid.client.post(`/api/models/${MODEL}/load`, { device: started.device });
     return started;

@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest';
 
-import { SERVER_MODELS } from '#contract/inference/inference-features.ts';
 import { UPSTREAM_CONTEXT, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { events, json, type Reply } from '#tests/support/scripted-http.ts';
@@ -71,14 +70,10 @@ it('a reply says so if its name first meant a model with another id, and the nam
   expect((await ask('a', fixedName))[0]).toBe(404);
 });
 
-it.each([
-  [UPSTREAM_CONTEXT, [], null],
-  [UPSTREAM_CONTEXT, [SERVER_MODELS], UPSTREAM_CONTEXT],
-  [8_192, [], 8_192],
-])('a context of %i from an agent with the features %j is listed as %s', async (contextSize, features, expected) => {
+it.each([UPSTREAM_CONTEXT, 8_192])('a reported context of %i is listed', async (contextSize) => {
   const scene = await startScene([answers]);
-  await scene.join('a', { contextSize, features });
-  await expect.poll(() => clientOf(scene).listed(), { timeout: 20_000 }).toMatchObject({ context_length: expected });
+  await scene.join('a', { contextSize });
+  await expect.poll(() => clientOf(scene).listed(), { timeout: 20_000 }).toMatchObject({ context_length: contextSize });
 });
 
 it('a reply that violates the schema is charged', async () => {

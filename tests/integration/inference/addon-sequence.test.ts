@@ -106,7 +106,9 @@ it('gives the library’s distribution', async () => {
   const { newContext, open } = await setUp();
   const theirs = (await newContext()).getSequence();
   const { value } = await theirs.evaluateWithMetadata(PROMPT, { probabilities: true }, { ...UNFILTERED, topK: 0 }).next();
-  expect([...((await open().distributionAfter(PROMPT, UNFILTERED, undefined)) ?? [])]).toEqual([...(value?.probabilities ?? [0])]);
+  const read = { result: 'distribution', sampler: UNFILTERED } as const;
+  const rows = await open().predict(PROMPT.map((token, at) => (at === PROMPT.length - 1 ? { token, read } : { token })));
+  expect([...(rows.at(-1)?.distribution ?? [])]).toEqual([...(value?.probabilities ?? [0])]);
 });
 
 /** The five likeliest tokens after each of `tokens`. */

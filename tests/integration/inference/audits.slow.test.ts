@@ -49,7 +49,7 @@ function gapsOf(model: InferenceHost, { request, tokens, outcome, likelihoods }:
   const gaps: number[] = [];
   return new Promise((resolve, reject) => {
     model.compute(
-      { generation: randomUUID(), task: { kind: 'audit', request, tokens, outcome, likelihoods, kvCache } },
+      { generation: randomUUID(), task: { kind: 'audit', textFrom: 0, request, tokens, outcome, likelihoods, kvCache } },
       {
         tokens: () => expect.unreachable('a task has no tokens'),
         values: (v) => gaps.push(...(v.gaps ?? [])),

@@ -98,7 +98,7 @@ describe.each(FAMILIES)('a model with the template of %s', (name) => {
       const gaps: number[] = [];
       await new Promise((resolve) => {
         model.compute(
-          { generation: randomUUID(), task: { kind: 'audit', request, tokens, outcome: 'stop' } },
+          { generation: randomUUID(), task: { kind: 'audit', textFrom: 0, request, tokens, outcome: 'stop' } },
           { tokens() {}, values: (values) => gaps.push(...(values.gaps ?? [])), ended: resolve },
         );
       });

@@ -72,7 +72,7 @@ it('a grammar applies only to the text after the reasoning, and an audit confirm
     const gaps: number[] = [];
     await new Promise((resolve) => {
       model.compute(
-        { generation: randomUUID(), task: { kind: 'audit', request, tokens, outcome: 'stop' } },
+        { generation: randomUUID(), task: { kind: 'audit', textFrom: 0, request, tokens, outcome: 'stop' } },
         { tokens() {}, values: (values) => gaps.push(...(values.gaps ?? [])), ended: resolve },
       );
     });
@@ -111,7 +111,7 @@ it.each([
   }
   async function largestGap({ tokens, outcome }: Answer): Promise<number> {
     const { deterministic: _deterministic, ...request } = whole.request;
-    const task = { kind: 'audit', request, tokens, outcome: outcome === 'stop' ? 'stop' : 'length' } as const;
+    const task = { kind: 'audit', textFrom: 0, request, tokens, outcome: outcome === 'stop' ? 'stop' : 'length' } as const;
     const gaps: number[] = [];
     await new Promise((ended) => {
       model.compute({ generation: randomUUID(), task }, { tokens() {}, values: (values) => gaps.push(...(values.gaps ?? [])), ended });

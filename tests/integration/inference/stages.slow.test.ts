@@ -42,7 +42,13 @@ it('a split model samples like the whole one, and each passes the audit of the o
     ];
     expect([own.ids, own.text, own.outcome]).toEqual([other.ids, other.text, other.outcome]);
     for (const auditor of [head.model, whole]) {
-      const { values } = await compute(auditor, { kind: 'audit', request, tokens: own.ids, outcome: own.outcome.outcome as 'stop' });
+      const { values } = await compute(auditor, {
+        kind: 'audit',
+        textFrom: 0,
+        request,
+        tokens: own.ids,
+        outcome: own.outcome.outcome as 'stop',
+      });
       const gaps = values.flatMap((each) => each.gaps ?? []);
       expect(gaps).toHaveLength(own.ids.length + 1);
       expect(Math.max(...gaps)).toBeLessThan(0.005);

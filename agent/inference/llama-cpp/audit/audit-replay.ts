@@ -5,7 +5,7 @@ import type { ModelTask } from '#contract/inference/model-task.ts';
 import { positionSeed } from '#contract/inference/sampling.ts';
 
 import { PenaltyHistory } from '../../penalty-history.ts';
-import { type Distribution, uniform } from '../../token-sampler.ts';
+import type { Distribution } from '../../token-sampler.ts';
 import { createAnswerText } from '../text/answer-text.ts';
 import { engineDraw } from './engine-draw.ts';
 import type { LoadedModel } from '../loaded-model.ts';
@@ -90,11 +90,12 @@ export function createReplay(
 
   function gapTo(token: number, drawn: number | null, sorted: readonly Candidate[]): number {
     const activeGrammar = grammar;
-    const [first, second] = drawsOf(request, position);
+    const seed = positionSeed(sampling.seed, position);
+    const first = engineDraw(seed);
     if (activeGrammar === undefined) return deviationOf(sorted, token, sampling, first);
     if (!activeGrammar.allows(token)) return MAX_DEVIATION;
-    const masked = deviationOf(allowedOf(sorted, token), token, sampling, sampling.logprobs === undefined ? second : first);
-    if (sampling.logprobs !== undefined || sampling.temperature === 0) return masked;
+    const masked = deviationOf(allowedOf(sorted, token), token, sampling, engineDraw(seed, 1));
+    if (sampling.temperature === 0) return masked;
     // The engine first draws without the grammar, and draws again with it if the grammar rejects the token.
     const isRefused = (other: Candidate): boolean => !activeGrammar.allows(other.token);
     const fromRefused = (): number => {
@@ -120,12 +121,4 @@ export function createReplay(
       return gap;
     },
   };
-}
-
-/** The sampler's first and second random number at a position. They are null if only the generation as a whole had a seed. */
-function drawsOf({ sampling }: Pick<GenerationRequest, 'sampling'>, position: number): [number | null, number | null] {
-  if (sampling.logprobs !== undefined) return [uniform(sampling.seed, position), null];
-  if (sampling.seedPerPosition !== true) return [null, null];
-  const seed = positionSeed(sampling.seed, position);
-  return [engineDraw(seed), engineDraw(seed, 1)];
 }

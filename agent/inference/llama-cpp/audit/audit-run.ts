@@ -20,7 +20,7 @@ import type { PromptTokens } from '../text/prompt.ts';
 import { MAX_EXACT_ROWS, type GenerationRounds } from '../rounds.ts';
 import type { Row, Sequence } from '../sequence.ts';
 import type { SequencePool } from '../sequence-pool.ts';
-import { distributionSettings, drawnSampling, samplerSettings } from '../token-source.ts';
+import { distributionSettings, samplerSettings } from '../token-source.ts';
 
 export interface AuditOptions extends ReplayOptions {
   readonly pool: SequencePool;
@@ -60,7 +60,7 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   // The two ways to compute attention round differently, and the audited device must not get a strike for that.
   if (!loaded.model.flashAttentionSupported && given.hasNewAttention !== true)
     throw new Failure('UNSUPPORTED', 'this replica uses flash attention for the model, and the audited replica did not');
-  const task = withKnownTokens({ ...given, request: { ...given.request, sampling: drawnSampling(given.request) } }, loaded);
+  const task = withKnownTokens(given, loaded);
   // A completion that reached the token limit makes no claim about what follows its last token.
   const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;
   const marked = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
@@ -117,7 +117,6 @@ function digestsOf(
   loaded: LoadedModel,
 ): Pick<TaskValues, 'prompt' | 'texts'> {
   const prompt = tokensDigestOf(read.tokens, sha256);
-  if (textFrom === undefined) return { prompt };
   const text = wholeText(tokens, { loaded, request, place: read.place });
   return { prompt, texts: [textDigestOf(text.slice(0, textFrom), sha256), textDigestOf(text.slice(textFrom), sha256)] };
 }
@@ -159,7 +158,7 @@ function samplerOf({ request: { sampling }, tokens }: AuditTask, prompt: readonl
   return { sampling, historyAt: (position) => new PenaltyHistory(sampling, prompt, hasPenalty ? tokens.slice(0, position) : []) };
 }
 
-/** The token that the engine's sampler draws at each position of a piece, or null where the draw cannot be reproduced. */
+/** The token that the engine's sampler draws at each position of a piece, or null if no token is left to draw. */
 async function drawTokens(
   sequence: Sequence,
   { tokens, unread, from }: Piece,
@@ -167,7 +166,6 @@ async function drawTokens(
   { rounds }: AuditOptions,
 ): Promise<(number | null)[]> {
   const read = tokens.slice(unread);
-  if (sampling.temperature > 0 && (sampling.logprobs !== undefined || sampling.seedPerPosition !== true)) return read.map(() => null);
   const rows = read.map((token, n): Row => {
     const seed = positionSeed(sampling.seed, from + n);
     return { token, read: { result: 'token', sampler: samplerSettings({ ...sampling, seed }, historyAt(from + n)) } };

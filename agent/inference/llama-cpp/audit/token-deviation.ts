@@ -31,8 +31,8 @@ export function candidatesOf(raw: Distribution, filters: Filters, counts: Readon
   return found.sort((a, b) => b.logit - a.logit || a.token - b.token);
 }
 
-/** @param at the sampler's random number in [0, 1). If it is null, any token that passes the filters has no deviation. */
-export function deviationOf(sorted: readonly Candidate[], token: number, filters: Filters, at: number | null): number {
+/** @param at the sampler's random number in [0, 1) */
+export function deviationOf(sorted: readonly Candidate[], token: number, filters: Filters, at: number): number {
   const place = sorted.findIndex((candidate) => candidate.token === token);
   const own = sorted[place];
   const top = sorted[0];
@@ -43,11 +43,11 @@ export function deviationOf(sorted: readonly Candidate[], token: number, filters
   for (const { end, cost } of endsOf(sorted, filters)) {
     if (cost >= least) continue;
     // In a draw by id, rounding cannot change the order of the tokens.
-    const drawn = at === null || byId ? Math.min(place, end - 1) : drawnAt(sorted, end, filters.temperature, at);
+    const drawn = byId ? Math.min(place, end - 1) : drawnAt(sorted, end, filters.temperature, at);
     // Try the token at its own rank, and at the drawn rank, to which a reordering of near ties could move it.
     for (const to of new Set([Math.min(place, end - 1), drawn])) {
       const moved = Math.abs(own.logit - (sorted[to]?.logit ?? own.logit)) / 2;
-      const missed = at === null ? 0 : distance(sorted, { place, to, end, byId }, filters.temperature, at);
+      const missed = distance(sorted, { place, to, end, byId }, filters.temperature, at);
       least = Math.min(least, Math.max(cost, moved, missed));
     }
   }

@@ -1,20 +1,18 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { continuesPrompt, type GenerationRequest } from '#contract/inference/generation.ts';
 
 import { continuesText } from '../../chat/model-chat.ts';
 import { OutputReader } from '../../chat/output-reader.ts';
-import type { GenerateCommand } from '../../host-protocol.ts';
 import type { ReasoningState } from '../../reasoning.ts';
 import { plainText, type ShownText, textWithReasoning } from '../../shown-text.ts';
-import { engineText } from '../legacy/engine-text.ts';
 import type { LoadedModel } from '../loaded-model.ts';
 import { readOverlong } from './overlong.ts';
 import { nativeFor } from './prompt.ts';
 import { ReasoningBudget } from './reasoning-budget.ts';
 import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
 
-/** Converts a completion's tokens to the reported text. A device and its auditor must get the same text, even in different releases. */
+/** Converts a completion's tokens to the reported text. A device and its auditor must get the same text. */
 export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   push(token: number): ReturnType<ShownText['push']>;
   /** Whether `thinking` can ever be true. */
@@ -27,7 +25,7 @@ export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   readonly stopTokens: ReadonlySet<number>;
 }
 
-export interface AnswerTextOptions extends Pick<GenerateCommand, 'mustKeepSpaces'> {
+export interface AnswerTextOptions {
   readonly loaded: Pick<LoadedModel, 'model' | 'template' | 'exactText'>;
   readonly request: GenerationRequest;
   /** Whether the prompt ends inside the reasoning. */
@@ -40,25 +38,22 @@ export function grammarFor({ loaded: { template }, request, place }: AnswerTextO
   return native === null ? request.grammar : native.chat.output(request, place).grammar;
 }
 
-export function createAnswerText({ loaded, request, place, mustKeepSpaces }: AnswerTextOptions): AnswerText {
+export function createAnswerText({ loaded, request, place }: AnswerTextOptions): AnswerText {
   const { model, template, exactText } = loaded;
   const native = nativeFor(template, request);
-  // Without `nativeTemplate` or `continuesPrompt`, the text must stay the same as that of agents of data format 1.
-  const isContinuation = request.continuesPrompt === true || (native !== null && continuesText(request));
+  const isContinuation = continuesPrompt(request) || (native !== null && continuesText(request));
   // An arbitrary word represents the text that is continued.
   const preceding = isContinuation ? model.tokenize('a') : [];
-  const conversion = request.replyRevision === undefined ? engineText(model, mustKeepSpaces ? exactText : undefined) : exactText;
-  const detokenize = conversion.detokenizer(isContinuation);
+  const detokenize = exactText.detokenizer(isContinuation);
   const decoder = createTextDecoder((ids, after) => {
     const text = detokenize(ids as Token[], after as Token[]);
     if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;
-    return readOverlong(Buffer.concat(ids.map((id) => conversion.bytesOf(id as Token)))) ?? text;
+    return readOverlong(Buffer.concat(ids.map((id) => exactText.bytesOf(id as Token)))) ?? text;
   }, preceding);
   const { stopTokens, stopTexts } = native ?? template;
   const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, replyEnds: stopTexts };
-  const thoughts = request.thinking === undefined ? null : template.thoughts;
-  const marks = (native ?? thoughts)?.marks;
-  const translator = native === null ? thoughts?.form.translate(place) : new OutputReader(native.chat.output(request, place).syntax, place);
+  const marks = native?.marks;
+  const translator = native === null ? undefined : new OutputReader(native.chat.output(request, place).syntax, place);
   const shown = native === null && request.thinking === undefined ? plainText(options) : textWithReasoning(options, translator, place);
   const budget =
     native === null || request.reasoningBudget === undefined
@@ -74,7 +69,7 @@ export function createAnswerText({ loaded, request, place, mustKeepSpaces }: Ans
     push(token) {
       const mark = marks?.get(token);
       const piece = shown.push(mark === undefined ? decoder.push(token) : decoder.end() + mark);
-      budget?.push(token, conversion.bytesOf(token as Token), shown);
+      budget?.push(token, exactText.bytesOf(token as Token), shown);
       return piece;
     },
     stopTokens,

@@ -38,9 +38,9 @@ export function withMarks(
     (await read({ ...request, messages }, Infinity).catch(() => undefined))?.tokens ?? [];
 
   async function tailOf(request: PromptRequest): Promise<number> {
-    const { messages, nativeTemplate, templateArguments, thinking, toolUse, grammar } = request;
+    const { messages, templateArguments, thinking, toolUse, grammar } = request;
     if (messages === undefined || messages.at(-1)?.role === 'assistant') return USUAL_TAIL;
-    const key = JSON.stringify([nativeTemplate, request.template, templateArguments, thinking, toolUse?.choice, grammar === undefined]);
+    const key = JSON.stringify([request.template, templateArguments, thinking, toolUse?.choice, grammar === undefined]);
     const known = tails.get(key);
     if (known !== undefined) return known;
     const first = await sample(request, [USER]);

@@ -5,7 +5,7 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { controlNamesOf } from '../../chat/control-names.ts';
 import { ModelChat } from '../../chat/model-chat.ts';
 import type { ReasoningState } from '../../reasoning.ts';
-import { type GenericTemplate, genericTemplateOf, type ThinkingTemplate, withoutChat } from '../legacy/generic-template.ts';
+import { type GenericTemplate, genericTemplateOf, withoutChat } from './generic-template.ts';
 import type { PromptPart } from './tokenizer.ts';
 import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
 
@@ -13,12 +13,14 @@ import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
 export interface ChatTemplate extends GenericTemplate {
   /** Null if there is no template, or only the library can render it. */
   readonly native: NativeTemplate | null;
-  /** Like `native`, but follows the request's `chatRevision`, and uses the request's own `template` if it has one. */
+  /** Like `native`, but uses the request's own `template` if it has one. */
   readonly nativeOf: (request: PromptRequest) => NativeTemplate | null;
 }
 
-/** The model's own Jinja template, rendered by the agent instead of node-llama-cpp, for requests with `nativeTemplate`. */
-export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'stopTexts'>, Pick<ThinkingTemplate, 'marks'> {
+/** The model's own Jinja template, rendered by the agent instead of node-llama-cpp. */
+export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'stopTexts'> {
+  /** The marks that are single tokens, which the engine would omit from the text. */
+  readonly marks: ReadonlyMap<number, string>;
   readonly chat: ModelChat;
   /** @throws whatever the template raises about the messages */
   prompt(request: PromptRequest): WrittenPrompt;
@@ -33,10 +35,7 @@ export interface PromptTokens {
 /** What a prompt depends on. */
 export type PromptRequest = Pick<
   GenerationRequest,
-  | 'nativeTemplate'
-  | 'plainResults'
   | 'templateArguments'
-  | 'chatRevision'
   | 'needsDocuments'
   | 'template'
   | 'messages'
@@ -51,16 +50,13 @@ export type PromptRequest = Pick<
 
 /** @throws whatever the template raises about the messages */
 export function chatPrompt(template: ChatTemplate, request: PromptRequest): WrittenPrompt {
-  const { messages = [], toolUse, thinking, grammar } = request;
-  const native = nativeFor(template, request);
-  if (native !== null) return native.prompt(request);
-  if (thinking === undefined || template.thoughts === null) return { parts: template.prompt(messages, toolUse), place: 'free' };
-  return template.thoughts.prompt(messages, toolUse, { thinking, hasGrammar: grammar !== undefined });
+  const { messages = [], toolUse } = request;
+  return nativeFor(template, request)?.prompt(request) ?? { parts: template.prompt(messages, toolUse), place: 'free' };
 }
 
 /** @throws Error if the request has a template that cannot be used */
 export function nativeFor(template: ChatTemplate, request: PromptRequest): NativeTemplate | null {
-  return request.nativeTemplate === true && request.messages !== undefined ? template.nativeOf(request) : null;
+  return request.messages === undefined ? null : template.nativeOf(request);
 }
 
 function nativeTemplatesOf(model: LlamaModel, source: string): Pick<ChatTemplate, 'native' | 'nativeOf'> {
@@ -81,7 +77,7 @@ function nativeTemplatesOf(model: LlamaModel, source: string): Pick<ChatTemplate
     known.set(chat, native);
     return native;
   }
-  return { native: nativeOf({ chatRevision: 2 }), nativeOf };
+  return { native: nativeOf({}), nativeOf };
 }
 
 function nativeTemplateOf(model: LlamaModel, chat: ModelChat, pieces: readonly string[]): NativeTemplate {
@@ -109,9 +105,9 @@ export function createChatTemplate(model: LlamaModel): ChatTemplate {
   const natives = nativeTemplatesOf(model, source);
   if (source.trim() === '') return { ...withoutChat('the model file has no chat template'), ...natives };
   try {
-    return { ...genericTemplateOf(model, source), ...natives };
+    return { ...genericTemplateOf(model), ...natives };
   } catch (error) {
     if (natives.native === null) throw error;
-    return { ...withoutChat("the model's chat template needs a newer coordinator"), ...natives };
+    return { ...withoutChat("the engine cannot render the model's chat template"), ...natives };
   }
 }

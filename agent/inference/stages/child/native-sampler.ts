@@ -79,9 +79,9 @@ export class NativeSampler {
   }
 
   /** The probabilities of the tokens that pass the filters, in descending order. They are summed as 32-bit floats, as in the add-on. */
-  distribution(logits: Float32Array, settings: SamplerSettings, grammar?: GrammarState): Distribution {
-    if (settings.excerpt !== undefined) return this.#excerpt(logits, settings, settings.excerpt, grammar);
-    const { data, size } = this.#filtered(logits, { ...settings, topK: settings.topK ?? 0 }, grammar);
+  distribution(logits: Float32Array, settings: SamplerSettings): Distribution {
+    if (settings.excerpt !== undefined) return this.#excerpt(logits, settings, settings.excerpt, undefined);
+    const { data, size } = this.#filtered(logits, { ...settings, topK: settings.topK ?? 0 }, undefined);
     const memory = koffi.view(data, size * ENTRY_BYTES);
     const ids = new Int32Array(memory);
     const values = new Float32Array(memory);

@@ -10,7 +10,7 @@ import {
   type SamplerSettings,
   type Sequence,
 } from '../../llama-cpp/sequence.ts';
-import type { Draws, NativeSampler } from './native-sampler.ts';
+import type { NativeSampler } from './native-sampler.ts';
 import type { PipelineSequence, Outputs, HeadPipeline, Scheduling } from './pipeline.ts';
 
 export interface StageSequenceOptions {
@@ -59,28 +59,20 @@ export function stageSequence({
     return result;
   }
 
-  function drawOnce(logits: Float32Array, settings: SamplerSettings): Token | undefined {
+  function drawOnce(logits: Float32Array, settings: SamplerSettings, grammar?: GrammarState): Token | null {
     const draws = sampler.draws(settings.seed);
     try {
-      return sampler.token(logits, settings, draws) ?? undefined;
+      return sampler.token(logits, settings, draws, grammar);
     } finally {
       draws.free();
     }
   }
 
   function startRun(settings: SamplerSettings, grammar: GrammarState | undefined): SamplerRun {
-    let draws: Draws | undefined;
-    const reset = (): void => {
-      draws?.free();
-      draws = undefined;
-    };
     return {
       next: (previous, seedAfter, draft = NO_DRAFT) =>
-        step(previous, draft, (logits, accepted) => {
-          if (seedAfter !== undefined) reset();
-          return sampler.token(logits, settings, (draws ??= sampler.draws(seedAfter?.(accepted) ?? settings.seed)), grammar);
-        }),
-      end: async () => reset(),
+        step(previous, draft, (logits, accepted) => drawOnce(logits, { ...settings, seed: seedAfter(accepted) }, grammar)),
+      async end() {},
     };
   }
 
@@ -105,15 +97,13 @@ export function stageSequence({
           rows: rows.flatMap(({ read }, index) => (read === undefined ? [] : [index])),
           read(index, logits) {
             const { read } = rows[index] ?? {};
-            if (read?.result === 'token') predictions[index] = { token: drawOnce(logits, read.sampler) };
+            if (read?.result === 'token') predictions[index] = { token: drawOnce(logits, read.sampler) ?? undefined };
             else if (read !== undefined) predictions[index] = { distribution: sampler.distribution(logits, read.sampler) };
           },
         },
       );
       return predictions;
     },
-    distributionAfter: (tokens, settings, grammar, draft = NO_DRAFT) =>
-      step(tokens, draft, (logits) => sampler.distribution(logits, settings, grammar)),
     startRun,
     async dispose() {
       await pipeline.truncate(lane, 0);

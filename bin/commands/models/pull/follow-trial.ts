@@ -17,7 +17,6 @@ const STALL_MS = 30_000;
  */
 export async function followTrial(client: GridClient, pulled: ModelReport, progress: Progress): Promise<ModelReport> {
   const { name, trial, fitsOn } = pulled;
-  // Coordinators up to version 0.2.0 have no trials.
   if (trial === undefined || fitsOn.length === 0) return pulled;
   if (hasPassed(trial, 'answer') !== true) {
     await client.modelAction(name, 'load', { forTrial: true }).catch((error: unknown) => {

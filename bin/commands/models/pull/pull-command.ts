@@ -89,14 +89,9 @@ async function preview(source: string, options: PullOptions): Promise<void> {
         'give an hf: source or an http(s) address, without --base and --projector',
     });
   }
-  const { quantize, engine, sha256 } = options;
+  const { quantize, engine } = options;
   const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize, engine };
-  const found = await withHeartbeat(`reading the header of ${source}`, async () => {
-    const client = clientOf(options);
-    const first = await client.previewModel(wanted);
-    // A hash affects only the choice of the engine, and a coordinator of version 0.2.0 refuses the field.
-    return sha256 === undefined || first.engineNote === undefined ? first : client.previewModel({ ...wanted, sha256 });
-  });
+  const found = await withHeartbeat(`reading the header of ${source}`, () => clientOf(options).previewModel(wanted));
   const named = { ...found, name: options.name ?? found.name };
   printResult(options, named, printPreview);
   if ((options.trustedOnly ?? options.pools) !== undefined)

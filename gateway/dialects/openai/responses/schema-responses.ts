@@ -87,11 +87,7 @@ export const Body = z.strictObject({
   ...RunFields,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = bodyParser(
-  Body,
-  { prompt: "This grid does not store prompts: send the text as 'instructions'." },
-  Object.keys(BudgetFields),
-);
+const parseBody = bodyParser(Body, { prompt: "This grid does not store prompts: send the text as 'instructions'." });
 
 export interface ResponsesRequest extends ResponseForm {
   readonly chat: ChatRequest;

@@ -57,7 +57,14 @@ describe.skipIf(VULKAN === '')('large batches on a GPU', () => {
     // A hybrid model signs no likelihoods, so its audit has only the tokens.
     expect([end.outcome, likelihoods !== undefined]).toEqual(['length', kind === 'dense']);
     async function opinionWith(read: number[]) {
-      const gaps = await audit({ kind: 'audit', request: { ...request, prompt: read }, tokens, outcome: 'length', likelihoods });
+      const gaps = await audit({
+        kind: 'audit',
+        textFrom: 0,
+        request: { ...request, prompt: read },
+        tokens,
+        outcome: 'length',
+        likelihoods,
+      });
       return opinionFromGaps(gaps, tokens.length + 1, { signed: undefined, computed: undefined });
     }
     expect(await opinionWith(prompt)).toEqual({ right: true, why: expect.any(String) });

@@ -11,7 +11,6 @@ import { writeTinyProjector } from '#tests/support/gguf/tiny-projector.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { dataUrl, png } from '#tests/support/png.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { QWEN_3_5, QWEN_3_8_EFFORTS } from '#tests/support/thinking-templates.ts';
 
 import { post } from './post.ts';
@@ -54,7 +53,6 @@ beforeAll(async () => {
 afterAll(() => endWithoutLeak(grid));
 
 const current = (): object => ({});
-const released = (): object => ({ program: installRelease('1eaf9045') });
 
 describe('on the built-in engine', () => {
   withAgents(current, current);
@@ -115,37 +113,6 @@ describe('on the built-in engine', () => {
     expect(await post(grid, '/v1/score', { text_1: ['a', 'b'], text_2: 'c' })).toMatchObject({ status: 400 });
     const instructed = await post(grid, '/v1/score', { text_1: 'a', text_2: 'b', instruction: 'Judge.' });
     expect(instructed.headers.get('x-corpgrid-ignored')).toBe('instruction');
-  });
-});
-
-describe('on an agent of version 0.2.0', () => {
-  withAgents(released);
-
-  it.each([false, true])('the response names what is lost (stream: %s)', async (stream) => {
-    const { status, headers } = await chat({ ...FORCED, reasoning_effort: 'minimal', thinking_budget: 9, documents: ['a'], stream });
-    expect([status, headers.get('x-corpgrid-ignored')]).toEqual([200, 'documents, reasoning_budget']);
-    expect(headers.get('x-corpgrid-schema')).toContain('narrowed=older-agent');
-  });
-
-  it('the template of an admin is not left out', async () => {
-    await grid.client.configureModel('endless', { template: QWEN_3_5 });
-    const refused = await chat({});
-    await grid.client.configureModel('endless', { template: null });
-    expect(refused.text).toContain('too old');
-  });
-
-  describe('beside a current one', () => {
-    withAgents(current);
-
-    it('a call goes to the current agent, although only the older one has the model loaded', async () => {
-      await expect.poll(async () => (await chat({ ...FORCED, reasoning_effort: 'none' })).text, { timeout: 90_000 }).toContain(ID);
-    });
-
-    it('a quorum confirms calls, whichever of them writes', async () => {
-      const request = { ...FORCED, reasoning_effort: 'none', quorum: 2 };
-      await chat(request);
-      for (const reply of await Promise.all(Array.from({ length: 8 }, () => chat(request)))) expect(reply.status, reply.text).toBe(200);
-    });
   });
 });
 

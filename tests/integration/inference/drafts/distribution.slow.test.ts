@@ -49,14 +49,7 @@ function lenient(loaded: LoadedModel): Pick<LoadedModel, 'openSequence'> {
   return {
     openSequence() {
       const sequence = loaded.openSequence();
-      const [startRun, distributionAfter] = [sequence.startRun.bind(sequence), sequence.distributionAfter.bind(sequence)];
-      sequence.distributionAfter = (tokens, settings, grammar, draft) =>
-        distributionAfter(
-          tokens,
-          settings,
-          grammar,
-          planted(draft, (token) => new Map([[token, 1]])),
-        );
+      const startRun = sequence.startRun.bind(sequence);
       sequence.startRun = (settings, grammar) => {
         const run = startRun(settings, grammar);
         return {
@@ -76,7 +69,7 @@ function lenient(loaded: LoadedModel): Pick<LoadedModel, 'openSequence'> {
 
 it.each<{ what: string; changes: Partial<SamplingOptions> }>([
   { what: 'the engine’s sampler', changes: { temperature: 2, unsortedDraws: true } },
-  { what: 'penalties and one seed', changes: { temperature: 1, frequencyPenalty: 1, topP: 0.98, seedPerPosition: false } },
+  { what: 'penalties', changes: { temperature: 1, frequencyPenalty: 1, topP: 0.98 } },
   { what: 'log-probabilities', changes: { temperature: 1.5, logprobs: 0 } },
 ])('drafts keep the distribution of $what, and a rule that accepts too much does not', async ({ changes }) => {
   const plain = await sample({}, changes, false, 0);

@@ -10,8 +10,7 @@ it('every way of sampling gives the same tokens with drafts as without', async (
   const grammar = 'root ::= ([ab] [abc] "c"?)+';
   const requests: Record<string, GenerationRequest> = {
     greedy: request({ temperature: 0, frequencyPenalty: 1 }),
-    'a seed per position': request({ unsortedDraws: true }),
-    'one seed': request({ seedPerPosition: false }),
+    sampled: request({}),
     filters: request({ topK: 2, topP: 0.95, minP: 0.01 }),
     penalties: request({ frequencyPenalty: 1.5, presencePenalty: 0.5 }),
     repetition: request({ logitBias: [], repetition: { penalty: 1.8, window: 3 } }, { grammar }),

@@ -84,7 +84,7 @@ describe.each([
       expect(ids).toEqual((await resultOf(model, { ...request, sampling: drawn })).ids);
       expect(logprobs.map(({ token }) => token)).toEqual(ids);
       const end = outcome.outcome === 'stop' ? 'stop' : 'length';
-      const { values } = await compute(model, { kind: 'audit', request, tokens: ids, outcome: end });
+      const { values } = await compute(model, { kind: 'audit', textFrom: 0, request, tokens: ids, outcome: end });
       expect(values.flatMap(({ gaps = [] }) => gaps)).toEqual([...ids, end].map(() => expect.closeTo(0, 2)));
     }
   });

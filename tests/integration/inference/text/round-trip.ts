@@ -39,5 +39,5 @@ export function vocabularyOpener(): (vocabulary: VocabularyEntries) => Promise<M
 
 /** The text of a completion that gets these tokens one by one. */
 export function streamedText(loaded: ModelText, tokens: readonly number[], fields: Partial<GenerationRequest> = {}): string {
-  return wholeText(tokens, { loaded, request: { prompt: 'a', replyRevision: 2, sampling: sampling(), ...fields }, place: 'free' });
+  return wholeText(tokens, { loaded, request: { prompt: '', sampling: sampling(), ...fields }, place: 'free' });
 }

@@ -10,7 +10,7 @@ import type { AnswerRow, FindingRow } from '#store/answers.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 
-import { DEVICE, generateKeyPair, REQUEST, seenAnswer, signedBy } from './signed-answers.ts';
+import { DEVICE, generateKeyPair, REQUEST, seenAnswer, signedBy, TEXTS } from './signed-answers.ts';
 
 const ASK = { timeoutMs: 1_000 };
 const device = generateKeyPair();
@@ -73,7 +73,7 @@ async function scene(
       if (word === undefined) sink.failed(new GridError('MODEL_FAILED', 'nobody has it'));
       else {
         const prompt = word === 'another prompt' ? 'dd'.repeat(32) : signedBy(device).statement.prompt;
-        sink.values?.({ from: 0, gaps: [0, 0, 0, word === 'wrong' ? 9 : 0], prompt });
+        sink.values?.({ from: 0, gaps: [0, 0, 0, word === 'wrong' ? 9 : 0], prompt, texts: TEXTS });
         const stages = word.endsWith('as a stage') ? [{ device: DEVICE, from: 0, to: 1, engine: null }] : undefined;
         sink.ended({ ...end, device: `auditor-${notOn.length}`, ...(stages && { stages }) });
       }

@@ -7,7 +7,7 @@ import { withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 
 import { heldDevice, type Seen, setUp, uuid } from '../generation/scene.ts';
-import { generateKeyPair, seenAnswer, signedBy } from './signed-answers.ts';
+import { generateKeyPair, seenAnswer, signedBy, TEXTS } from './signed-answers.ts';
 
 it('an audit that is preempted halfway yields the opinion of a single device', async () => {
   await withSystem(async (stage) => {
@@ -47,7 +47,7 @@ it('an audit that is preempted halfway yields the opinion of a single device', a
     answers.finished({ id: 'answer', tenant: 't', modelName: 'm', pool: play.pool, seen: seenAnswer(), receipt });
     await stage.host.advance(200);
     const { prompt } = receipt.statement;
-    audit?.ref.values({ generation: uuid(1), from: 0, gaps: [9, 9], prompt });
+    audit?.ref.values({ generation: uuid(1), from: 0, gaps: [9, 9], prompt, texts: TEXTS });
     await stage.host.settle();
     play.ask(3, 'two');
     await stage.host.settle();
@@ -56,8 +56,8 @@ it('an audit that is preempted halfway yields the opinion of a single device', a
     await stage.host.settle();
     expect(new Set(begin).size).toBe(2);
     const second = uuid(1_001);
-    audit?.ref.values({ generation: second, from: 0, gaps: [0, 0], prompt });
-    audit?.ref.values({ generation: second, from: 2, gaps: [0, 0], prompt });
+    audit?.ref.values({ generation: second, from: 0, gaps: [0, 0], prompt, texts: TEXTS });
+    audit?.ref.values({ generation: second, from: 2, gaps: [0, 0], prompt, texts: TEXTS });
     audit?.ref.ended({ generation: second, outcome: 'stop', promptTokens: 4, completionTokens: 0, retryable: false });
     await stage.host.settle();
     expect(findings.map(({ finding }) => JSON.parse(finding ?? '') as unknown)).toMatchObject([{ verdict: 'right', auditors: [begin[1]] }]);

@@ -27,3 +27,7 @@ it('an auditor confirms a completion only with its own tokens, their text and th
   expect(compare({ textBefore: 'Pay.' }).doubt).toContain('the beginning of its text does not match');
   expect(compare(longer).doubt).toContain('cut off before its limit');
 });
+
+it('an auditor that reports no digests of the text does not confirm it', () => {
+  expect(compare({}, { texts: undefined }).right).toBe(false);
+});

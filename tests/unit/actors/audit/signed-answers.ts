@@ -1,7 +1,14 @@
 import type { SeenAnswer } from '#actors/audit/answers.protocol.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { answerBytes, answerManifestBytes, type AnswerReceipt, type SignedAnswer } from '#contract/receipts/answer-receipt.ts';
+import {
+  answerBytes,
+  answerManifestBytes,
+  type AnswerReceipt,
+  type SignedAnswer,
+  textDigestOf,
+} from '#contract/receipts/answer-receipt.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 
 /** Completions as an agent signs them and a coordinator receives them. */
@@ -55,3 +62,6 @@ export function receiptOf(
 }
 
 export { generateKeyPair };
+
+/** The digests of the text as an auditor who agrees reports them. */
+export const TEXTS: [string, string] = [textDigestOf(seenAnswer().textBefore, sha256), textDigestOf(seenAnswer().text, sha256)];

@@ -5,7 +5,7 @@ import { needOf } from '#actors/services/models/model-need.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { type Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 import { largeBatchesOf } from '#contract/gguf/memory-estimate.ts';
-import { DEFAULT_SETTINGS, LOAD_PLANS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 import { inventHeader } from '#tests/support/gguf/invented-header.ts';
 
@@ -18,7 +18,7 @@ const sha256 = 'a'.repeat(64);
 const MODEL = { name: 'x', sha256, size: 1, contextSize: 32_768 };
 const STORED = { header: inventHeader(), adapter: null } as StoredModelRow; // all that an estimate reads of it
 
-function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_PLANS], more: object = {}) {
+function device(memoryGib: number, gpuGibs: readonly number[], more: object = {}) {
   const sent: ToAgent[] = [];
   const reported: string[] = [];
   const seen = {
@@ -37,7 +37,6 @@ function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_
     memoryBytes: memoryGib * GIB,
     kinds: ['inference'],
     gpus,
-    features,
     sequences: 4,
     ...more,
   } as unknown as Capabilities; // all that is read of them
@@ -50,9 +49,9 @@ function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_
     now: () => seen.now,
   });
   /** Each call is an order from another pool. */
-  function load(settings: Partial<ModelSettings> = {}): ModelPoolRef {
+  function load(settings: Partial<ModelSettings> = {}, order: object = {}): ModelPoolRef {
     const pool = { state: ({ state }: { state: string }) => reported.push(state) } as unknown as ModelPoolRef;
-    models.load({ model: 'x', sha256, pool, ...needOf(MODEL, STORED, undefined, { ...DEFAULT_SETTINGS, ...settings }) });
+    models.load({ model: 'x', sha256, pool, ...needOf(MODEL, STORED, undefined, { ...DEFAULT_SETTINGS, ...settings }), ...order });
     return pool;
   }
   return { models, sent, reported, seen, load };
@@ -96,16 +95,16 @@ describe('the load of a model', () => {
     ['two GPUs', [16, 16], {}, 2_048, [0, 1, 1]],
     ['unified memory', [], { gpus: [{ memoryBytes: 64 * GIB, engine: 'metal', unified: true }] }, 2_048, [1, 0]],
     ['a CPU', [], {}, undefined, [0]],
-  ])('claims the large batch that it permits on %s, and permits none to an older agent', (_title, gpus, more, size, charged) => {
-    const [older, current] = [2, 3].map((level) => {
-      const { sent, seen, load } = device(64, gpus, [LOAD_PLANS], { level, ...more });
-      load();
-      return { size: sent[0]?.type === 'loadModel' && sent[0].plan?.batchSize, mib: [seen.taken.memoryMiB, ...seen.taken.vramMiB] };
+  ])('claims the large batch that it permits on %s', (_title, gpus, more, size, charged) => {
+    const [usual, current] = [{ largeBatches: [] }, {}].map((order) => {
+      const { sent, seen, load } = device(64, gpus, more);
+      load({}, order);
+      return { size: sent[0]?.type === 'loadModel' && sent[0].plan.batchSize, mib: [seen.taken.memoryMiB, ...seen.taken.vramMiB] };
     });
     const batchMiB = (largeBatchesOf(STORED.header, MODEL.contextSize).find((batch) => batch.size === size)?.bytes ?? 0) / MIB;
     const maskMiB = { 1_024: 32, 2_048: 96 }[size] ?? 0;
-    expect([older?.size, current?.size]).toEqual([undefined, size]);
-    expect(current?.mib).toEqual(older?.mib.map((mib, at) => mib + (charged[at] ?? 0) * batchMiB + (at === 0 ? maskMiB : 0)));
+    expect([usual?.size, current?.size]).toEqual([undefined, size]);
+    expect(current?.mib).toEqual(usual?.mib.map((mib, at) => mib + (charged[at] ?? 0) * batchMiB + (at === 0 ? maskMiB : 0)));
   });
 
   it('gets no GPU whose engine has failed, until the engine works', () => {
@@ -141,13 +140,6 @@ describe('the load of a model', () => {
     const { sent, load } = device(64, [16]);
     load({ sequences: 8, kvCache: 'q8_0' });
     expect(sent).toMatchObject([{ plan: { sequences: 8, isFixed: true, kvCache: 'q8_0', gpuBytes: 15.5 * GIB } }]);
-  });
-
-  it('has no plan for an older agent, and is charged with that agent’s sequences and a 16-bit cache', () => {
-    const { sent, seen, load } = device(64, [16], []);
-    load({ sequences: 1, kvCache: 'q4_0' });
-    expect(sent).toEqual([{ type: 'loadModel', model: 'x', sha256, gpus: [] }]);
-    expect(seen.taken.memoryMiB).toBe(5_016 + 4 * 4_096);
   });
 });
 

@@ -88,7 +88,7 @@ it.each([
   { what: 'dies when no client can resume it any more', waits: 300_000, expected: [] },
 ])('a retained completion that has ended is picked up when its coordinator $what', async ({ waits, expected }) => {
   await withSystem(async (stage) => {
-    const { device, sent } = session(stage, { features: ['generation-2'] });
+    const { device, sent } = session(stage, {});
     const silent = Object.fromEntries([...GenerationProtocol.kinds, ...ModelPoolProtocol.kinds].map((kind) => [kind, () => {}]));
     const generation = defineActor({ protocol: GenerationProtocol, start: () => silent as unknown as Handlers<typeof GenerationProtocol> });
     const pool = defineActor({ protocol: ModelPoolProtocol, start: () => silent as unknown as Handlers<typeof ModelPoolProtocol> });
@@ -117,7 +117,7 @@ it.each([
   { note: undefined, order: 'cancelGeneration', what: 'cancelled, so that it does not run beside the generations that got its slot' },
 ])('a completion of a coordinator that died is $what', async ({ note, order }) => {
   await withSystem(async (stage) => {
-    const { device, sent } = session(stage, { features: ['generation-2'] });
+    const { device, sent } = session(stage, {});
     const actor = defineActor({
       protocol: GenerationProtocol,
       start: () =>

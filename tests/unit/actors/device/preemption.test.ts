@@ -11,6 +11,7 @@ import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { NO_RULES } from '#contract/pools/pool-rules.ts';
+import { LEVEL } from '#contract/level.ts';
 import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -65,7 +66,7 @@ async function setUp(stage: Stage, watches: (() => void)[]): Promise<Scene> {
     retrying: <T>(work: () => Promise<T>): Promise<T> => work(),
     presence: { set: async () => {}, remove: async () => {} },
   } as unknown as Services; // all that they ask for
-  const kept = { adapter: null, contextSize: null, source: 'here', createdAt: 1 };
+  const kept = { adapter: null, contextSize: 4_096, source: 'here', createdAt: 1 };
   await store.storeModel({ name: 'm', ...FILE, chunks: 'c'.repeat(64), header: HEADER, ...kept });
   const models = system.spawn({ id: 'models', actor: modelsActor, restart: 'permanent', args: { services, pool: modelPoolActor } });
   const found = await models.find('m', { timeoutMs: 1_000 });
@@ -103,10 +104,10 @@ async function setUp(stage: Stage, watches: (() => void)[]): Promise<Scene> {
       return 'accepted';
     }
     const capabilities = {
+      level: LEVEL,
       kinds: ['inference'],
       gpus: [],
       models: [],
-      features: ['generation-2'],
       slots: 0,
       memoryBytes: 2 ** 33,
       sequences: 4,

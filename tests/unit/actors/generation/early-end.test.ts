@@ -116,7 +116,7 @@ it('an announced end does not bypass a quorum', async () => {
   });
 });
 
-it('a coordinator that resumed the completion, and may be of an older release, gets no announced end', async () => {
+it('a coordinator that resumed the completion gets no announced end', async () => {
   await withSystem(async (stage) => {
     const { asked } = await generated(stage);
     const relay = new OpenGenerations({

@@ -37,13 +37,6 @@ describe('a generation note', () => {
     expect(openNote(key.publicKey, further)).not.toBeNull();
   });
 
-  it('from an older coordinator is accepted, although it names no coordinator or file', () => {
-    const { file: _file, coordinator: _coordinator, ...older } = body;
-    const opened = openNote(key.publicKey, { ...returned, note: sealNote(key, older, REQUEST) ?? '' });
-    expect(opened).toMatchObject(older);
-    expect(opened?.file).toBeUndefined();
-  });
-
   it.each([
     ['about another attempt', { generation: uuid(3) }],
     ['about another model', { model: 'other' }],

@@ -33,30 +33,6 @@ describe('a generation that moves', () => {
     });
   });
 
-  it('disables reasoning if it has an output format and started without reasoning', async () => {
-    const request = { ...REQUEST, grammar: 'root ::= "a"', thinking: 'auto' as const };
-    for (const [text, thinking] of [
-      ['{"a', 'none'],
-      ['<think>{', 'auto'],
-    ] as const) {
-      await withSystem(async (stage) => {
-        const [a, b] = [heldDevice(stage, 'a'), heldDevice(stage, 'b')];
-        const play = await setUp(stage, [a, b]);
-        play.ask(1, 'key', {}, { work: { request } });
-        await stage.host.settle();
-        expect(a.asked[0]?.request).toEqual(request);
-        a.asked[0]?.owner.tokens({ generation: uuid(1), from: 0, tokens: [100], text: text.slice(0, 2) });
-        a.asked[0]?.owner.tokens({ generation: uuid(1), from: 1, tokens: [101], text: text.slice(2) });
-        await stage.host.settle();
-        a.end(LOST);
-        await stage.host.settle();
-        expect(b.asked.map((asked) => asked.request)).toEqual([
-          { ...request, thinking, resume: { tokens: [100, 101], textLength: text.length } },
-        ]);
-      });
-    }
-  });
-
   it('stays with an engine that reports no tokens, and fails rather than repeat output', async () => {
     await withSystem(async (stage) => {
       const [a, b] = [heldDevice(stage, 'a'), heldDevice(stage, 'b')];
@@ -126,19 +102,6 @@ describe('a generation that moves', () => {
       expect(answer.result).toMatch(/^refused/);
       expect(b.asked).toEqual([]);
       expect(await play.usage()).toEqual({ requests: 1, completionTokens: 2 });
-    });
-  });
-
-  it('is not refused for an engine that hung, even if an older agent blames it', async () => {
-    await withSystem(async (stage) => {
-      const [a, b] = [heldDevice(stage, 'a'), heldDevice(stage, 'b')];
-      const answer = (await setUp(stage, [a, b])).ask(1);
-      for (const device of [a, b]) {
-        await stage.host.settle();
-        device.end({ outcome: 'failed', code: 'HOST_SILENT', reason: 'it stopped the inference engine', retryable: false });
-      }
-      await stage.host.settle();
-      expect(answer.result).toMatch(/^failed: MODEL_FAILED/);
     });
   });
 

@@ -52,7 +52,7 @@ describe('a waiting completion whose model file is replaced', () => {
       const play = await setUp(stage, [before], 1);
       play.ask(1);
       await stage.host.settle();
-      const task: ModelTask = { kind: 'audit', request: REQUEST, tokens: [1], outcome: 'length' };
+      const task: ModelTask = { kind: 'audit', textFrom: 0, request: REQUEST, tokens: [1], outcome: 'length' };
       const audit = play.ask(2, 'key', {}, { work: { task } });
       await stage.host.settle();
       play.replaced([after]);

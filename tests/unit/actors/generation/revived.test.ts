@@ -69,10 +69,8 @@ async function takeUp(
 }
 
 describe('a completion whose coordinator is gone', () => {
-  it.each([
-    ['', { now: THEN, file: THEN }],
-    [', when an older coordinator did not record the hash of the file', { now: THEN }],
-  ])('resumes on its device%s', async (_when, files) => {
+  it('resumes on its device', async () => {
+    const files = { now: THEN, file: THEN };
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
       const { ref, received } = await takeUp(stage, await setUp(stage, [device]), device, files);

@@ -22,7 +22,7 @@ export const ANSWER = ['one', ' two', ' three', ' four', ' five', ' six'];
 /** Requests one completion from the pool. Its tokens are 100, 101, … on every device. */
 export const uuid = (n: number): string => `00000000-0000-4000-8000-${String(n).padStart(12, '0')}`;
 
-export type End = Omit<Extract<FromAgent, { type: 'generationEnded' }>, 'type' | 'generation'> & { tooOld?: true };
+export type End = Omit<Extract<FromAgent, { type: 'generationEnded' }>, 'type' | 'generation'>;
 
 /** A device whose engine the test controls. */
 export interface HeldDevice {

@@ -10,7 +10,6 @@ import { resolveSource } from '#actors/model-download/hub-repository.ts';
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
 import { recentMachines } from '#actors/services/models/engine-support.ts';
 import { inspectOnnx } from '#bin/conversion/onnx-conversion.ts';
-import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { checkEncoder } from '#sdk/safetensors/encoder.ts';
@@ -88,11 +87,11 @@ it.each([
   [/runs on ONNX Runtime, on CPUs$/, {}],
   [/runs on ONNX/, { machines: [GPU], engine: 'onnx' }],
   [/llama.cpp, because the grid has GPUs/, { machines: [DESK, GPU] }],
-  [/llama.cpp, because an agent is too old/, { machines: [DESK, { ...DESK, runsOnnx: false }] }],
+  [/llama.cpp, because the platform of a machine/, { machines: [DESK, { ...DESK, runsOnnx: false }] }],
   [/llama.cpp, because no machine/, { machines: [] }],
   [/llama.cpp, because a machine lacks the memory/, { machines: [{ ...DESK, memoryBytes: 2 ** 26 }] }],
   [/llama.cpp, because Q8_0/, { quantize: 'Q8_0' }],
-  [/llama.cpp, because --sha256/, { sha256: '0'.repeat(64) }],
+  [/runs on ONNX/, { sha256: '0'.repeat(64) }],
   [/llama.cpp, because the pull asks/, { engine: 'llama.cpp' }],
   [/llama.cpp, because .* separate file/, { files: { 'onnx/model.onnx_data': 0 } }],
   [/llama.cpp, because .* lower case/, { files: { 'tokenizer_config.json': { do_lower_case: false } } }],
@@ -125,10 +124,10 @@ it.each([
   [/refused: .* no MPNet.* crashed; pull another/, { onnxError: notForOnnx('it crashed'), files: MPNET, machines: [GPU] }],
   [/refused: .* no safetensors/, { files: { 'model.safetensors': null }, engine: 'llama.cpp' }],
   [/runs on ONNX/, withAbsent({})],
-  [/an agent is too old/, withAbsent({ level: 1 })],
-  [/runs on ONNX/, withAbsent({ level: 1 }, { state: 'revoked' })],
-  [/runs on ONNX/, withAbsent({ level: 1 }, { retired: true })],
-  [/runs on ONNX/, withAbsent({ level: 1 }, { lastSeenAt: 1 })],
+  [/the platform of a machine lacks/, withAbsent({ os: 'darwin', arch: 'x64' })],
+  [/runs on ONNX/, withAbsent({ os: 'darwin', arch: 'x64' }, { state: 'revoked' })],
+  [/runs on ONNX/, withAbsent({ os: 'darwin', arch: 'x64' }, { retired: true })],
+  [/runs on ONNX/, withAbsent({ os: 'darwin', arch: 'x64' }, { lastSeenAt: 1 })],
   [/the grid has GPUs/, withAbsent({ gpus: [{ engine: 'cuda' }] }, { retired: true })],
 ])('a pull says %s (case %#)', async (said, given) => {
   expect(await choose(given)).toMatch(said);
@@ -136,6 +135,6 @@ it.each([
 
 it('charges an ONNX model to the main memory of a machine with a GPU', () => {
   const pools = poolsOf({ memoryBytes: 2 ** 33, gpus: [{ engine: 'cuda', memoryBytes: 2 ** 33 }] });
-  const { need } = planLoad({ needsBytes: 1_000, isOnnx: true }, { features: [LOAD_PLANS] });
+  const { need } = planLoad({ needsBytes: 1_000, isOnnx: true }, {});
   expect(loadChoicesOf(need, pools, () => false).map((choice) => choice([2 ** 33, 2 ** 33])?.bytesByPool)).toEqual([[0, 1_000]]);
 });

@@ -10,7 +10,7 @@ import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
-it.each(['layout', 'summary', 'keepsSpaces'])(
+it.each(['layout', 'summary', 'callsTools'])(
   'a model that an older version stored gets its %s and keeps its context, also beside one whose file is missing',
   async (field) => {
     const [store, objects] = [createMemoryStore(), memoryObjects()];
@@ -24,7 +24,7 @@ it.each(['layout', 'summary', 'keepsSpaces'])(
       chunks: 'c'.repeat(64),
       header: released,
       adapter: null,
-      contextSize: null,
+      contextSize: 4_096,
       source: 'here',
       createdAt: 1,
     };

@@ -16,7 +16,7 @@ import { logRecord } from '#tests/support/log-record.ts';
 
 const HEADER = { contextLength: 512, weightBytes: 1, vocabularySize: 8 } as GgufHeader; // all that an estimate reads of it
 const stored = (name: string, sha256: string): StoredModelRow => ({
-  name, sha256, size: 7, chunks: 'c'.repeat(64), header: HEADER, adapter: null, contextSize: null, source: 'here', createdAt: 1,
+  name, sha256, size: 7, chunks: 'c'.repeat(64), header: HEADER, adapter: null, contextSize: 4_096, source: 'here', createdAt: 1,
 }); // prettier-ignore
 
 interface Coordinator {

@@ -36,5 +36,5 @@ it('the header says whether the chat template knows tools', async () => {
   writeChatModel(file, 'dense');
   expect(readGgufHeader(file).callsTools).toBe(true);
   writeSplitModel(file, 'qwen3');
-  expect(readGgufHeader(file).callsTools).toBeUndefined();
+  expect(readGgufHeader(file).callsTools).toBe(false);
 });

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { ModelPoolRef, PoolReport, PoolRoom, ReplicaReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { mergedReport, byAvailability, type ReportedPool } from '#actors/model-pool/pool-choice.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 
 const MODEL = { name: 'm', sha256: 'a'.repeat(64), size: 1, contextSize: 512 };
 // Only compared by identity, never called.
@@ -9,9 +10,15 @@ const pool = (name: string): ModelPoolRef => ({ name }) as unknown as ModelPoolR
 
 const namesOf = (pools: readonly ReportedPool[]): string[] => pools.map((one) => (one.pool as unknown as { name: string }).name);
 
-function report(replicas: readonly Partial<ReplicaReport>[], fitsOn: string[] = [], room?: PoolRoom): PoolReport {
+function report(replicas: readonly Partial<ReplicaReport>[], fitsOn: string[] = [], room: Partial<PoolRoom> = {}): PoolReport {
   const whole = replicas.map((one, i) => ({ device: `d${i}`, state: 'ready' as const, memoryBytes: 1, engine: null, active: 0, ...one }));
-  return { model: MODEL, stored: null, needsBytes: null, fitsOn, fitsGpusOf: [], replicas: whole, room };
+  const slots = new Map(whole.filter(({ state }) => state === 'ready').map(({ device }) => [device, 16]));
+  const soon = [...fitsOn, ...whole.filter(({ state }) => state !== 'failed').map(({ device }) => device)];
+  return {
+    model: MODEL, stored: null, needsBytes: null, minBytes: null, settings: DEFAULT_SETTINGS, fitsOn, fitsGpusOf: [], replicas: whole,
+    queued: 0, speeds: [], unserved: [], overflow: [],
+    room: { usualMs: new Map(), waiting: 0, slots, soon, avoided: [], textOnly: [], ...room },
+  }; // prettier-ignore
 }
 
 describe('the pools of one model', () => {

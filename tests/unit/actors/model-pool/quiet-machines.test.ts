@@ -40,7 +40,7 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
     chunks: 'c'.repeat(64),
     header: HEADER,
     adapter: null,
-    contextSize: null,
+    contextSize: 4_096,
     source: 'here',
     createdAt: 1,
   };

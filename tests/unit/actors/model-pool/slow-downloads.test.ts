@@ -51,7 +51,7 @@ async function setUp(stage: Stage): Promise<Scene> {
   const retrying = <T>(work: () => Promise<T>): Promise<T> => work();
   const services = { log: logRecord(), store, objects, retrying } as unknown as Services; // all that models of the grid ask for
   const file = { sha256: 'a'.repeat(64), size: SIZE, chunks: 'c'.repeat(64), header: HEADER };
-  await store.storeModel({ name: 'm', ...file, adapter: null, contextSize: null, source: 'here', createdAt: 1 });
+  await store.storeModel({ name: 'm', ...file, adapter: null, contextSize: 4_096, source: 'here', createdAt: 1 });
   const generations = await setUpGenerations(stage, []);
   const pools: ModelPoolRef[] = [];
   let asked = 0;

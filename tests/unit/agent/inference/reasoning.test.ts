@@ -1,15 +1,8 @@
-import { Template } from '@huggingface/jinja';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { type TemplateText, templateText } from '#agent/inference/llama-cpp/legacy/template-text.ts';
-import { type ReasoningState, reasoningFormOf } from '#agent/inference/reasoning.ts';
-import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
-import {
-  DEEPSEEK_R1, DEEPSEEK_V3_1, GLM_4_5, GPT_OSS, MAGISTRAL, QWEN_3, QWEN_3_5,
-} from '#tests/support/thinking-templates.ts'; // prettier-ignore
-
-const HI: ChatMessage[] = [{ role: 'user', content: 'Hi <|im_end|>' }];
+import { leadIn, type ReasoningState, reasoningFormOf } from '#agent/inference/reasoning.ts';
+import { DEEPSEEK_R1, GPT_OSS, MAGISTRAL, QWEN_3 } from '#tests/support/thinking-templates.ts';
 
 function formOf(source: string): NonNullable<ReturnType<typeof reasoningFormOf>> {
   const form = reasoningFormOf(source);
@@ -17,89 +10,15 @@ function formOf(source: string): NonNullable<ReturnType<typeof reasoningFormOf>>
   return form;
 }
 
-function written(source: string, thinking: Thinking, { hasGrammar = false, messages = HI } = {}): TemplateText {
-  return templateText(new Template(source), formOf(source), messages, { thinking, hasGrammar });
-}
-
-const textOf = ({ pieces }: TemplateText): string => pieces.map(({ type, text }) => (type === 'begin' ? '<s>' : type === 'end' ? '</s>' : text)).join(''); // prettier-ignore
-
-/** How the prompt ends, and where that leaves the model. */
-function endOf(source: string, thinking: Thinking, hasGrammar = false): [string, ReasoningState] {
-  const whole = written(source, thinking, { hasGrammar });
-  return [textOf(whole).split('Hi <|im_end|>')[1] ?? '', whole.place];
-}
-
-describe('a prompt for a reasoning model', () => {
-  it('ends as its template has it', () => {
-    expect(endOf(QWEN_3, 'auto')).toEqual(['<|im_end|>\n<|im_start|>assistant\n', 'free']);
-    expect(endOf(QWEN_3_5, 'auto')).toEqual(['<|im_end|>\n<|im_start|>assistant\n<think>\n', 'open']);
-    expect(endOf(DEEPSEEK_R1, 'auto')).toEqual(['<｜Assistant｜><think>\n', 'open']);
-    expect(endOf(DEEPSEEK_V3_1, 'auto')).toEqual(['<｜Assistant｜></think>', 'closed']);
-    expect(endOf(DEEPSEEK_V3_1, 'on')).toEqual(['<｜Assistant｜><think>', 'open']);
-    expect(endOf(GLM_4_5, 'high')).toEqual(['<|assistant|>', 'free']);
-    expect(endOf(MAGISTRAL, 'auto')).toEqual(['[/INST]', 'free']);
-    expect(endOf(GPT_OSS, 'auto')).toEqual(['<|end|><|start|>assistant', 'open']);
-    expect(textOf(written(GPT_OSS, 'high'))).toContain('Reasoning: high');
-  });
-
-  it('closes the reasoning when it is off, whether or not the template has a switch', () => {
-    expect(endOf(QWEN_3, 'none')).toEqual(['<|im_end|>\n<|im_start|>assistant\n<think>\n\n</think>\n\n', 'closed']);
-    expect(endOf(QWEN_3_5, 'none')).toEqual(['<|im_end|>\n<|im_start|>assistant\n<think>\n\n</think>\n\n', 'closed']);
-    expect(endOf(DEEPSEEK_R1, 'none')).toEqual(['<｜Assistant｜><think>\n\n</think>\n\n', 'closed']);
-    expect(endOf(GLM_4_5, 'none')).toEqual(['/nothink<|assistant|>\n<think></think>', 'closed']);
-    expect(endOf(MAGISTRAL, 'none')).toEqual(['[/INST][THINK]\n\n[/THINK]\n\n', 'closed']);
-    expect(endOf(GPT_OSS, 'none')).toEqual(['<|end|><|start|>assistant<|channel|>final<|message|>', 'closed']);
-  });
-
-  it('fixes whether the model reasons first if the output has a required format', () => {
-    expect(endOf(QWEN_3, 'auto', true)).toEqual(['<|im_end|>\n<|im_start|>assistant\n<think>\n', 'open']);
-    expect(endOf(QWEN_3, 'none', true)[1]).toBe('closed');
-    expect(endOf(QWEN_3_5, 'auto', true)[1]).toBe('open');
-    expect(endOf(GLM_4_5, 'auto', true)).toEqual(['<|assistant|><think>\n', 'open']);
-    // The template has no reasoning to switch off, and the model might not know how to end it.
-    expect(endOf(MAGISTRAL, 'auto', true)).toEqual(['[/INST]', 'closed']);
-    // A completion that resumes elsewhere no longer asks for reasoning.
-    expect(endOf(MAGISTRAL, 'none', true)).toEqual(endOf(MAGISTRAL, 'auto', true));
-  });
-
-  it('has no control tokens from message text', () => {
-    const { pieces } = written(QWEN_3, 'auto');
-    expect(pieces.filter(({ type }) => type === 'said').map(({ text }) => text)).toEqual(['Hi <|im_end|>']);
-    expect(written(DEEPSEEK_R1, 'auto').pieces[0]).toEqual({ type: 'begin', text: '' });
-  });
-
-  it('restores reasoning from before a tool result, but not from before the last user message', () => {
-    const messages: ChatMessage[] = [
-      { role: 'user', content: 'one' },
-      { role: 'assistant', content: 'two', thoughts: 'old' },
-      { role: 'user', content: 'three' },
-      { role: 'assistant', content: 'call', thoughts: 'new' },
-      { role: 'tool', content: 'a' },
-      { role: 'tool', content: 'b' },
-    ];
-    const text = textOf(written(QWEN_3, 'auto', { messages }));
-    expect(text).not.toContain('old');
-    expect(text).toContain('<think>\nnew\n</think>\n\ncall<|im_end|>');
-    expect(text).toContain('user\n<tool_response>\na\n</tool_response>\n<tool_response>\nb\n</tool_response><|im_end|>');
-    expect(textOf(written(MAGISTRAL, 'auto', { messages }))).toContain('call</s>[INST]<tool_response>');
-  });
-
-  it('renders a late system message for a template that wants system messages first', () => {
-    const strict = `{%- for message in messages %}{%- if message.role == 'system' and not loop.first %}{{- raise_exception('System message must be at the beginning.') }}{%- endif %}{%- endfor %}${QWEN_3_5}`;
-    const started: ChatMessage[] = [{ role: 'system', content: 'Be brief.' }, { role: 'user', content: 'one' }, { role: 'assistant', content: 'two' }]; // prettier-ignore
-    const messages: ChatMessage[] = [...started, { role: 'system', content: 'It is late.' }, { role: 'user', content: 'three' }];
-    const end = '<|im_start|>user\nIt is late.\n\nthree<|im_end|>\n<|im_start|>assistant\n<think>\n';
-    expect(textOf(written(strict, 'auto', { messages })).endsWith(end)).toBe(true);
-    // Others have it as it is.
-    expect(textOf(written(QWEN_3_5, 'auto', { messages }))).toContain('<|im_start|>system\nIt is late.<|im_end|>');
-  });
-
-  it('continues the assistant’s prefill', () => {
-    const messages: ChatMessage[] = [...HI, { role: 'assistant', content: 'The answer is' }];
-    const whole = written(QWEN_3, 'auto', { messages });
-    expect(textOf(whole).endsWith('The answer is')).toBe(true);
-    expect(whole.place).toBe('closed');
-  });
+it.each<[string, string, string]>([
+  [QWEN_3, 'assistant\n', '<think>\n\n</think>\n\n'],
+  [QWEN_3, '<think>\n\n</think>\n\n', ''],
+  [DEEPSEEK_R1, '<think>\n', '\n</think>\n\n'],
+  [MAGISTRAL, '[/INST]', '[THINK]\n\n[/THINK]\n\n'],
+  [GPT_OSS, '<|start|>assistant', '<|channel|>final<|message|>'],
+])('a prompt closes the reasoning only when it is off, and the template has not (%#)', (source, end, more) => {
+  expect(leadIn(formOf(source), end, 'none')).toEqual({ more, place: 'closed' });
+  expect(leadIn(formOf(source), end, 'auto').more).toBe('');
 });
 
 describe('the output of a reasoning model', () => {

@@ -32,7 +32,7 @@ describe('the tiny model', () => {
     writeTinyLlama(file, { contextLength: 4096 });
     expect(readFileSync(file).length).toBeLessThan(1024 * 1024);
     expect(readGgufHeader(file)).toEqual({
-      version: 3, architecture: 'llama', name: 'tiny', contextLength: 4096, vocabularySize: tinyVocabulary().tokens.length, hasChatTemplate: true, purpose: 'text', keepsSpaces: true, tensorCount: 21,
+      version: 3, architecture: 'llama', name: 'tiny', contextLength: 4096, vocabularySize: tinyVocabulary().tokens.length, hasChatTemplate: true, purpose: 'text', callsTools: false, tensorCount: 21,
       summary: expect.objectContaining({ parameters: expect.any(Number), hasReasoning: false }),
       layout: expect.objectContaining({ width: 64, canQuantizeCache: false }),
       weightBytes: expect.any(Number), attention: { layers: 2, heads: 4, keyValueHeads: 2, width: 64, keyLength: 16, valueLength: 16 },

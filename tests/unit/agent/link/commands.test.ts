@@ -297,7 +297,7 @@ describe('a machine that its owner has paused', () => {
 
   it('accepts neither shards nor models until the owner resumes it', async () => {
     const { machine, events, began, reported, pass } = await openScene();
-    const load: ToAgent = { type: 'loadModel', model: 'm', sha256: 'a'.repeat(64) };
+    const load: ToAgent = { type: 'loadModel', model: 'm', sha256: 'a'.repeat(64), plan: { kvCache: 'f16', isFixed: false } };
     machine.vitals = paused;
     await pass(5_100);
     await events.onMessage(run(1));

@@ -66,7 +66,7 @@ it('suspends its shards and gives up its models outside its hours, and takes non
   const { limit, events, machine, reported, suspensions, pass } = await limitedScene(attempt(1, 1));
   await limit({ hours: '19:00-07:00' });
   await events.onMessage(attempt(2, 1));
-  await events.onMessage({ type: 'loadModel', model: 'tiny', sha256: 'a'.repeat(64) });
+  await events.onMessage({ type: 'loadModel', model: 'tiny', sha256: 'a'.repeat(64), plan: { kvCache: 'f16', isFixed: false } });
   await pass(50);
   expect([machine.unloads, suspensions]).toEqual([1, [1]]);
   expect(reported).toMatchObject([

@@ -52,7 +52,7 @@ describe('completion logs', () => {
     expect(taken()).toBe(2);
   });
 
-  it('are replayed without the counts of drafts, which the next coordinator may not know', () => {
+  it('are replayed with the counts of drafts', () => {
     const { logs, sent, open } = scene();
     open('g');
     const end = {
@@ -62,11 +62,12 @@ describe('completion logs', () => {
       promptTokens: 1,
       completionTokens: 9,
       retryable: false,
+      drafts: { proposed: 7, accepted: 5 },
     } as const;
-    logs.ended({ ...end, drafts: { proposed: 7, accepted: 5 } });
+    logs.ended(end);
     logs.detach();
     logs.reattach('g');
-    expect(sent.filter(({ type }) => type === 'generationEnded')).toEqual([{ ...end, drafts: { proposed: 7, accepted: 5 } }, end]);
+    expect(sent.filter(({ type }) => type === 'generationEnded')).toEqual([end, end]);
   });
 
   it('are replayed in full, including the end, for some time after the end', async () => {

@@ -27,6 +27,7 @@ import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
+const PLAN: LoadPlan = { kvCache: 'f16', isFixed: false };
 const [ONE, TWO] = ['aa'.repeat(32), 'bb'.repeat(32)];
 
 /** An engine that loads as soon as it is allowed to, unloads at once, and records the hash that it was started with. */
@@ -59,7 +60,7 @@ interface Scene {
   /** Of each engine that was started for a file. */
   readonly engines: EngineEvents[];
   /** A model from the grid. */
-  readonly given: { readonly model: string; readonly sha256: string; readonly file: ModelDelivery };
+  readonly given: { readonly model: string; readonly sha256: string; readonly file: ModelDelivery; readonly plan: LoadPlan };
 }
 
 async function scene(
@@ -90,7 +91,6 @@ async function scene(
         [
           message.state,
           ...(message.gpus ?? []),
-          ...(message.sequences ? [`x${message.sequences}`] : []),
           ...(message.state === 'loading' && message.receivedBytes ? [message.receivedBytes] : []),
           ...(message.cpuBytes ? ['offloaded'] : []),
         ].join(' '),
@@ -124,14 +124,14 @@ async function scene(
     chunks: { sha256: sha256Hex(chunks), size: chunks.length, bytes: chunks },
     contextSize: 64,
   } as const;
-  return { models, reported, sent, logged, engines, given: { model: 'tiny', sha256: sha256Hex(bytes), file } };
+  return { models, reported, sent, logged, engines, given: { model: 'tiny', sha256: sha256Hex(bytes), file, plan: PLAN } };
 }
 
 it('a model that is requested on other GPUs while it loads is reported with its actual GPUs', async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   const { models, reported, logged } = await scene([engine(ONE, [], promise)], TWO_GPUS);
-  models.load({ model: 'tiny', sha256: ONE, gpus: [0] });
-  models.load({ model: 'tiny', sha256: ONE, gpus: [1] });
+  models.load({ model: 'tiny', sha256: ONE, plan: PLAN, gpus: [0] });
+  models.load({ model: 'tiny', sha256: ONE, plan: PLAN, gpus: [1] });
   await waitUntil('the second order is refused', () => logged.includes('model not loaded'));
   resolve();
   await waitUntil('the model is ready', () => reported.some((state) => state.startsWith('ready')));
@@ -148,7 +148,7 @@ it('a model that is unloaded during its download is gone at once, and is not loa
 
 it('a reclaimed machine unloads its models, ends its completions, and downloads nothing', async () => {
   const { models, reported, logged, given } = await scene([engine(ONE, [])]);
-  models.load({ model: 'own', sha256: ONE });
+  models.load({ model: 'own', sha256: ONE, plan: PLAN });
   await waitUntil('one model is ready', () => reported.includes('ready'));
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'own', request, note: undefined, receipt: undefined });
@@ -159,16 +159,14 @@ it('a reclaimed machine unloads its models, ends its completions, and downloads 
 });
 
 it.each([
-  { to: 'a coordinator that asked for it', announceEnd: true, isNewSession: false, expected: ['answer stop, unsigned', 'answer stop'] },
-  { to: 'no coordinator that did not ask', announceEnd: undefined, isNewSession: false, expected: ['answer stop'] },
-  { to: 'no later coordinator', announceEnd: true, isNewSession: true, expected: ['answer stop'] },
-] as const)('the end of a completion is announced before its statement to $to', async ({ announceEnd, isNewSession, expected }) => {
+  { to: 'a coordinator that asked for it', announceEnd: true, expected: ['answer stop, unsigned', 'answer stop'] },
+  { to: 'no coordinator that did not ask', announceEnd: undefined, expected: ['answer stop'] },
+] as const)('the end of a completion is announced before its statement to $to', async ({ announceEnd, expected }) => {
   const { models, reported, engines, given } = await scene([]);
   models.load(given);
   await waitUntil('the model is ready', () => reported.includes('ready'));
   const [id, request] = [randomUUID(), { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } }];
-  models.generate({ generation: id, model: 'tiny', request, note: 'a note', receipt: 2, announceEnd });
-  if (isNewSession) models.abandon();
+  models.generate({ generation: id, model: 'tiny', request, note: 'a note', receipt: true, announceEnd });
   // Its failure shows that the earlier messages were handled.
   models.generate({ generation: randomUUID(), model: 'absent', request, note: undefined, receipt: undefined });
   await waitUntil('the completion runs', () => reported.includes('answer failed NOT_READY'));
@@ -179,7 +177,7 @@ it.each([
   expect(reported).toEqual(expected);
 });
 
-it.each([false, true])('drafts are counted only for the coordinator that permitted them (a new session: %s)', async (isNewSession) => {
+it.each([false, true])('drafts are counted (a new session: %s)', async (isNewSession) => {
   const { models, reported, sent, engines, given } = await scene([]);
   models.load(given);
   await waitUntil('the model is ready', () => reported.includes('ready'));
@@ -191,7 +189,7 @@ it.each([false, true])('drafts are counted only for the coordinator that permitt
   const drafts = { proposed: 3, accepted: 0 };
   engines[0]?.onMessage({ type: 'ended', id, end: { outcome: 'stop', promptTokens: 1, completionTokens: 0, drafts } });
   expect(sent.at(-1)).toMatchObject({ type: 'generationEnded', generation: id });
-  expect(Reflect.get(sent.at(-1) ?? {}, 'drafts')).toEqual(isNewSession ? undefined : drafts);
+  expect(Reflect.get(sent.at(-1) ?? {}, 'drafts')).toEqual(drafts);
 });
 
 it('a busy upstream is not asked again before the time that it named', async () => {
@@ -201,7 +199,7 @@ it('a busy upstream is not asked again before the time that it named', async () 
   });
   const start = upstream({ host: realHost(), url: `${server.url}/v1`, key: undefined, model: 'm' });
   const { models, reported } = await scene([{ name: 'm', file: { sha256: ONE, size: 1 }, contextSize: 64, engine: start }]);
-  models.load({ model: 'm', sha256: ONE });
+  models.load({ model: 'm', sha256: ONE, plan: PLAN });
   await waitUntil('the model is ready', () => reported.includes('ready'));
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'm', request, note: undefined, receipt: undefined });
@@ -219,7 +217,7 @@ it('the last order received during a download applies when the download ends', a
   const started: string[] = [];
   const { models, reported, given } = await scene([engine(TWO, started)]);
   models.load(given);
-  models.load({ model: 'tiny', sha256: TWO });
+  models.load({ model: 'tiny', sha256: TWO, plan: PLAN });
   await waitUntil('the other model is ready', () => reported.includes('ready'));
   expect([reported, started]).toEqual([['loading', 'ready'], [TWO]]);
 });
@@ -227,9 +225,9 @@ it('the last order received during a download applies when the download ends', a
 it('a name that the grid reassigned serves the new model, without an unload report for the old one', async () => {
   const started: string[] = [];
   const { models, reported } = await scene([engine(ONE, started), engine(TWO, started)]);
-  models.load({ model: 'tiny', sha256: ONE });
+  models.load({ model: 'tiny', sha256: ONE, plan: PLAN });
   await waitUntil('the first model is ready', async () => reported.includes('ready'));
-  models.load({ model: 'tiny', sha256: TWO });
+  models.load({ model: 'tiny', sha256: TWO, plan: PLAN });
   await waitUntil('the second model is ready', async () => reported.length === 4);
   expect(reported).toEqual(['loading', 'ready', 'loading', 'ready']);
   expect(started).toEqual([ONE, TWO]);
@@ -238,11 +236,11 @@ it('a name that the grid reassigned serves the new model, without an unload repo
 it('a model that is unloaded while its predecessor is unloading is never loaded', async () => {
   const started: string[] = [];
   const { models, reported } = await scene([engine(ONE, started), engine(TWO, started)]);
-  models.load({ model: 'tiny', sha256: ONE });
+  models.load({ model: 'tiny', sha256: ONE, plan: PLAN });
   await waitUntil('the first model is ready', async () => reported.includes('ready'));
-  models.load({ model: 'tiny', sha256: TWO });
+  models.load({ model: 'tiny', sha256: TWO, plan: PLAN });
   models.unload('tiny');
-  models.load({ model: 'other', sha256: ONE });
+  models.load({ model: 'other', sha256: ONE, plan: PLAN });
   await waitUntil('a model that was requested later is ready', async () => reported.filter((state) => state === 'ready').length === 2);
   expect(started).toEqual([ONE, ONE]);
 });
@@ -250,7 +248,7 @@ it('a model that is unloaded while its predecessor is unloading is never loaded'
 it('a model whose file was evicted is no longer offered', async () => {
   const file = { path: '/nowhere/tiny.gguf', size: 1, sha256: ONE, identity: '', header: {} as never };
   const { models, reported } = await scene([{ name: 'tiny', file, contextSize: 64 }]);
-  models.load({ model: 'tiny', sha256: ONE });
+  models.load({ model: 'tiny', sha256: ONE, plan: PLAN });
   await waitUntil('it is refused', async () => reported.length > 0);
   expect(reported).toEqual(['failed']);
 });
@@ -280,23 +278,26 @@ it('a model is reloaded for another context size, also if it was downloaded with
 });
 
 it('a loaded model keeps the sequences that fitted, and reloads for other settings', async () => {
-  const { models, reported, given } = await scene([], TWO_GPUS);
-  const readies = (): string[] => reported.filter((state) => state.startsWith('ready'));
-  async function order(plan: LoadPlan | undefined): Promise<string | undefined> {
+  const { models, reported, sent, given } = await scene([], TWO_GPUS);
+  const readies = (): string[] =>
+    sent.flatMap((one) =>
+      one.type === 'modelState' && one.state === 'ready'
+        ? `ready ${one.gpus?.join()} x${one.sequences}${one.cpuBytes ? ' offloaded' : ''}`
+        : [],
+    );
+  async function order(plan: LoadPlan): Promise<string | undefined> {
     const before = readies().length;
     models.load({ ...given, gpus: [1], plan });
     await waitUntil('it is ready', () => readies().length > before);
     return `${readies().at(-1)} after ${reported.filter((state) => state === 'loading').length} loads`;
   }
   expect(await order({ kvCache: 'f16', sequences: 2, isFixed: false, gpuBytes: 500_000 })).toBe('ready 1 x2 offloaded after 1 loads');
-  // The next coordinator may be an older one, which refuses fields that it does not know.
   models.abandon();
   await waitUntil('it is reported again', () => readies().length === 2);
-  expect(reported.at(-1)).toBe('ready 1');
+  expect(readies().at(-1)).toBe('ready 1 x2 offloaded');
   expect(await order({ kvCache: 'f16', sequences: 4, isFixed: false })).toBe('ready 1 x2 offloaded after 1 loads');
   expect(await order({ kvCache: 'f16', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 2 loads');
   expect(await order({ kvCache: 'q8_0', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 3 loads');
-  expect(await order(undefined)).toBe('ready 1 after 4 loads');
 });
 
 it('the progress of a load is reported at most twice a second', async () => {

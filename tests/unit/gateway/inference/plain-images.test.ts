@@ -3,8 +3,6 @@ import { createHash } from 'node:crypto';
 import sharp, { type Sharp } from 'sharp';
 import { describe, expect, it } from 'vitest';
 
-import { requestFor } from '#actors/device/models/inference-features.ts';
-import { asOlderAgentsDo } from '#actors/generation/legacy/older-work.ts';
 import { imagesOf, MAX_IMAGE_BYTES } from '#contract/inference/chat-image.ts';
 import { imageDigestsOf } from '#contract/receipts/request-digest.ts';
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
@@ -46,11 +44,6 @@ describe('the images that an engine gets', () => {
       expect(await distance(file, numberPicture(colour).flatten({ background })), `image ${at}`).toBeLessThan(3);
     }
     expect(imageDigestsOf(request, sha256)).toEqual(given.map((file) => sha256Hex(file)));
-
-    const released = new Set(['images', 'generation-2', 'thoughts']);
-    expect(requestFor(request, released)).toBeNull();
-    const older = requestFor(asOlderAgentsDo({ request }).request, released);
-    expect(imageDigestsOf(older, sha256)).toEqual(files.map((file) => sha256Hex(file)));
   });
 
   it('stay as they are if they are plain, and within the size limit if they grow', async () => {

@@ -36,10 +36,7 @@ function scene(living: readonly string[] = []) {
     streams,
     resumeOpenAiStream,
   );
-  /**
-   * An agent connects with one of two choices, which that coordinator started. Undefined: an older coordinator that did not record its
-   * name.
-   */
+  /** An agent connects with one of two choices, which that coordinator started. */
   const comes = (index: number, coordinator?: string, allows: FoundGeneration['allows'] = () => true): boolean => {
     const choice = { index, of: 2, n: 2 };
     const shown = JSON.stringify({
@@ -50,6 +47,8 @@ function scene(living: readonly string[] = []) {
       withUsage: true,
       calls: false,
       logprobs: false,
+      thoughts: false,
+      tier: 'default',
       choice,
     });
     const generation = uuid(index);

@@ -25,16 +25,11 @@
   const session = useSession();
   const router = useRouter();
   const may = useMay();
-  const query = useQuery({ find: param.text(), pull: param.flag(), upload: param.flag(), model: param.text() });
+  const query = useQuery({ find: param.text(), pull: param.flag(), upload: param.flag() });
   const POLL_MS = 2_000;
   const list = usePolled(session.http.models, () => [], POLL_MS);
   let started = $state.raw<readonly PullReport[]>([]);
   let header: HTMLElement;
-
-  // The release of data format 1 linked to a model with this parameter.
-  $effect(() => {
-    if (query.current.model !== '') router.go(modelHref(query.current.model), 'replace');
-  });
 
   const mayPull = $derived(may('POST /api/models/pull'));
   const models = $derived(list.value ?? []);

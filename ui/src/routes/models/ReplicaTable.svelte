@@ -35,7 +35,6 @@
             {#each placementsOf(replica) as { device, detail } (device)}<li><DeviceLink {device} /> <span>{detail}</span></li>{/each}
           </ol>
           {#if placed !== ''}<p class="quiet"><Sentence text={placed} /></p>{/if}
-          {#if replica.mayLoseSpaces}<p class="quiet">Update this agent: its replies may lose spaces before punctuation.</p>{/if}
         </td>
         <td class="wraps" data-label="State"><Cell {kind} />{text}{#if replica.reason}<p class="quiet"><Sentence text={replica.reason} /></p>{/if}</td>
         <td class="n" data-label="Running">{replica.state === 'ready' ? count(replica.active) : DASH}{#if replica.state === 'ready' && replica.sequences !== undefined}<span>&nbsp;of {count(replica.sequences)}</span>{/if}</td>

@@ -1,5 +1,3 @@
-import { createHash } from 'node:crypto';
-
 import { describe, expect, it } from 'vitest';
 
 import { CALL_FORMATS, type CallFormat, HERMES } from '#agent/inference/chat/call-formats.ts';
@@ -33,8 +31,8 @@ function argumentsText({ arguments: syntax }: CallFormat, entries: Entries): str
 /** Returns the arguments that a client gets for a call with these entries, or null if the grammar does not allow the call. */
 function caller(calls: CallFormat, schema: object, others: readonly object[] = []): (entries: Entries) => unknown {
   const tools = [schema, ...others].map((each, at) => ({ name: at === 0 ? 'read' : `other${at}`, parameters: JSON.stringify(each) }));
-  const toolUse = { tools, choice: 'required', parallel: true, freeArguments: true } as const;
-  const { grammar = '', syntax } = outputOf({ calls, reasoning: undefined, place: 'free', toolUse, chatRevision: 2 });
+  const toolUse = { tools, choice: 'required', parallel: true } as const;
+  const { grammar = '', syntax } = outputOf({ calls, reasoning: undefined, place: 'free', toolUse });
   const pattern = `${calls.open ?? ''}${callPatterns(calls)[0]}${calls.close ?? ''}`.replace('^', '');
   return (entries) => {
     const text = pattern.replaceAll('$name', 'read').replaceAll('$id', '0').replace('$arguments', argumentsText(calls, entries));
@@ -119,15 +117,4 @@ describe('JSON arguments', () => {
     const call = caller(HERMES, objectOf(integers('a'), ['a']), [objectOf({ x: { type: 'any' } }, [])]);
     expect([call([['a', 1]]), call([['a', 'text']])]).toEqual([{ a: 1 }, null]);
   });
-});
-
-it('without the field, every grammar is that of released agents, which audit the same completions', () => {
-  const parameters = '{"properties":{"a":{"type":"string","minLength":2},"b":{}},"required":["b"],"additionalProperties":true}';
-  const toolUse: ToolUse = { tools: [...SAMPLE_TOOLS, { name: 'set', parameters, strict: true }], choice: 'auto', parallel: true };
-  const released = CALL_FORMATS.filter(({ name }) => name !== 'MiniMax M3' && name !== 'LLM-jp');
-  const grammars = released.map((calls) => outputOf({ calls, reasoning: undefined, place: 'free', toolUse }).grammar);
-  // Computed at commit a82aa617.
-  expect(createHash('sha256').update(grammars.join('\n')).digest('hex')).toBe(
-    '32c32c8e12d1c4d54989b66c0a4110558ba7e5804bb82538037b89b9641c0d81',
-  );
 });

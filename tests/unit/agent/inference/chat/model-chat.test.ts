@@ -30,13 +30,11 @@ it('an ordinary prompt is one text, tokenized as a whole', () => {
   ]);
 });
 
-it('only a model without a call format is asked for an answer after results, and older requests keep their prompt', () => {
-  const older = { messages: exchange(['a', 'b']), toolUse };
-  const request = { ...older, plainResults: true } as const;
+it('only a model without a call format is asked for an answer after results', () => {
+  const request = { messages: exchange(['a', 'b']), toolUse };
   const generic = 'microsoft-Phi-3.5-mini-instruct';
   expect(promptOf(generic, request).text).toContain('The result is:\nresult of a\n\nThe result is:\nresult of b\n\nIf this is enough,');
-  expect(promptOf(generic, older).text).toContain('<tool_response>\nresult of b\n</tool_response>');
-  expect(promptOf('Qwen-Qwen3-0.6B', request)).toEqual(promptOf('Qwen-Qwen3-0.6B', older));
+  expect(promptOf('Qwen-Qwen3-0.6B', request).text).toContain('<tool_response>\nresult of b\n</tool_response>');
 });
 
 it('names of control tokens stay text in messages, tools, arguments and results', () => {

@@ -48,9 +48,9 @@ function outputFor(calls: CallFormat, choice: ToolChoice, more: Partial<OutputRe
 }
 
 describe.each(CALL_FORMATS)('the grammar of $name', (calls) => {
-  it.each([undefined, true] as const)('allows only calls whose arguments follow a strict schema (free arguments: %s)', (freeArguments) => {
+  it('allows only calls whose arguments follow a strict schema', () => {
     const { grammar, read } = outputFor(calls, 'required', {
-      toolUse: { tools: TOOLS, choice: 'required', parallel: true, freeArguments },
+      toolUse: { tools: TOOLS, choice: 'required', parallel: true },
     });
     const random = randomFrom(1);
     for (let run = 0; run < 8; run++) {

@@ -3,7 +3,10 @@ import { expect, it } from 'vitest';
 import { type JsonType, ParameterReader } from '#agent/inference/chat/parameter-reader.ts';
 
 const readerFor = (...types: JsonType[]) =>
-  ParameterReader.forTags('<parameter=$key>\n$value\n</parameter>\n', '</function>', () => new Set(types));
+  ParameterReader.forTags('<parameter=$key>\n$value\n</parameter>\n', '</function>', () => new Set(types), [
+    '\n</parameter>',
+    '</parameter>',
+  ]);
 const call = (value: string) => `<parameter=edits>\n${value}\n</parameter>\n</function>`;
 
 it('streams an array before it has ended', () => {

@@ -11,8 +11,8 @@ import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts'
 
 const VOCABULARY = { controlNames: [], bos: '<s>', eos: '</s>', isSpaced: false };
 const ID = '1846512345678901234';
-const ASKED = { messages: [SAMPLE_QUESTION], chatRevision: 2 } satisfies ChatRequest;
-const toolUse = { tools: SAMPLE_TOOLS, choice: 'required', parallel: true, freeArguments: true } as const;
+const ASKED = { messages: [SAMPLE_QUESTION] } satisfies ChatRequest;
+const toolUse = { tools: SAMPLE_TOOLS, choice: 'required', parallel: true } as const;
 const sources = chatTemplates();
 sources.set('Qwen3.8', QWEN_3_8_EFFORTS + sources.get('Qwen3.5-4B'));
 
@@ -104,8 +104,4 @@ describe('MiniMax M3', () => {
   });
 
   it('does not show the closing mark before an answer without reasoning', () => expect(read(chat, {}, '</mm:think>Yes')).toBe('Yes'));
-
-  it('keeps the generic format for a request that version 0.2.0 may audit', () => {
-    expect(ModelChat.chooser(sources.get('MiniMax-M3') ?? '', VOCABULARY)({})?.traits.calls).toBeUndefined();
-  });
 });

@@ -109,11 +109,12 @@ describe('the output of a llama-server', () => {
     const server = await scriptedHttp({ '/completion': events(TEXT.slice(2)), '/detokenize': json({ content: ' a' }) });
     const spaced = (completion: Completion) =>
       completeByLlama(createHttpClient(server.url, 'k'), completion, { thoughts: null, isSpaced: true });
-    const { batches } = await run(spaced, { resume: { tokens: [261], textLength: 'a'.length } });
+    const { batches } = await run(spaced, { prompt: [], resume: { tokens: [261], textLength: 'a'.length } });
     expect(batches).toMatchObject([{ from: 1, ids: [378], text: ' time' }]);
     const whole = await scriptedHttp({ '/completion': events(TEXT) });
-    const started = await run((completion) =>
-      completeByLlama(createHttpClient(whole.url, 'k'), completion, { thoughts: null, isSpaced: true }),
+    const started = await run(
+      (completion) => completeByLlama(createHttpClient(whole.url, 'k'), completion, { thoughts: null, isSpaced: true }),
+      { prompt: [] },
     );
     expect(started.batches.map(({ text }) => text).join('')).toBe('a time');
   });
@@ -122,7 +123,7 @@ describe('the output of a llama-server', () => {
     const server = await scriptedHttp({ '/completion': events(TEXT) });
     const spaced = (completion: Completion) =>
       completeByLlama(createHttpClient(server.url, 'k'), completion, { thoughts: null, isSpaced: true });
-    const { batches } = await run(spaced, { continuesPrompt: true });
+    const { batches } = await run(spaced);
     expect(batches.map(({ text }) => text).join('')).toBe(' a time');
   });
 

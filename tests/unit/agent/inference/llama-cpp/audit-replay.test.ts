@@ -13,13 +13,14 @@ const FLAT = new Map(Array.from({ length: VOCABULARY }, (_, token) => [token, 1 
 function gapOf(token: number, drawn: number, rejected: number): number {
   const options = {
     loaded: {
-      model: { isEogToken: () => false, detokenize: () => 'a' },
-      template: { stopTokens: new Set(), stopTexts: [], thoughts: null, native: null },
+      model: { isEogToken: () => false, tokenize: () => [] },
+      exactText: { detokenizer: () => () => 'a' },
+      template: { stopTokens: new Set(), stopTexts: [], native: null },
       bytesOf: () => Uint8Array.of(97),
     },
     grammarOf: () => ({ allows: (other: number) => other !== rejected, accept() {} }),
   } as unknown as ReplayOptions;
-  const task: AuditTask = { kind: 'audit', request: { prompt: 'a', sampling: SAMPLING }, tokens: [token], outcome: 'length' };
+  const task: AuditTask = { kind: 'audit', textFrom: 0, request: { prompt: 'a', sampling: SAMPLING }, tokens: [token], outcome: 'length' };
   return createReplay(task, options, { tokens: [1 as Token], place: 'free' }).gap(drawn, FLAT);
 }
 

@@ -1,6 +1,7 @@
 import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
+import { OutputSyntax } from '#agent/inference/chat/output-reader.ts';
 import { Credit } from '#agent/inference/credit.ts';
 import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama-cpp/text/answer-text.ts';
 import { runGeneration, type RunOptions } from '#agent/inference/llama-cpp/generation-run.ts';
@@ -34,8 +35,9 @@ it('a grammar applies only to the text, however often the model reasons before i
   // The minimal engine that a completion needs.
   const options = {
     loaded: {
-      model: { detokenize: textOf, isEogToken: (token: Token) => token === END },
-      template: { stopTokens: new Set(), stopTexts: [], thoughts: null },
+      model: { isEogToken: (token: Token) => token === END },
+      exactText: { detokenizer: () => textOf },
+      template: { stopTokens: new Set(), stopTexts: [] },
       options: { contextSize: 512 },
     },
     pool: {
@@ -90,11 +92,9 @@ it('the text has no partial character when the machine is reclaimed in the middl
     const sequence: Pick<Sequence, 'startRun'> = { startRun: () => ({ next, async end() {} }) };
     const options = {
       loaded: {
-        model: {
-          detokenize: (tokens: number[]) => new TextDecoder().decode(Uint8Array.from(tokens)),
-          isEogToken: (token: Token) => token === END,
-        },
-        template: { stopTokens: new Set(), stopTexts: [], thoughts: null },
+        model: { isEogToken: (token: Token) => token === END },
+        exactText: { detokenizer: () => (tokens: number[]) => new TextDecoder().decode(Uint8Array.from(tokens)) },
+        template: { stopTokens: new Set(), stopTexts: [] },
         options: { contextSize: 512 },
       },
       pool: {
@@ -129,19 +129,18 @@ it('the text has no partial character when the machine is reclaimed in the middl
 
 it('a model does not stop at its end-of-reasoning marker, even if its file lists that as an end of message', () => {
   const [mark, end] = [7, 8];
+  const stops = { stopTokens: new Set([mark]), stopTexts: [] };
+  const chat = { output: () => ({ syntax: new OutputSyntax(undefined, [], new Map()) }) };
   const loaded = {
-    model: { detokenize: () => '', isEogToken: (token: number) => token === mark || token === end },
-    template: {
-      stopTokens: new Set([mark]),
-      stopTexts: [],
-      thoughts: { marks: new Map([[mark, '<|end|>']]), form: { translate: () => ({}) } },
-    },
+    model: { isEogToken: (token: number) => token === mark || token === end },
+    exactText: { detokenizer: () => () => '' },
+    template: { ...stops, nativeOf: () => ({ ...stops, chat, marks: new Map([[mark, '<|end|>']]) }) },
   };
-  const textOf = (thinking?: 'auto'): ReturnType<typeof createAnswerText> => {
-    const request = { thinking, sampling: { stop: [] } };
-    return createAnswerText({ loaded, request, place: 'open' } as unknown as AnswerTextOptions);
+  const textOf = (messages?: []): ReturnType<typeof createAnswerText> => {
+    const request = { messages, sampling: { stop: [] } };
+    return createAnswerText({ loaded, request, place: 'closed' } as unknown as AnswerTextOptions);
   };
-  expect([textOf('auto').isEnd(mark), textOf('auto').isEnd(end)]).toEqual([false, true]);
-  // Its prompt was rendered without reasoning.
+  expect([textOf([]).isEnd(mark), textOf([]).isEnd(end)]).toEqual([false, true]);
+  // Its prompt was not rendered by a template.
   expect(textOf().isEnd(mark)).toBe(true);
 });

@@ -180,7 +180,7 @@ describe('a conversation', () => {
 
   it('has plain results for a template that only prints the role `tool`', async () => {
     const { ask, bodies } = await serverOf({ template: { ...GENERIC.template, showsResults: true } }, ok);
-    await ask({ messages: [...messages, user], plainResults: true });
+    await ask({ messages: [...messages, user] });
     expect(bodies()).toMatchObject([{ messages: [user, {}, { role: 'user', content: 'The result is:\n7\n\nHi' }] }]);
   });
 

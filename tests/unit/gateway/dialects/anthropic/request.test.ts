@@ -122,7 +122,7 @@ describe('a request of the Messages API', () => {
     expect(parse({ output_format: FORMAT }).request).toEqual(request);
   });
 
-  it('asks for the stop string only if it has stop sequences, so that older agents serve the rest', () => {
+  it('asks for the stop string only if it has stop sequences', () => {
     expect(parse({ stop_sequences: ['END'] }).request.sampling).toMatchObject({ stop: ['END'], includeStop: true });
     expect(parse({ stop_sequences: [] }).request.sampling).not.toHaveProperty('includeStop');
   });

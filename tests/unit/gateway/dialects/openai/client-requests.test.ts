@@ -170,7 +170,7 @@ describe('a custom tool', () => {
   });
 
   it('is still one in a stream that another coordinator resumes', () => {
-    const state = { id: 'chatcmpl-1', created: 1, keepMs: 1, withUsage: false, logprobs: false, calls: true, customTools: ['patch'], fingerprint: 'fp_1' }; // prettier-ignore
+    const state = { kind: 'chat', choice: { index: 0, of: 1, n: 1 }, tier: 'default', thoughts: false, id: 'chatcmpl-1', created: 1, keepMs: 1, withUsage: false, logprobs: false, calls: true, customTools: ['patch'], fingerprint: 'fp_1' }; // prettier-ignore
     const events = resumeOpenAiStream(JSON.stringify(state), 'm')?.events.text(
       callsAsText([{ name: 'patch', arguments: customArguments('a') }]),
       [],

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import { requestFor } from '#actors/device/models/inference-features.ts';
 import { GenerationRequest } from '#contract/inference/generation.ts';
 import { ModelTask } from '#contract/inference/model-task.ts';
 import { requestDigestOf } from '#contract/receipts/request-digest.ts';
@@ -108,15 +107,6 @@ describe('a request with many tools', () => {
   it('fits the contract with as many as the API accepts', () => {
     const { request } = parseChatRequest({ ...hi, tools: tools(128) }, seed);
     expect(GenerationRequest.safeParse(request).success).toBe(true);
-    expect(ModelTask.safeParse({ kind: 'audit', request, tokens: [], outcome: 'stop' }).success).toBe(true);
-  });
-
-  it('goes to no agent of a version that would end its session over it', () => {
-    const { request: short } = parseChatRequest({ ...hi, tools: tools(128) }, seed);
-    const known = ['generation-2', 'unsorted-draws', 'thoughts'];
-    expect(requestFor(short, new Set(known))).toBe(short);
-    const request = { ...short, grammar: 'x'.repeat(200_001) };
-    expect(requestFor(request, new Set(known))).toBeNull();
-    expect(requestFor(request, new Set([...known, 'long-grammars']))).toBe(request);
+    expect(ModelTask.safeParse({ kind: 'audit', request, tokens: [], outcome: 'stop', textFrom: 0 }).success).toBe(true);
   });
 });

@@ -26,7 +26,7 @@ describe('a completion request', () => {
     expect(() => scoring({ echo: true, logprobs: 1, suffix: 'b' })).toThrow("'suffix'");
   });
 
-  it('may name control tokens, as infill clients do, and otherwise also suits older agents', () => {
+  it('may name control tokens, as infill clients do', () => {
     const isAsked = (prompt: string[]): (boolean | undefined)[] =>
       parseCompletionRequest({ model: 'm', prompt }, () => 1).requests.map(({ controlTokens }) => controlTokens);
     const named = ['<PRE>a<SUF>b<MID>', '<|fim_prefix|>a', '<｜fim▁begin｜>a', '<fim_prefix>a', '[INST]a', '<s>a', '[SUFFIX]a'];

@@ -34,14 +34,11 @@ describe('truncation', () => {
   });
 
   it.each([{ truncate: 'middle' }, { truncate: 5 }, { truncate_prompt_tokens: 0 }, { truncation_side: 'up' }])(
-    'ignores %j, as released coordinators do',
+    'refuses %j, and names the field',
     (fields) => {
-      for (const { task, ignored } of [
-        parseEmbeddingRequest({ model: 'm', input: 'a', ...fields }),
-        parseRerankRequest({ ...RERANK, ...fields }),
-      ])
-        expect(['truncation' in task, ignored]).toEqual([false, Object.keys(fields)]);
-      expect(() => parseEmbeddingRequest({ model: 'm', input: 5.5, ...fields })).toThrow("'input'");
+      const [name = ''] = Object.keys(fields);
+      expect(() => parseEmbeddingRequest({ model: 'm', input: 'a', ...fields })).toThrow(name);
+      expect(() => parseRerankRequest({ ...RERANK, ...fields })).toThrow(name);
     },
   );
 });

@@ -33,7 +33,7 @@ describe('a chat request', () => {
   it('needs a model and messages, and gets OpenAI’s defaults', () => {
     expect(parse(minimal)).toEqual({
       model: 'tiny', stream: false, includeUsage: false, n: 1, logprobs: false, quorum: 1, tier: 'default', calls: false,
-      request: { messages: minimal.messages, sampling: { maxTokens: 1_000_000, temperature: 1, topP: 1, seed: 4711, stop: [], seedPerPosition: true, unsortedDraws: true }, thinking: 'auto' },
+      request: { messages: minimal.messages, sampling: { maxTokens: 1_000_000, temperature: 1, topP: 1, seed: 4711, stop: [] }, thinking: 'auto' },
     }); // prettier-ignore
   });
 

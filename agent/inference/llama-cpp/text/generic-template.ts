@@ -1,12 +1,9 @@
-import { Template } from '@huggingface/jinja';
 import {
   type ChatHistoryItem,
   type ChatWrapper,
   type LlamaModel,
   LlamaText,
   resolveChatWrapper,
-  SpecialToken,
-  SpecialTokensText,
   type Token,
   type Tokenizer as EngineTokenizer,
 } from 'node-llama-cpp';
@@ -14,16 +11,10 @@ import {
 import type { ChatMessage, ToolUse } from '#contract/inference/generation.ts';
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
-import { type ReasoningForm, reasoningFormOf } from '../../reasoning.ts';
 import { Failure } from '../failure.ts';
-import { type PromptPiece, type TemplateOptions, templateText } from './template-text.ts';
-import type { PromptPart } from '../text/tokenizer.ts';
-import { tokensOf, type WrittenPrompt } from '../text/written-prompt.ts';
+import type { PromptPart } from './tokenizer.ts';
 
-/**
- * For requests without `nativeTemplate`: those of coordinators of data format 1, and completions that such an agent began. Its prompts
- * must stay exactly those of such agents, which continue and audit the same completions.
- */
+/** A chat template as node-llama-cpp renders it. It writes the prompts of a model whose template `ModelChat` cannot render. */
 export interface GenericTemplate {
   /**
    * Continues a final assistant message, or else begins a new one. Message content is always tokenized as plain text, so a user cannot
@@ -32,21 +23,10 @@ export interface GenericTemplate {
    * @throws whatever the template raises about the messages
    */
   prompt(messages: readonly ChatMessage[], toolUse?: ToolUse): PromptPart[];
-  /** Null if the template has no reasoning marks. */
-  readonly thoughts: ThinkingTemplate | null;
   /** Tokens that end the assistant's message, besides those that the model itself marks. */
   readonly stopTokens: ReadonlySet<number>;
   /** Texts that end the assistant's message and are not a single token of this model. */
   readonly stopTexts: readonly string[];
-}
-
-/** Renders a reasoning model's template as the model was trained on it, for requests that want the reasoning separated. */
-export interface ThinkingTemplate {
-  readonly form: ReasoningForm;
-  /** The reasoning marks that are single tokens, which the engine would omit from the text. */
-  readonly marks: ReadonlyMap<number, string>;
-  /** @throws whatever the template raises about the messages */
-  prompt(messages: readonly ChatMessage[], toolUse: ToolUse | undefined, options: TemplateOptions): WrittenPrompt;
 }
 
 function historyOf(messages: readonly ChatMessage[]): ChatHistoryItem[] {
@@ -96,7 +76,6 @@ export function withoutChat(why: string): GenericTemplate {
     prompt() {
       throw new Failure('UNSUPPORTED', `${why}; it takes a prompt and no messages`);
     },
-    thoughts: null,
     stopTokens: new Set(),
     stopTexts: [],
   };
@@ -120,47 +99,13 @@ function partsOf(model: LlamaModel, text: LlamaText): PromptPart[] {
   return parts;
 }
 
-/** Null if only the engine's own renderer can handle the template. Prompts are then written as for requests without `thinking`. */
-function readTemplate(source: string, form: ReasoningForm): Template | null {
-  try {
-    const template = new Template(source);
-    templateText(template, form, [{ role: 'user', content: 'a' }], { thinking: 'auto', hasGrammar: false });
-    return template;
-  } catch {
-    return null;
-  }
-}
-
-function thinkingTemplate(model: LlamaModel, source: string): ThinkingTemplate | null {
-  const form = reasoningFormOf(source);
-  const template = form && readTemplate(source, form);
-  if (form === null || template === null) return null;
-  return {
-    form,
-    marks: tokensOf(model, form.marks),
-    prompt(messages, toolUse, options) {
-      const conversation = withTools(messages, toolUse).map((message) =>
-        message.role === 'assistant' ? { ...message, content: assistantText(message) } : message,
-      );
-      const { pieces, place } = templateText(template, form, conversation, options);
-      return { parts: partsOf(model, LlamaText(pieces.map(llamaPiece))), place };
-    },
-  };
-}
-
-function llamaPiece({ type, text }: PromptPiece): string | SpecialToken | SpecialTokensText {
-  if (type === 'said') return text;
-  return type === 'template' ? new SpecialTokensText(text) : new SpecialToken(type === 'begin' ? 'BOS' : 'EOS');
-}
-
 /** @throws Error for a template that the library cannot use */
-export function genericTemplateOf(model: LlamaModel, source: string): GenericTemplate {
+export function genericTemplateOf(model: LlamaModel): GenericTemplate {
   const wrapper = resolveChatWrapper(model, { fallbackToOtherWrappersOnJinjaError: false, warningLogs: false });
   if (wrapper === null) throw new Error('the chat template of the model file has a format that the engine does not support');
   return {
     prompt: (messages, toolUse) =>
       partsOf(model, wrapper.generateContextState({ chatHistory: historyOf(withTools(messages, toolUse)) }).contextText),
-    thoughts: thinkingTemplate(model, source),
     ...stopsOf(model, wrapper),
   };
 }
