@@ -67,7 +67,7 @@ export function joinRoutes(
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
   const engines = lazy(enginePackages);
-  const wheels = lazy(async () => [packPythonWheel(), ...EARLIER_VERSIONS.map(packPythonWheel)] as const);
+  const wheels = lazy(() => Promise.all([packPythonWheel(), ...EARLIER_VERSIONS.map(packPythonWheel)]));
   const cache = new PackageCache(packagesFolder);
   app.addHook('preClose', () => cache.close());
 

@@ -1,8 +1,9 @@
 import { createHash } from 'node:crypto';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { crc32 } from 'node:zlib';
+import { buffer } from 'node:stream/consumers';
 
+import { makeZip } from 'client-zip';
 import { parse } from 'smol-toml';
 import { z } from 'zod';
 
@@ -32,7 +33,7 @@ export interface Wheel {
 }
 
 /** Equal sources give equal bytes. */
-export function packPythonWheel(version = currentVersion()): Wheel {
+export async function packPythonWheel(version = currentVersion()): Promise<Wheel> {
   const folder = path.join(ROOT, 'sdk', 'python');
   const { project } = Manifest.parse(parse(readFileSync(path.join(folder, 'pyproject.toml'), 'utf8')));
   const source = path.join(folder, 'src');
@@ -55,36 +56,8 @@ export function packPythonWheel(version = currentVersion()): Wheel {
     ([name, data]) => `${name},sha256=${createHash('sha256').update(data).digest('base64url')},${data.length}`,
   );
   addInfo('RECORD', [...records, `${stem}.dist-info/RECORD,,`]);
-  return { name: `${stem}-${TAG}.whl`, bytes: zip(files) };
-}
-
-/** Little-endian numbers of two and of four bytes. */
-const short = (...values: number[]): Buffer => Buffer.from(values.flatMap((value) => [value & 0xff, value >>> 8]));
-const long = (...values: number[]): Buffer => short(...values.flatMap((value) => [value & 0xffff, value >>> 16]));
-
-const ZIP = { file: 0x04034b50, entry: 0x02014b50, end: 0x06054b50, version: 20, madeOnUnix: 0x0314, utf8: 0x0800, firstDay: 0x21 };
-const REGULAR_FILE = 0o100644;
-
-/** A ZIP archive without compression, for a few small files. */
-function zip(files: ReadonlyMap<string, Buffer>): Buffer {
-  const contents: Buffer[] = [];
-  const entries: Buffer[] = [];
-  let offset = 0;
-  for (const [text, data] of files) {
-    const name = Buffer.from(text);
-    const header = [short(ZIP.version, ZIP.utf8, 0, 0, ZIP.firstDay), long(crc32(data), data.length, data.length), short(name.length, 0)];
-    entries.push(long(ZIP.entry), short(ZIP.madeOnUnix), ...header, short(0, 0, 0, 0, REGULAR_FILE), long(offset), name);
-    const file = Buffer.concat([long(ZIP.file), ...header, name, data]);
-    contents.push(file);
-    offset += file.length;
-  }
-  const directory = Buffer.concat(entries);
-  return Buffer.concat([
-    ...contents,
-    directory,
-    long(ZIP.end),
-    short(0, 0, files.size, files.size),
-    long(directory.length, offset),
-    short(0),
-  ]);
+  // ZIP stores local time, so this gives the same bytes in every time zone.
+  const lastModified = new Date(1980, 0, 1, 12);
+  const entries = Array.from(files, ([name, input]) => ({ name, input, lastModified, mode: 0o644 }));
+  return { name: `${stem}-${TAG}.whl`, bytes: await buffer(makeZip(entries)) };
 }

@@ -97,8 +97,8 @@ async function useGrid(installation: string, corpgrid: string): Promise<Record<s
   expect(data).toBe(at('.local/share/corpgrid/data'));
   const env = { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: pin };
 
-  const wheel = await pinnedFetch(`${url}/python/${packPythonWheel().name}`);
-  expect(Buffer.from(await wheel.arrayBuffer()).equals(packPythonWheel().bytes), 'the wheel is that of the sources').toBe(true);
+  const wheel = await pinnedFetch(`${url}/python/${(await packPythonWheel()).name}`);
+  expect(Buffer.from(await wheel.arrayBuffer()).equals((await packPythonWheel()).bytes), 'the wheel is that of the sources').toBe(true);
 
   const page = await (await pinnedFetch(url, { headers: { accept: 'text/html' } })).text();
   expect(
@@ -178,7 +178,7 @@ async function typeReadme(prefix: string): Promise<string> {
   const started = await server.serve(`corpgrid up --with-agent --port 0 --data ${prefix}-data`, 'Ctrl-C stops it.');
   const url = /runs at (\S+)/.exec(started)?.[1] ?? '';
   const readme = readFileSync(path.join(ROOT, 'README.md'), 'utf8')
-    .replaceAll('./sdk/python', `${url}/python/${packPythonWheel().name}`)
+    .replaceAll('./sdk/python', `${url}/python/${(await packPythonWheel()).name}`)
     .replaceAll('http://127.0.0.1:7070', url)
     .replaceAll('desk-1', hostname());
   const typed: string[] = [];

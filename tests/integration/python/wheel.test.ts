@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { packPythonWheel } from '#gateway/join/python-wheel.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -19,7 +19,7 @@ unverified = [file.name for file in importlib.metadata.files("corpgrid") if not 
 print(json.dumps({"module": corpgrid.__file__, "unverified": unverified, "requires": importlib.metadata.requires("corpgrid")}))`;
 
 it('Python imports the client from the coordinator’s wheel, whose files match its RECORD', async () => {
-  const { name, bytes } = packPythonWheel();
+  const { name, bytes } = await packPythonWheel();
   const wheel = path.join(await temporaryFolder('wheel'), name);
   writeFileSync(wheel, bytes);
   expect(JSON.parse(execFileSync(pythonWith('dev'), ['-I', '-c', PROGRAM, wheel], { encoding: 'utf8' }))).toEqual({
@@ -27,4 +27,11 @@ it('Python imports the client from the coordinator’s wheel, whose files match 
     unverified: ['RECORD'],
     requires: ['cloudpickle>=3.0', 'packaging>=22'],
   });
+});
+
+it('the wheel has the same bytes at any time and in any time zone', async () => {
+  const { bytes } = await packPythonWheel();
+  onTestFinished(() => void vi.useRealTimers().unstubAllEnvs());
+  vi.stubEnv('TZ', 'Pacific/Auckland').setSystemTime(0);
+  expect((await packPythonWheel()).bytes.equals(bytes)).toBe(true);
 });
