@@ -12,8 +12,8 @@ const OLDEST = { major: 20, minor: 19 };
 const NEWER_LIBRARY = /lib\.(esnext|es202[5-9]|es2024\.(?!string|regexp|sharedmemory))/;
 /** `needsNewerNode` in bin/main.ts keeps an older Node from reaching these. */
 const GUARDED = ['runtime/net/proxy.ts', 'runtime/net/system-authorities.ts'];
-/** Node 20.18 has these, although their declarations name only Node 22. */
-const BACKPORTED = /\bURL\.parse$|\.matchesGlob$/;
+/** Node 20.18 has this, although its declaration names only Node 22. */
+const BACKPORTED = /\bURL\.parse$/;
 
 function isTooNew(declaration: ts.Declaration): boolean {
   if (NEWER_LIBRARY.test(declaration.getSourceFile().fileName)) return true;

@@ -4,8 +4,6 @@ import fs from 'node:fs';
 import nodePath from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 
-import { withoutWarnings } from '../os/without-warnings.ts';
-
 /**
  * Everything that packing a job and reading a file set need from Node. The web UI's build replaces this module with one over the files that
  * a user dropped on the page (ui/vite.config.ts), so both produce the same objects from the same code. Errors have Node's `code` and
@@ -54,8 +52,6 @@ export interface OpenFileSync {
 export interface FilePlatform {
   readonly system: NodeJS.Platform | 'browser';
   readonly path: Pick<typeof nodePath, 'basename' | 'dirname' | 'isAbsolute' | 'join' | 'relative' | 'resolve' | 'sep'>;
-  /** Node's glob syntax, for paths with `/`. */
-  readonly matchesGlob: (file: string, pattern: string) => boolean;
   readonly existsSync: (location: string) => boolean;
   readonly statSync: (location: string) => FileStats;
   readonly lstatSync: (location: string) => FileStats;
@@ -90,7 +86,6 @@ const USER = process.getuid?.();
 const node: FilePlatform = {
   system: process.platform,
   path: nodePath,
-  matchesGlob: (file, pattern) => withoutWarnings(() => nodePath.posix.matchesGlob(file, pattern)),
   existsSync: (location) => fs.existsSync(location),
   statSync: (location) => fs.statSync(location),
   lstatSync: (location) => fs.lstatSync(location),
@@ -122,7 +117,6 @@ const node: FilePlatform = {
 
 export const {
   path,
-  matchesGlob,
   existsSync,
   statSync,
   statIfExists,

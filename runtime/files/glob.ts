@@ -28,9 +28,13 @@ export function literalStartOf(pattern: string): string {
   return parts.slice(0, parts.includes(null) ? parts.indexOf(null) : undefined).join('/');
 }
 
-/** Compiles patterns to a test for relative paths. A path passes if any pattern matches all of it. */
-export function globMatcher(patterns: readonly string[]): (path: string) => boolean {
-  const compiled = patterns.flatMap(alternativesOf).map((pattern) => partsOf(pattern).map(partToken));
+/**
+ * Compiles patterns to a test for relative paths. A path passes if any pattern matches all of it. `ignoresCase` applies to the parts that
+ * have wildcards.
+ */
+export function globMatcher(patterns: readonly string[], { ignoresCase = false } = {}): (path: string) => boolean {
+  const alternatives = patterns.flatMap((pattern) => alternativesOf(pattern));
+  const compiled = alternatives.map((pattern) => partsOf(pattern).map((part) => partToken(part, ignoresCase)));
   return (path) => {
     const names = path.split('/');
     return compiled.some((tokens) => matches(tokens, names, isVisible));
@@ -62,11 +66,12 @@ function matches<Item>(tokens: readonly Token<Item>[], items: readonly Item[], s
 /** One element of a pattern: an escaped character, a class with its negation and members, or any other character. */
 const CHARACTER = /\\(.)|\[([!^]?)(\]?[^\]]*)\]|./gsu;
 
-function partToken(part: string): Token<string> {
+function partToken(part: string, ignoresCase: boolean): Token<string> {
   if (part === '**') return STAR;
   const literal = literalOf(part);
   if (literal !== null) return (name) => name === literal;
-  const tokens = Array.from(part.matchAll(CHARACTER), ([whole, escaped, negation, members]): Token<string> => {
+  const folded = (text: string): string => (ignoresCase ? text.toLowerCase() : text);
+  const tokens = Array.from(folded(part).matchAll(CHARACTER), ([whole, escaped, negation, members]): Token<string> => {
     if (whole === '*') return STAR;
     if (whole === '?') return () => true;
     if (members === undefined) return (character) => character === (escaped ?? whole);
@@ -74,16 +79,16 @@ function partToken(part: string): Token<string> {
     return (character) => ranges.some(({ first, last }) => first <= character && character <= last) === (negation === '');
   });
   const takesHidden = /^\\?\./.test(part);
-  return (name) => (takesHidden || isVisible(name)) && matches(tokens, Array.from(name), () => true);
+  return (name) => (takesHidden || isVisible(name)) && matches(tokens, Array.from(folded(name)), () => true);
 }
 
 /** Expands braces that contain a comma, innermost first. Braces that would exceed the limit stay literal. */
-function alternativesOf(pattern: string): string[] {
+export function alternativesOf(pattern: string, limit = MAX_ALTERNATIVES): string[] {
   const done: string[] = [];
   const open = [pattern];
   for (let text = open.pop(); text !== undefined; text = open.pop()) {
     const group = innermostGroup(text);
-    if (group === null || done.length + open.length + group.choices.length > MAX_ALTERNATIVES) done.push(text);
+    if (group === null || done.length + open.length + group.choices.length > limit) done.push(text);
     else open.push(...group.choices.map((choice) => `${group.before}${choice}${group.after}`));
   }
   return done;

@@ -1,9 +1,10 @@
 import type { FileShards } from '#contract/jobs/job-file.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { matchesGlob, path, realpathSync, statIfExists } from '#runtime/files/file-platform.ts';
-import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
+import { path, realpathSync, statIfExists, system } from '#runtime/files/file-platform.ts';
+import { escapeGlob, literalOf } from '#runtime/files/glob.ts';
 
 import { listed } from './amounts.ts';
+import { filesPatterns } from './files-patterns.ts';
 import type { Packing } from './packing.ts';
 import { byPath, fileAt, folderAt, type FoundFile, isFolder, REASONS, walkFiles } from './walk-files.ts';
 
@@ -79,7 +80,6 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
         prefix: prefixOf(place),
         include: [wildcards],
         exclude: [],
-        matcherOf: globMatcher,
         followsLinks: true,
         takesFolders,
         outFolders: packing.options.outFolders ?? [],
@@ -102,15 +102,14 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
 
 /** With `isPlaced`, the paths are the files' places in the working directory. Otherwise they are relative to the root. */
 export async function findFiles(packing: Packing, root: string, { include, exclude }: FileShards, isPlaced: boolean): Promise<FoundFile[]> {
+  const patterns = { include: filesPatterns(include), exclude: filesPatterns(exclude) };
   let files: FoundFile[];
   try {
     files = await walkFiles(packing, {
       root: realpathSync(root),
       prefix: isPlaced ? prefixOf(placeOf(packing, root)) : '',
-      include,
-      exclude,
-      // These fields have always had Node's glob syntax, which includes `+(a|b)` and `{1..9}`.
-      matcherOf: (patterns) => (file) => patterns.some((pattern) => matchesGlob(file, pattern)),
+      ...patterns,
+      ignoresCase: system === 'darwin' || system === 'win32',
       followsLinks: false,
       outFolders: isPlaced ? (packing.options.outFolders ?? []) : [],
     });
@@ -118,8 +117,8 @@ export async function findFiles(packing: Packing, root: string, { include, exclu
     throw packing.unreadable(`the folder ${root}`, 'shards.files.root', error);
   }
   if (files.length === 0) throw noMatch(packing, `no file below ${root} matches ${include.join(', ')}`, 'shards.files.include', 0);
-  // The patterns of `each` have neither exclusions nor Node's extended syntax.
-  if (isPlaced && exclude.length === 0 && !include.some((pattern) => /\(|\.\./.test(pattern)))
+  // The patterns of `each` have no exclusions.
+  if (isPlaced && exclude.length === 0)
     packing.shardPatterns.push(...include.map((pattern) => escapeGlob(prefixOf(placeOf(packing, root))) + pattern));
   return files;
 }

@@ -1,6 +1,7 @@
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { checkReadable, type FolderEntry, listFolder, path, statSync } from '#runtime/files/file-platform.ts';
+import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
@@ -17,7 +18,8 @@ export interface Search {
   readonly include: readonly string[];
   /** A folder that matches is not entered. */
   readonly exclude: readonly string[];
-  readonly matcherOf: (patterns: readonly string[]) => (path: string) => boolean;
+  /** Whether wildcards ignore letter case. */
+  readonly ignoresCase?: boolean;
   /** Takes a link to a file as that file. Links to folders are never followed. */
   readonly followsLinks: boolean;
   /** Finds folders, and links to folders, instead of files. */
@@ -60,12 +62,12 @@ export function folderAt(location: string, name: string): FoundFile {
  * @throws the file system's error if the root cannot be read
  */
 export async function walkFiles(packing: Packing, search: Search): Promise<FoundFile[]> {
-  const { root, prefix, include, matcherOf, takesFolders = false } = search;
+  const { root, prefix, include, takesFolders = false } = search;
   const files: FoundFile[] = [];
-  const isExcluded = matcherOf(search.exclude);
-  const matchFile = nearMissMatcher(include, matcherOf);
+  const isExcluded = globMatcher(search.exclude, search);
+  const matchFile = nearMissMatcher(include, search);
   const folderPatterns = folderPatternsOf(include);
-  const matchFolder = folderPatterns === null ? () => true as const : nearMissMatcher(folderPatterns, matcherOf);
+  const matchFolder = folderPatterns === null ? () => true as const : nearMissMatcher(folderPatterns, search);
   const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
 
   function takeFolder(file: string, location: string): void {
@@ -124,9 +126,9 @@ export function isFolder(location: string): boolean {
 }
 
 /** Returns a test that gives true for a match, the reason for a near miss, and false otherwise. */
-function nearMissMatcher(patterns: readonly string[], matcherOf: Search['matcherOf']): (file: string) => boolean | string {
-  const matches = matcherOf(patterns);
-  const matchesFolded = matcherOf(patterns.map((pattern) => pattern.toLowerCase()));
+function nearMissMatcher(patterns: readonly string[], search: Search): (file: string) => boolean | string {
+  const matches = globMatcher(patterns, search);
+  const matchesFolded = globMatcher(patterns.map((pattern) => pattern.toLowerCase()));
   return (file) => {
     if (matches(file)) return true;
     // Tests whether the path would match if none of its names started with a dot.
@@ -141,7 +143,7 @@ function folderPatternsOf(patterns: readonly string[]): string[] | null {
   const folders: string[] = [];
   for (const pattern of patterns) {
     const parts = pattern.split('/');
-    if (parts.some((part) => part.includes('\\') || part.split(/[{(]/).length !== part.split(/[})]/).length)) return null;
+    if (parts.some((part) => part.includes('\\') || part.split('{').length !== part.split('}').length)) return null;
     const depth = (parts.at(-1) ?? '').includes('**') ? parts.length : parts.length - 1;
     for (let n = 1; n <= depth; n++) folders.push(parts.slice(0, n).join('/'));
   }

@@ -5,7 +5,6 @@ import { basename, dirname, isAbsolute, join, relative, resolve } from 'pathe';
 
 import { GridError } from '#runtime/errors.ts';
 import type { FilePlatform, FileStats, Hash } from '#runtime/files/file-platform.ts';
-import { globMatcher } from '#runtime/files/glob.ts';
 
 import { mountedAt } from './mounted-files.ts';
 
@@ -73,24 +72,9 @@ function hashOf(state: ReturnType<typeof sha256.create>): Hash {
   };
 }
 
-const matchers = new Map<string, (file: string) => boolean>();
-
-function matcherOf(pattern: string): (file: string) => boolean {
-  if (/[?*+@!]\(|\{[^}]*\.\.[^}]*\}/.test(pattern)) {
-    throw new GridError('BAD_SPEC', `the web UI does not support the extended pattern ${pattern}`, {
-      path: 'shards.files',
-      fix: 'submit the file with `corpgrid submit`',
-    });
-  }
-  const matcher = matchers.get(pattern) ?? globMatcher([pattern]);
-  matchers.set(pattern, matcher);
-  return matcher;
-}
-
 const browser: FilePlatform = {
   system: 'browser',
   path: { basename, dirname, isAbsolute, join, relative, resolve: (...parts) => resolve('/', ...parts), sep: '/' },
-  matchesGlob: (file, pattern) => matcherOf(pattern)(file),
   existsSync: (location) => mountedAt(resolve('/', location)) !== undefined,
   statSync: (location) => statsOf(nodeAt(location)),
   lstatSync: (location) => statsOf(nodeAt(location)),
@@ -146,7 +130,6 @@ const browser: FilePlatform = {
 
 export const {
   path,
-  matchesGlob,
   existsSync,
   statSync,
   statIfExists,

@@ -16,6 +16,10 @@ it.each([
   expect([...matching, ...others].filter(globMatcher([pattern]))).toEqual(matching);
 });
 
+it('can ignore letter case in the parts that have wildcards', () => {
+  expect(['in/A.JPG', 'IN/a.jpg'].filter(globMatcher(['in/*.jpg'], { ignoresCase: true }))).toEqual(['in/A.JPG']);
+});
+
 it('matches an escaped path exactly, whatever characters it has', () => {
   const name = fc
     .string({ unit: fc.constantFrom(...Array.from('ab.*?[]{},!\\/ ü')), minLength: 1 })

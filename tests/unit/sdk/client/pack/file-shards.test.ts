@@ -48,10 +48,12 @@ describe('one shard for each file', () => {
     expect(job.leftOut).toEqual(leftOut(''));
   });
 
-  it('keeps the released glob syntax of `files`', async () => {
+  it('takes alternatives across folders in `files`, and refuses unsupported syntax', async () => {
     const folder = await folderWith({ 'a/1.txt': '1', 'a/3.txt': '3', 'b/c/2.md': '2', 'a.wasm': buildModule() });
-    const shards = { files: { root: '.', include: ['{a,b/c}/{1..2}.+(txt|md)'], each: true } };
+    const shards = { files: { root: '.', include: ['{a,b/c}/[1-2].{txt,md}'], each: true } };
     expect((await inputsOf(await packIn(folder, { module: 'a.wasm', shards }))).flat()).toEqual(['a/1.txt', '1', 'b/c/2.md', '2']);
+    const refused = packIn(folder, { module: 'a.wasm', shards: { files: { root: '.', exclude: ['a/{1..2}.txt'] } } });
+    expect(await refusalOf(refused)).toMatchObject({ code: 'BAD_SPEC', path: 'shards.files', message: expect.stringContaining('{1..2}') });
   });
 
   it('takes a file once, takes an existing name literally, and does not report what another pattern takes', async () => {
