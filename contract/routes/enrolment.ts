@@ -27,7 +27,7 @@ const NewToken = z.strictObject({
 const ByName = z.object({ name: z.string() });
 const ByHash = z.object({ sha512: Sha512 });
 
-export interface CreatedToken extends Partial<GridPins> {
+export interface CreatedToken extends GridPins {
   readonly token: string;
   readonly gridKey: string;
   readonly expiresAt: number;

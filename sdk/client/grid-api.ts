@@ -13,7 +13,7 @@ import { usageRoutes } from './api/usage.ts';
 
 /**
  * The typed routes of the REST API, through which the SDK, the CLI and the web UI make their calls. The files in `api/` import only types
- * from elsewhere, so they run in a browser. Responses are not validated: a newer coordinator may add fields.
+ * from elsewhere, so they run in a browser. Responses are not validated, because the coordinator has the client's level.
  */
 export function createGridApi(transport: Transport) {
   const calls = routeCalls(transport);

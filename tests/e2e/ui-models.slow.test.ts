@@ -110,7 +110,7 @@ function modelAndTrustTests(ui: RealGridUi): void {
   });
 
   it('configure a model, and load it on chosen devices', async () => {
-    const page = await open(`/models?model=${encodeURIComponent(MODEL)}`);
+    const page = await open(`/models/${encodeURIComponent(MODEL)}`);
     await page.getByText('It fits on 2 of 2 devices').waitFor();
     await page.getByLabel('Context in tokens').fill('256');
     await page.getByText('with a context of 256 tokens').waitFor();

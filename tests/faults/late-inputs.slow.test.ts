@@ -14,7 +14,6 @@ import { openDatabase } from '#runtime/database/open-database.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { folderWith, sha256Of } from '#tests/support/packed-jobs.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -221,15 +220,5 @@ describe('a job that starts during its upload', { timeout: 180_000 }, () => {
     expect(await run.ended).toMatchObject({ code: 0 });
     run.expectResults();
     await second.stop();
-  });
-
-  it('is submitted after its upload to a coordinator of version 0.3.0', { timeout: 600_000 }, async () => {
-    const old = await startGrid({ program: installRelease('87641a5f') });
-    onTestFinished(() => old.end());
-    const run = await start([...RUN, '--no-wait', ...COMMAND], { url: old.url, key: old.adminKey });
-    expect(await old.client.jobs()).toEqual([]);
-    run.release();
-    expect(await run.ended).toMatchObject({ code: 0 });
-    expect(await old.client.jobs()).toHaveLength(1);
   });
 });

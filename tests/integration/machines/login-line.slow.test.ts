@@ -8,6 +8,8 @@ import { connect, createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { COMMANDS } from '#bin/program.ts';
+import { LEVEL, LEVEL_HEADER } from '#contract/level.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { writeCompanyCertificate } from '#tests/support/company-certificate.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
@@ -63,6 +65,17 @@ describe('the login line', () => {
 
     expect((await machine.run(`${CORPGRID} uninstall`)).code).toBe(0);
     expect(readdirSync(machine.home).sort()).toEqual(['.config', 'work']);
+  });
+
+  it('from the error of an outdated CLI replaces that CLI, and keeps its login', async () => {
+    const machine = newMachine();
+    const { login, key } = await createKey(grid, 'late');
+    await machine.run(login);
+    const headers = { authorization: `Bearer ${key}`, [LEVEL_HEADER]: String(LEVEL - 1) };
+    const { message } = (await (await pinnedFetch(`${grid.url}/api/jobs`, { headers })).json()) as { message: string };
+    const updated = await machine.run(message.slice(message.indexOf('sh -c')));
+    expect(updated).toMatchObject({ code: 0, output: expect.stringContaining('installed the CLI') });
+    expect((await machine.run(`${CORPGRID} whoami`)).output).toMatch(/^late \(submitter/);
   });
 
   it('installs the proxy as a service whose command still runs after a second line', async () => {
