@@ -32,8 +32,6 @@ import { packBuild } from './pack-build.ts';
 import { installPip } from './pip.ts';
 import { builderMachine, type BuilderMachine, SettingsError } from './sources/settings.ts';
 
-export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, CROSS_BUILDS];
-
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
 export function withBuilds(
   driver: Required<Driver>,
@@ -117,7 +115,7 @@ export function withBuilds(
     async fingerprint() {
       const found = await driver.fingerprint();
       // A Mac builds only for itself: its file system ignores letter case.
-      const features = BUILD_FEATURES.filter((feature) => feature !== CROSS_BUILDS || process.platform === 'linux');
+      const features = process.platform === 'linux' ? [ENVIRONMENT_BUILDS, CROSS_BUILDS] : [ENVIRONMENT_BUILDS];
       return found.state === 'healthy' && process.platform !== 'win32'
         ? { ...found, features: [...(found.features ?? []), ...features] }
         : found;

@@ -5,7 +5,7 @@
 import { WebSocket } from 'ws';
 
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
-import { ToAgent, type FromAgent, type AttemptSpec } from '#contract/agent/agent-link.ts';
+import { commandsOf, ToAgent, type FromAgent, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { LEVEL } from '#contract/level.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -141,16 +141,22 @@ class Agent {
   }
 
   #receive(message: ToAgent): void {
-    if (message.type === 'run') {
-      events.push({ event: 'run', agent: this.#number, shard: message.shard, at: now() });
-      this.#held.set(fenceText(message.fence), { command: message, vote: null });
-      if (finishing) this.finish();
-    }
-    if (message.type === 'stop' || message.type === 'voteSettled') {
-      const held = this.#held.get(fenceText(message.fence));
-      this.#held.delete(fenceText(message.fence));
-      if (held !== undefined) events.push({ event: 'over', agent: this.#number, shard: held.command.shard, at: now() });
-    }
+    if (message.type === 'run') this.#hold(message);
+    if (message.type === 'runs') for (const command of commandsOf(message)) this.#hold(command);
+    if (message.type === 'stop' || message.type === 'voteSettled') this.#release(message.fence);
+    if (message.type === 'votesAccepted') for (const fence of message.fences) this.#release(fence);
+  }
+
+  #hold(command: AttemptSpec): void {
+    events.push({ event: 'run', agent: this.#number, shard: command.shard, at: now() });
+    this.#held.set(fenceText(command.fence), { command, vote: null });
+    if (finishing) this.finish();
+  }
+
+  #release(fence: AttemptSpec['fence']): void {
+    const held = this.#held.get(fenceText(fence));
+    this.#held.delete(fenceText(fence));
+    if (held !== undefined) events.push({ event: 'over', agent: this.#number, shard: held.command.shard, at: now() });
   }
 
   finish(): void {

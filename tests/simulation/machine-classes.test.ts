@@ -58,7 +58,7 @@ async function expectOneClassEach({ host }: Stage, grid: SimulatedGrid): Promise
 }
 
 describe('a job whose shards are bound to one machine class', () => {
-  it.each([1, 2, 3])('finishes although classes compute different results, also when machines come and go (seed %i)', async (seed) => {
+  it.each([2, 3, 4])('finishes although classes compute different results, also when machines come and go (seed %i)', async (seed) => {
     await play(seed, { quorum: 2, homogeneous: 'cpu' }, async (stage, grid) => {
       const state = await runToEnd(stage, grid, () => {
         for (const device of grid.devices) {

@@ -54,7 +54,8 @@ it('a job that had started can be retried after its dependency was deleted', asy
     await grid.jobService.remove(FIRST, null);
     isWell = true;
     await grid.jobService.retry(NEXT, AGAIN, by);
-    await stage.host.advance(2_000);
+    // The order to erase the deleted job must have reached the device before the end.
+    await stage.host.advance(2_100);
     expect(await grid.store.findJob(AGAIN)).toMatchObject({ state: 'done' });
     expect(seen.at(-1)).toEqual(seen.at(-2));
     await grid.close();

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { WebSocket } from 'ws';
 
 import { enrol } from '#agent/state/enrol.ts';
-import { type FromAgent, type AttemptSpec, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { commandsOf, type FromAgent, type AttemptSpec, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { type Fence, fenceText, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -64,6 +64,7 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
 
   function receive(message: ToAgent): void {
     if (message.type === 'run') commands.push(message);
+    if (message.type === 'runs') commands.push(...commandsOf(message));
     if (message.type === 'uploadCheckpoint' && message.put !== undefined) leaves.set(message.sha256, message.put);
     if (message.type === 'voteSettled')
       settlements.push({ fence: message.fence, outcome: message.outcome, reason: message.reason ?? null });
