@@ -1,5 +1,5 @@
 import { MODEL_BARS } from '#contract/agent/model-bars.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { fileFixOf } from '#contract/inference/model-trial.ts';
 import { poolsText } from '#contract/pools/pool-words.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -104,5 +104,5 @@ function whyNone(situation: PoolSituation): string {
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
   if (needsBytes === null) return 'no connected device offers it';
   if (serving.size === 0) return 'no connected device serves models';
-  return `it needs about ${gib(needsBytes)} of memory, and no connected device has that within its limits`;
+  return `it needs about ${sizeText(needsBytes)} of memory, and no connected device has that within its limits`;
 }

@@ -13,7 +13,7 @@ import { cannotWriteText, statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { outdatedLines } from '#contract/api/words/outdated-words.ts';
-import { gib } from '#contract/gib.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -30,7 +30,7 @@ import type { HistoryOptions } from './usage-totals.ts';
 const DEVICE_HELP = 'id, id prefix or name of a device';
 const MAX_FAULTS = 10;
 
-const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
+const size = (bytes: number | null): string | null => (bytes === null ? null : sizeText(bytes));
 
 function printDevices(devices: readonly DeviceSummary[]): void {
   printColumns(devices, {

@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { problemsOf, whatWorks } from '#contract/inference/model-trial.ts';
 import { type ModelReport, UPSTREAM_SIZE } from '#contract/inference/models.ts';
@@ -90,7 +90,7 @@ function printModels(models: readonly ModelReport[]): void {
           (m.facts &&
             `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`)),
       // A model of an upstream has no file.
-      m.size <= UPSTREAM_SIZE ? null : modelSize(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
+      m.size <= UPSTREAM_SIZE ? null : sizeText(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
       needsOf(m),
       contextOf(m),
       m.server && m.server.state !== 'ready'
@@ -135,7 +135,7 @@ function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelRepor
 /** The memory that the model needs, as a range from one parallel sequence to the usual number of them. */
 function needsOf({ needsBytes, minBytes }: ModelReport): string | null {
   if (needsBytes === null) return null;
-  return [...new Set([modelSize(minBytes ?? needsBytes), modelSize(needsBytes)])].join(' to ');
+  return [...new Set([sizeText(minBytes ?? needsBytes), sizeText(needsBytes)])].join(' to ');
 }
 
 function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {
