@@ -43,6 +43,10 @@ describe('the text reader', () => {
     });
   });
 
+  it.each(['Muñoz', '5 µm', '£5', '1\u00a0000'])('reads %s in a short table that Excel saved as Windows-1252', async (value) => {
+    expect((await read(latin1(`a\r\n${value}\r\n`))).lines).toEqual(['a', value]);
+  });
+
   it('drops the byte order marks of joined files, and a final Ctrl-Z', async () => {
     expect((await read(Buffer.from('\ufeffa\r\n\ufeffb\r\n\x1a'))).lines).toEqual(['a', 'b']);
   });
