@@ -152,9 +152,9 @@ export const DeviceProtocol = protocol('device', {
     home: ModelPoolRef;
     note?: string;
     receipt: boolean;
-    /** The actor `owner` accepts the message `ending`. Coordinators up to data format 2 omit it. */
+    /** The actor `owner` accepts the message `ending`. */
     announceEnd?: boolean;
-    /** Permits speculative decoding. Coordinators up to data format 3 omit it. */
+    /** Permits speculative decoding. */
     drafts?: boolean;
     followsHang?: boolean;
   }>(),

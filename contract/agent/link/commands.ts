@@ -217,7 +217,6 @@ export type ProjectorDelivery = z.infer<typeof ProjectorDelivery>;
 export const ModelDelivery = z.strictObject({
   ...FileDelivery.shape,
   contextSize: ContextSize,
-  /** For agents with the feature `adapters`. */
   adapter: AdapterDelivery.optional(),
   /** For agents with the feature `projectors`. Absent: the agent loads the model without a projector. */
   projector: ProjectorDelivery.optional(),
@@ -299,7 +298,7 @@ export const ToAgent = z.discriminatedUnion('type', [
     gpus: GpuIndices.optional(),
   }),
   z.strictObject({ type: z.literal('unloadModel'), model: Label }),
-  /** Only for agents with the feature `model-trials`. The reply is `modelTried`. */
+  /** The reply is `modelTried`. */
   z.strictObject({ type: z.literal('tryModel'), model: Label, template: GenerateMessage.shape.template }),
   GenerateMessage,
   ComputeMessage,

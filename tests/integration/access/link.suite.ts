@@ -27,7 +27,7 @@ async function faultyAgent(scene: Scene, givenHello?: unknown) {
   const name = `faulty-${device}`;
   const capabilities = {
     agentVersion: 'faulty', level: LEVEL, hostname: name, site: name, os: 'linux', arch: 'x64', cores: 4, memoryBytes: 2 ** 40, slots: 4, gpus: [], sandbox: 'limited',
-    kinds: ['wasm', 'inference'], features: ['generation-2', 'unsorted-draws', 'thoughts', 'native-templates', 'continued-prompts', 'control-tokens', 'batches', 'checkpoints', 'attempt-reports', 'drain'],
+    kinds: ['wasm', 'inference'],
     models: [{ name, sha256: 'cd'.repeat(32), size: 1, contextSize: 4_096 }],
   }; // prettier-ignore
   let opened = 0;

@@ -1,5 +1,3 @@
-import path from 'node:path';
-
 import { expect, it } from 'vitest';
 
 import type { OnlyReport } from '#agent/attempt/attempt.protocol.ts';
