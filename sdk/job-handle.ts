@@ -6,7 +6,6 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
@@ -158,7 +157,7 @@ function resultOf(report: ShardReport, read: ReturnType<typeof lazyReader>): Sha
     }
     return read(report);
   }
-  const failure = error !== null && report.reason !== null && { failure: shardFailureOf(report) };
+  const failure = error !== null && report.failure && { failure: report.failure };
   const text = async (): Promise<string> => (await bytes()).toString();
   return { shard, input, ok: error === null, exitCode, error, ...failure, ...(entered && { entered }), bytes, text };
 }

@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import * as api from '#contract/api/open-jobs.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
@@ -118,7 +117,7 @@ function finishedShard(job: RemoteOpenJob, result: api.FinishedShard): FinishedS
     ok: result.state === 'done',
     exitCode,
     error: result.state === 'failed' ? result.reason : null,
-    ...(result.state === 'failed' && { failure: shardFailureOf(result) }),
+    ...(result.state === 'failed' && { failure: result.failure }),
     stderr: Buffer.from(result.stderrBase64, 'base64').toString(),
     bytes,
     text: async () => (await bytes()).toString(),

@@ -78,6 +78,10 @@ import { ModelServers } from './migrations/2027-01-03-model-servers.ts';
 import { UsageDays } from './migrations/2027-01-04-usage-days.ts';
 import { WarnedOutputs } from './migrations/2027-01-04-warned-outputs.ts';
 import { CountedStorage } from './migrations/2027-01-04-counted-storage.ts';
+import { FailureRecords } from './migrations/2027-01-05-failure-records.ts';
+import { WarningRecords } from './migrations/2027-01-05-warning-records.ts';
+import { UnreliableResults } from './migrations/2027-01-05-unreliable-results.ts';
+import { CompleteRows } from './migrations/2027-01-05-complete-rows.ts';
 import * as history from './migrations/2027-01-04-history-indexes.ts';
 import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
 
@@ -171,4 +175,8 @@ export const migrations = [
   { name: '2027-01-04-usage-days', class: UsageDays },
   { name: '2027-01-04-warned-outputs', class: WarnedOutputs },
   { name: '2027-01-05-pending-updates', class: PendingUpdates },
+  { name: '2027-01-05-failure-records', class: FailureRecords },
+  { name: '2027-01-05-warning-records', class: WarningRecords },
+  { name: '2027-01-05-unreliable-results', class: UnreliableResults },
+  { name: '2027-01-05-complete-rows', class: CompleteRows },
 ];

@@ -9,6 +9,7 @@ import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import type { BatchPlace, VoteBatch } from '#contract/receipts/vote-batch.ts';
 
@@ -24,18 +25,17 @@ export interface JobRow {
   /** The id of the submitter's API key. Only for a job that calls the grid's models. */
   readonly submittedKey?: string;
   readonly spec: JobSpec;
-  /** The current priority; the spec keeps the submitted one. Absent in a row that a coordinator up to data format 3 has sent. */
-  readonly priority?: number;
+  /** The current priority; the spec keeps the submitted one. */
+  readonly priority: number;
   readonly state: JobState;
   readonly reason: string | null;
-  /** For a failed job, unless a coordinator up to data format 3 stored it. */
+  /** Present if the job has failed. */
   readonly failure?: JobFailure;
   readonly submittedAt: number;
   readonly finishedAt: number | null;
-  /** A message for the submitter, independent of the job's state. */
-  readonly warning?: string;
-  /** The output patterns that `warning` advises, unless the agent or the coordinator was of version 0.4.0 or older. */
-  readonly advisedOutputs?: readonly string[];
+  readonly warnings?: readonly JobWarning[];
+  /** An agent with a known fault may have computed its results, so no other job takes them. */
+  readonly isUnreliable?: boolean;
   readonly notify?: readonly StoredTarget[];
   /** The attempts in whose sandboxes someone has used `corpgrid exec`. */
   readonly entered?: readonly EnteredAttempt[];
@@ -96,7 +96,7 @@ export interface AttemptRow extends AttemptKey, Readonly<Interruptions> {
   readonly leasedAt: number;
   readonly endedAt: number | null;
   readonly reason: string | null;
-  /** For a failed attempt, unless its agent or its coordinator had data format 3 or lower. */
+  /** Present if the attempt has failed. */
   readonly failure?: ShardFailure | undefined;
   /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
   readonly machineClass?: string;
@@ -139,8 +139,6 @@ export interface DeviceRow {
   readonly pools?: readonly string[];
   readonly sleep?: SleepNote;
   readonly pendingUpdate?: PendingUpdate;
-  /** When its agent was last updated to a protocol level with file checks (FILE_CHECKS_LEVEL), in ms since 1970. */
-  readonly checksFilesSince?: number;
 }
 
 /** What the grid needs to wake a sleeping device with Wake-on-LAN. Its session writes it; waking adds `tries` and `bar`. */

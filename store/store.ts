@@ -6,6 +6,7 @@ import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { DeviceState, JobState } from '#contract/jobs/job-states.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 
 import type { AccessLogMethods } from './access-log.ts';
 import type { AnswerMethods } from './answers.ts';
@@ -211,8 +212,8 @@ export interface Store
   recordUpload(job: string, epoch: number, upload: JobUpload): Promise<void>;
   /** Stores what the job has gained, for its summary. */
   recordTiming(job: string, epoch: number, timing: JobTiming): Promise<void>;
-  /** Replaces the job's warning, and its advised output patterns if they are given. */
-  noteWarning(job: string, warning: string, advisedOutputs?: readonly string[]): Promise<void>;
+  /** Replaces the job's warnings and notes. */
+  saveWarnings(job: string, warnings: readonly JobWarning[]): Promise<void>;
   /** Records in the job's `entered` that someone has used `corpgrid exec` in this attempt. */
   markEntered(job: string, mark: EnteredAttempt): Promise<void>;
   /** Records how these provisional shards were decided (null: by a plain quorum), before their job is sealed. */

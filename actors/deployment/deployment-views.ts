@@ -1,6 +1,5 @@
 import type { Services } from '#actors/services.ts';
 import type { DeploymentDetail, DeploymentLogs, EntityDetail, EntitySummary, SetAsideMessage } from '#contract/api/deployments.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { EntityName, EntityQuery, EntityRow, MessageRow } from '#store/deployments.ts';
 
@@ -42,7 +41,7 @@ export async function readDeployment(
   const waiting = (stuck && (await whyWaiting(stuck.job))) ?? problem;
   const shown = workers.map(({ job, version, device }) => ({ job, version, device }));
   const newest = workers.at(-1);
-  const warning = newest && (await store.findJob(newest.job))?.warning?.replaceAll(NOTE, '');
+  const warning = newest && (await store.findJob(newest.job))?.warnings?.map(({ text }) => text).join('\n');
   const { entities, stateBytes, limits } = row;
   const notes = { ...(waiting !== null && { waiting }), ...(warning !== undefined && { warning }) };
   return { ...summaryOf(row), entities, stateBytes, limits, timers, queued, workers: shown, ...notes };

@@ -1,5 +1,5 @@
 import type { Person } from '#contract/api/person.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobLimitMethods } from '#store/rules/job-limits.ts';
@@ -31,7 +31,8 @@ export async function checkPriority(store: JobLimitMethods, priority: number, pe
 }
 
 /** The note for a job whose priority was lowered to its submitter's limit. A refusal would break schedules, deployments and retries. */
-export function loweredPriorityText({ spec, submittedBy, priority = spec.priority }: JobRow): string | undefined {
+export function loweredPriorityWarning({ spec, submittedBy, priority }: JobRow): JobWarning | undefined {
   if (priority >= spec.priority) return undefined;
-  return `${spec.priority === 0 ? NOTE : ''}it got priority ${priority} instead of ${spec.priority}, because an admin has limited ${submittedBy} to that`;
+  const text = `it got priority ${priority} instead of ${spec.priority}, because an admin has limited ${submittedBy} to that`;
+  return { code: 'priority', text, ...(spec.priority === 0 && { isNote: true }) };
 }

@@ -1,8 +1,6 @@
-import { lacksObject } from '#contract/agent/legacy/failure-texts.ts';
 import { inputLabel } from '#contract/api/shard-reports.ts';
 import { headlineOf } from '#contract/jobs/failure-words.ts';
-import type { JobFailure } from '#contract/jobs/failure.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
+import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { AttemptRow, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
@@ -20,17 +18,21 @@ export interface Explained {
   readonly failure: JobFailure;
 }
 
+function lacksObject(failure: ShardFailure | undefined): boolean {
+  return failure?.cause === 'damaged-object' || failure?.isObjectMissing === true;
+}
+
 async function explained(
   inputs: Inputs,
   shard: number,
   lead: string,
   attempt: Pick<AttemptRow, 'reason' | 'failure'>,
-  advice = lacksObject(attempt.reason ?? '') ? LOST_OBJECT : '',
+  advice = lacksObject(attempt.failure) ? LOST_OBJECT : '',
 ): Promise<Explained> {
   const label = inputLabel(await inputs.inputOf(shard));
   const reason = `${lead}${attempt.reason}${advice}${label === '' ? '' : ` (input: ${label})`}`;
-  const failure = shardFailureOf(attempt);
-  return { reason, failure: { shard, message: failure.quote === undefined ? reason : lead + headlineOf(failure) } };
+  const { failure } = attempt;
+  return { reason, failure: { shard, message: failure?.quote === undefined ? reason : lead + headlineOf(failure) } };
 }
 
 /** The reason for a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
@@ -38,7 +40,7 @@ export async function shardFailure(inputs: Inputs, failed: FailedShard): Promise
   const { index, attempts, reason, damagedObject } = failed;
   const wasDamaged = await inputs.removeDamagedInput(index, damagedObject);
   const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : '';
-  if (attempts === undefined) return explained(inputs, index, `shard ${index}: `, { reason, failure: { cause: 'other', message: reason } });
+  if (attempts === undefined) return explained(inputs, index, `shard ${index}: `, { reason });
   const count = attempts === 1 ? 'its attempt failed' : `${attempts} attempts failed, the last one`;
   return explained(inputs, index, `shard ${index}: ${count}: `, failed, damagedObject === undefined ? undefined : advice);
 }

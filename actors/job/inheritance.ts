@@ -12,6 +12,9 @@ import { type EvidenceSource, readEvidence } from './evidence/read-evidence.ts';
 
 const CONCURRENT_LOOKUPS = 16;
 
+/** Why no job takes the results of one that `isUnreliable`. */
+export const UNRELIABLE = 'it ran before an upgrade, when agents could give a program damaged files, or links in place of its inputs';
+
 export async function revokedDevices(store: Pick<Store, 'listDevices'>): Promise<ReadonlySet<string>> {
   return new Set((await store.listDevices()).flatMap(({ id, state }) => (state === 'revoked' ? id : [])));
 }

@@ -1,4 +1,3 @@
-import { NOTE } from '#contract/jobs/job-notes.ts';
 import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
@@ -48,7 +47,7 @@ export class JobLeases {
       if (job.shards.get(lease.index) === 'pending') job.shards.set(lease.index, 'leased');
     }
     if (job.row.spec.kind === 'process' && !job.hasWarning('sandbox') && placed.some(({ hasOwnSandbox }) => hasOwnSandbox))
-      job.warn('sandbox', `${NOTE}it was given to a machine with the sandbox grade "own"; ${FULL_SANDBOX_HINT}`);
+      job.note('sandbox', `it was given to a machine with the sandbox grade "own"; ${FULL_SANDBOX_HINT}`);
     shards.leased(placed);
     job.interruptions.changed(placed.some(({ lease }) => lease.copyOf !== undefined));
     // Other votes may have decided these shards while their leases were in transit.

@@ -14,7 +14,6 @@ import { createJobSealing } from './job-sealing.ts';
 import { createJobStart, needsPreparation } from './job-start.ts';
 import type { FailedShard } from './job.protocol.ts';
 import { CONTROLS, type Control, isFinal } from './job.state.ts';
-import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 
 const BUILDER_CHECK_MS = 5_000;
 const REPLACEMENT_CHECK_MS = 30_000;
@@ -75,7 +74,6 @@ export class JobLifecycle {
     this.#watchDeadline();
     if (job.row.spec.environment !== undefined) this.#watchBuilder();
     if (job.row.spec.build !== undefined) this.#watchReplacement();
-    if (job.row.spec.kind === 'process' && job.row.spec.regularInputs !== true && job.state !== 'queued') this.#warnOfLinkedInputs();
     this.advance();
     // An earlier incarnation may have ended the job without publishing that, and this one stops at once.
     if (isFinal(job.state)) job.flush();
@@ -149,14 +147,6 @@ export class JobLifecycle {
     results.failed(failure.index);
     const [why] = await Promise.all([shardFailure(commands, failure), args.reports.flush()]);
     if (await job.move(['running', 'paused'], 'failed', why.reason, why.failure)) this.#finish();
-  }
-
-  #warnOfLinkedInputs(): void {
-    const { context, job, args } = this.#parts;
-    context.pipe(mayHaveLinkedInputs(args.services.objects, job.row.spec), (result) => {
-      if (!result.ok || result.value)
-        job.warn('inputs', `some results of this job may be wrong, because ${LINKED_INPUTS}: submit it again`);
-    });
   }
 
   #watchDeadline(): void {

@@ -2,7 +2,6 @@ import { findRevokedBuilder } from '#actors/services/environments/revoked-builde
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
-import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { outlivesFailure, SKIPPED } from '#contract/jobs/needs.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -47,7 +46,7 @@ export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRo
 function brokenBy(job: JobRow): Needs {
   const lead = `it needs job ${nameOf(job)}, which is ${job.state}`;
   if (job.reason === null) return { type: 'broken', reason: lead };
-  const { message } = jobFailureOf(job.reason, job.failure);
+  const message = job.failure?.message ?? job.reason;
   return { type: 'broken', reason: `${lead}: ${job.reason}`, failure: { message: `${lead}: ${message}` } };
 }
 

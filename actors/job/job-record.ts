@@ -1,9 +1,11 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { interruptionsText, shardActivity } from '#contract/api/interruptions.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
+import type { JobWarning, WarningCode } from '#contract/jobs/job-warnings.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { keepingClosed, takesShards } from '#contract/jobs/open-job.ts';
@@ -13,8 +15,7 @@ import { interruptionsField } from '#store/job-tally.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { LOSING, losingWarning } from './advice/losing-progress.ts';
-import { isFaultWarning } from './faults/fault-warnings.ts';
+import { losingWarning } from './advice/losing-progress.ts';
 import { InterruptionCounter } from './interruption-counter.ts';
 import { JobProgress } from './views/job-progress.ts';
 import { jobSummary } from './views/job-view.ts';
@@ -32,7 +33,7 @@ export type JobContext = Context<typeof JobProtocol>;
 
 export interface JobRecordOptions {
   readonly context: JobContext;
-  readonly store: Pick<Store, 'moveJob' | 'findJob' | 'noteWarning' | 'countInterruptions'>;
+  readonly store: Pick<Store, 'moveJob' | 'findJob' | 'saveWarnings' | 'countInterruptions'>;
   readonly log: Pick<Log, 'warn'>;
   readonly feed: FeedRef;
   readonly epoch: number;
@@ -52,8 +53,6 @@ export class JobRecord {
   readonly interruptions: InterruptionCounter;
   /** Resolves when the warnings so far are stored, or the store has failed. */
   warningsStored = Promise.resolve();
-  /** By topic. The job's `warning` has all their lines. */
-  readonly #warnings = new Map<string, readonly string[]>();
   readonly #options: JobRecordOptions;
   /** Unique among the incarnations of this job's actor: an epoch belongs to one process, whose clock is monotonic. */
   readonly #incarnation: string;
@@ -69,8 +68,6 @@ export class JobRecord {
     this.#options = options;
     const count = () => options.store.countInterruptions(active.job.id);
     this.interruptions = new InterruptionCounter(options.context, active.interruptions, count, () => this.publish());
-    const stored = Map.groupBy(active.job.warning?.split('\n') ?? [], (line) => (isFaultWarning(line) ? 'faults' : 'earlier'));
-    for (const [topic, lines] of stored) this.#warnings.set(topic, lines);
     this.#incarnation = `${options.epoch}.${options.context.clock.now()}`;
   }
 
@@ -109,14 +106,14 @@ export class JobRecord {
 
   paced(pace: JobPace): void {
     if (this.progress.paced(pace, this.#options.context.clock.now())) this.publish();
-    if (pace.losing && this.row.warning?.includes(LOSING) !== true) this.warn('losing', losingWarning(this.row.spec, pace.losing));
+    if (pace.losing && !this.hasWarning('losing')) this.warn('losing', losingWarning(this.row.spec, pace.losing));
   }
 
   /** Notes for a client that appends shards. It prints each new line, so their numbers change rarely unless the job `isIdle`. */
   notes(isIdle: boolean): { notes?: string[] } {
     const text = this.interruptions.sums && interruptionsText(this.interruptions.sums);
-    const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
-    const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? [], this.#warnings.get('faults') ?? []].flat();
+    const lines = (code: WarningCode, label = ''): string[] => this.#warningsOf(code).map((warning) => label + warning.text);
+    const notes = [text === null ? [] : [text, ...lines('losing', 'warning: ')], lines('memory', 'note: '), lines('faults')].flat();
     if (notes.length === 0) return {};
     const withoutNumbers = notes.join().replaceAll(/[\d.]+/g, '');
     const at = this.#options.context.clock.now();
@@ -125,30 +122,44 @@ export class JobRecord {
     return { notes: this.#lastNotes.notes };
   }
 
-  hasWarning(topic: string): boolean {
-    return this.#warnings.has(topic);
+  hasWarning(code: WarningCode): boolean {
+    return this.#warningsOf(code).length > 0;
   }
 
   /** Keeps the first warning of each code. */
   shardWarned(index: number, { code, text, outputs }: ShardWarning): void {
     if (this.hasWarning(code)) return;
-    if (outputs) this.update({ advisedOutputs: [...new Set([...(this.row.advisedOutputs ?? []), ...outputs])] });
-    this.warn(code, `${code === 'by-products' ? NOTE : ''}shard ${index}: ${text}`);
+    const fields = { ...(code === 'by-products' && { isNote: true as const }), ...(outputs && { outputs }) };
+    this.#replaceWarnings(code, [{ code, text: `shard ${index}: ${text}`, ...fields }]);
   }
 
-  /** Replaces the warnings on this topic. A text may come from a device, so it is kept to one inert line. */
-  warn(topic: string, ...texts: string[]): void {
+  /** Replaces the warnings with this code. */
+  warn(code: WarningCode, ...texts: string[]): void {
+    const warnings = texts.map((text) => ({ code, text }));
+    this.#replaceWarnings(code, warnings);
+  }
+
+  /** Replaces the note with this code. */
+  note(code: WarningCode, text: string): void {
+    this.#replaceWarnings(code, [{ code, text, isNote: true }]);
+  }
+
+  #warningsOf(code: WarningCode): JobWarning[] {
+    return (this.row.warnings ?? []).filter((warning) => warning.code === code);
+  }
+
+  #replaceWarnings(code: WarningCode, given: readonly JobWarning[]): void {
     const { store, log } = this.#options;
-    this.#warnings.set(
-      topic,
-      texts.map((text) => text.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' ')),
-    );
-    const warning = [...new Set([...this.#warnings.values()].flat())].filter((line) => line !== '').join('\n');
-    if (warning === (this.row.warning ?? '')) return;
-    this.update({ warning });
+    const before = this.row.warnings ?? [];
+    // A text may come from a device, so it is kept to one inert line.
+    const inert = given.map((warning) => ({ ...warning, text: warning.text.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' ') }));
+    const byCode = Map.groupBy(before, (warning) => warning.code).set(code, inert);
+    const warnings = [...new Map([...byCode.values()].flat().map((warning) => [warning.text, warning])).values()];
+    if (isDeepStrictEqual(warnings, before)) return;
+    this.update({ warnings });
     this.warningsStored = this.warningsStored
-      .then(() => store.noteWarning(this.row.id, warning, this.row.advisedOutputs))
-      .catch((error: unknown) => log.warn({ job: this.row.id, error }, 'the warning of a job was not stored'));
+      .then(() => store.saveWarnings(this.row.id, warnings))
+      .catch((error: unknown) => log.warn({ job: this.row.id, error }, 'the warnings of a job were not stored'));
   }
 
   /** The files of the job's sources have determined its shards. */

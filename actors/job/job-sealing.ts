@@ -1,6 +1,5 @@
 import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts';
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
-import { NO_MATCH } from '#contract/api/job-status.ts';
 import { lacksInputs } from '#contract/api/upload-status.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -100,7 +99,7 @@ export function createJobSealing(
       const order = { out, prune, signal, onProgress, now: () => context.clock.wall() };
       const { warnings = [] } = await services.retrying(() => exportResults(services, job.row, order));
       // `seal` has named the shards in which no file matched the declared outputs.
-      for (const [n, text] of warnings.entries()) if (!text.endsWith(NO_MATCH)) job.warn(`bucket ${n}`, text);
+      for (const { code, text } of warnings) if (code !== 'empty') job.warn(code, text);
       await job.warningsStored;
       return failed && { ...failed, reason: `${failed.reason}; the results of the other shards are in ${out}` };
     } catch (error) {

@@ -9,7 +9,6 @@ import { isListed } from '#runtime/errors.ts';
 import { checkNeeds, withFailedNeeds, withInputs } from './job-needs.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import type { JobServices } from './job.store.ts';
-import { uncheckedFilesWarning } from './legacy/unchecked-files.ts';
 import { receiveSources } from './sources/receive-sources.ts';
 import { findReusable } from './reuse.ts';
 
@@ -104,10 +103,6 @@ export function createJobStart({
       if (job.row.spec.buckets !== undefined) await releaseBytes(services, job.row.tenant, job.row.id, context.clock.wall());
     }
     if (!(await replaceSpec(await withInputs(services, job.row.spec, context.clock.wall())))) return reload();
-    // A coordinator of version 0.1.0 has queued the job, which has no results yet.
-    const { kind, regularInputs, retryOf, reusedShards = 0 } = job.row.spec;
-    const isUntouched = kind === 'process' && regularInputs === undefined && retryOf === undefined && reusedShards + job.votes === 0;
-    if (isUntouched && !(await replaceSpec({ ...job.row.spec, regularInputs: true }))) return reload();
     // A repair would reuse the results that it is meant to replace.
     const mayReuse = job.row.spec.cache === true && job.row.spec.repairOf === undefined;
     if (mayReuse && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
@@ -134,8 +129,6 @@ export function createJobStart({
 
   async function reuseResults(): Promise<boolean> {
     const reused = await findReusable(services, job.row, (index) => job.shards.get(index) === 'pending', context.clock.wall());
-    const warning = await uncheckedFilesWarning(services.store, reused);
-    if (warning !== null) job.warn('reuse', warning);
     const spec = { ...job.row.spec, reusedShards: reused.length };
     if (!(await services.store.reuseShards(job.row.id, epoch, spec, reused))) return false;
     for (const { index } of reused) job.shards.set(index, 'provisional');
@@ -152,8 +145,8 @@ export function createJobStart({
       job.update({ spec: row.spec });
       for (const { index } of reused) job.shards.set(index, 'provisional');
     }
-    // More inputs may have arrived since the row was read.
-    const { upload: _upload, ...stored } = row;
+    // More inputs and warnings may have arrived since the row was read.
+    const { upload: _upload, warnings: _warnings, ...stored } = row;
     if (job.state === 'queued') job.update(stored);
   }
 

@@ -124,7 +124,7 @@ function handlersOf(
     },
     abort: (failure) => lifecycle.abort(failure),
     warn: (warning) => job.warn('grid', warning),
-    grew: (note) => job.warn('memory', note),
+    grew: (note) => job.note('memory', note),
     shardWarned({ index, warnings }) {
       for (const warning of warnings) job.shardWarned(index, warning);
     },

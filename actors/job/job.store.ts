@@ -16,7 +16,7 @@ type StateMethods =
   | 'recordUpload'
   | 'recordTiming'
   | 'resolveSpec'
-  | 'noteWarning'
+  | 'saveWarnings'
   | 'countInterruptions'
   | 'faultEvidence'
   | 'unblockMerge'

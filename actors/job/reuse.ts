@@ -12,11 +12,10 @@ import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { earlierRunOf } from './earlier-runs.ts';
-import { inheritableResults, missingOutputs, type ProvenResult } from './inheritance.ts';
+import { inheritableResults, missingOutputs, type ProvenResult, UNRELIABLE } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';
 import { inputDigest } from './attempts/attempt-spec.ts';
 import { TableRows } from './attempts/table-rows.ts';
-import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 
 /** Finds the shards of a job with `cache` whose command, environment and inputs equal those of an accepted shard of an earlier job. */
 
@@ -48,7 +47,7 @@ export async function findReusable(
   const reused: ReusedShard[] = [];
   for (const id of ids) {
     const earlier = pendingByKey.size === 0 ? null : await store.findJob(id);
-    if (earlier === null || (await unusableBecause(earlier.spec, job.spec, objects)) !== null) continue;
+    if (earlier === null || (await unusableBecause(earlier, job.spec, objects)) !== null) continue;
     const keyOfEarlier = inputKeys(earlier.spec, objects);
     const needsPosition = seesPosition(earlier.spec) || seesPosition(job.spec);
     for await (const results of inheritableResults(source, earlier)) {
@@ -80,7 +79,9 @@ export async function findReusable(
 }
 
 /** Null if an earlier job with the same command ran on such machines, and was verified as well, as the new one demands. */
-export async function unusableBecause(earlier: JobSpec, spec: JobSpec, objects: Services['objects']): Promise<string | null> {
+export async function unusableBecause(earlierJob: JobRow, spec: JobSpec, objects: Services['objects']): Promise<string | null> {
+  if (earlierJob.isUnreliable === true) return UNRELIABLE;
+  const earlier = earlierJob.spec;
   const isVerified =
     isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);
   if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return 'it has a lower quorum or other trust settings';
@@ -88,7 +89,6 @@ export async function unusableBecause(earlier: JobSpec, spec: JobSpec, objects: 
   if (mapShardCount(earlier) > MAX_CACHED_SHARDS) return `it has more than ${MAX_CACHED_SHARDS} shards`;
   if ((seesPosition(earlier) || seesPosition(spec)) && mapShardCount(earlier) !== mapShardCount(spec))
     return 'it has another number of shards, which a command can read if it uses {shard} or runs without `cache`';
-  if (await mayHaveLinkedInputs(objects, earlier)) return LINKED_INPUTS;
   const isLost = 'table' in earlier.shards && (await objects.head(earlier.shards.table.object.sha256)) === null;
   return isLost ? 'the list of its inputs is missing from the store' : null;
 }

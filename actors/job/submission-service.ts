@@ -21,15 +21,15 @@ import type { InheritedShard, JobRow } from '#store/rows.ts';
 import { checkEnvironment } from '#actors/services/environments/check-environment.ts';
 import { provideEnvironment } from '#actors/services/environments/provide-environment.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { isVerified } from '#contract/jobs/spec/trust.ts';
-import { checkUses, loweredPriorityText } from './check-limits.ts';
+import { checkUses, loweredPriorityWarning } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
-import { hasLostOutputs } from './inheritance.ts';
+import { hasLostOutputs, UNRELIABLE } from './inheritance.ts';
 import { outputCount, specForRerun } from './job-needs.ts';
 import { checkPools, withPoolsOf } from './job-pools.ts';
 import { jobSummary } from './views/job-view.ts';
@@ -41,7 +41,6 @@ import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { withJoinedTimes } from './sources/source-times.ts';
 import { TableRows } from './attempts/table-rows.ts';
-import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
 import { reportUpload } from './upload/report-upload.ts';
 import { retryError, uploadAtSubmission } from './upload/upload-rules.ts';
@@ -54,7 +53,7 @@ const digestsOf = (targets: JobRow['notify'] = []): string => targets.map(({ on,
 interface Decided {
   readonly isByAdmin: boolean;
   readonly inherited?: readonly InheritedShard[] | undefined;
-  readonly warning?: string | undefined;
+  readonly warning?: JobWarning | undefined;
   readonly retried?: JobRow;
 }
 
@@ -214,12 +213,12 @@ export function createSubmissionService(
     if (!created && (!isMadeFrom(job.spec, spec) || digestsOf(job.notify) !== digestsOf(notify))) {
       throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
-    const warning = [decided, created && loweredPriorityText(job)].filter(Boolean).join('\n') || undefined;
-    if (created && warning !== undefined) await store.noteWarning(id, warning);
+    const warnings = [decided ?? [], (created && loweredPriorityWarning(job)) || []].flat();
+    if (created && warnings.length > 0) await store.saveWarnings(id, warnings);
     if (!isFinal(job.state)) jobs.created(id);
     const provisional = inherited?.length ?? 0;
     const counts = { ...emptyTally().counts, pending: mapShardCount(spec) - provisional, provisional, blocked: spec.merge ? 1 : 0 };
-    return jobSummary({ ...(warning !== undefined && { warning }), ...job }, { counts, votes: 0 });
+    return jobSummary({ warnings, ...job }, { counts, votes: 0 });
   }
 
   /** `repaired`: the shards that a repair repeats although they have a result. */
@@ -239,7 +238,7 @@ export function createSubmissionService(
     if (changes.table !== undefined || hasOtherTimes)
       await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
     const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
-    const mayHaveWrongResults = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
+    const mayHaveWrongResults = failedOnly && row.isUnreliable === true;
     const { spec, inherited } =
       failedOnly && !mayHaveWrongResults && policyOf(changed).retry !== 'continue'
         ? await withInheritance(services, row, changed, clock.wall(), repaired)
@@ -248,7 +247,7 @@ export function createSubmissionService(
       isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
       retried: row,
       inherited,
-      warning: mayHaveWrongResults ? `no result of job ${row.id} is kept, because ${LINKED_INPUTS}` : undefined,
+      warning: mayHaveWrongResults ? { code: 'unreliable', text: `no result of job ${row.id} is kept, because ${UNRELIABLE}` } : undefined,
     }).catch((error: unknown) => Promise.reject(retryError(row, error)));
   }
 
@@ -259,8 +258,11 @@ export function createSubmissionService(
       await checkLocalSandbox(services, submission.spec);
       const spec = await withDefaultSystem(services, submission.spec);
       const [system] = spec === submission.spec ? [] : (spec.constraints?.os ?? []);
-      const warning =
-        system && `${NOTE}it runs on ${systemName(system)}, like the grid’s only machine; once another joins, the default is Linux`;
+      const warning: JobWarning | undefined = system && {
+        code: 'system',
+        text: `it runs on ${systemName(system)}, like the grid’s only machine; once another joins, the default is Linux`,
+        isNote: true,
+      };
       return submit({ ...submission, spec }, by, { isByAdmin: by.role === 'admin', warning });
     },
     reportUpload: (id, report, { tenant, name, role }) =>

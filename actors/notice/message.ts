@@ -1,6 +1,5 @@
 import { interruptionsText } from '#contract/api/interruptions.ts';
 import { inert } from '#contract/inert-text.ts';
-import { splitNotes } from '#contract/jobs/job-notes.ts';
 import type { NoticeRow } from '#store/notices.ts';
 
 /** The words of a notice. Names and reasons come from users and their programs, and must not format, link or mention. */
@@ -25,7 +24,7 @@ export function wordsOf(notice: NoticeRow, gridUrl: string, quote = (text: strin
   const { type, job, name, reason, warning, schedule, interruptions } = notice;
   const [subject, verb] = EVENTS[type];
   const line = (text: string): string => inert(text).replaceAll(/\p{Cc}/gu, ' ');
-  const warnings = splitNotes(warning).warnings.map((text) => `warning: ${text}`);
+  const warnings = (warning?.split('\n') ?? []).map((text) => `warning: ${text}`);
   const of = schedule === null ? '' : ` of the schedule ${quote(line(schedule))}`;
   const texts = [line(reason ?? '').replace(LONG_REASON, '$1 … $2'), warnings.map(line).join('\n').replace(LONG_WARNINGS, '$1 …')];
   return {
@@ -54,7 +53,7 @@ export function webhookBody(notice: NoticeRow, gridUrl: string, host: string): s
   return JSON.stringify({
     type: TEAMS.test(host) ? 'message' : type,
     timestamp: new Date(at).toISOString(),
-    data: { type, tenant, job, name, reason, warnings: splitNotes(warning).warnings, schedule, interruptions, url: link },
+    data: { type, tenant, job, name, reason, warnings: warning?.split('\n') ?? [], schedule, interruptions, url: link },
     text: [headline, ...(detail === '' ? [] : ['```', code(detail), '```']), link].join('\n'),
     // Teams posts each attachment as a card. Mattermost refuses an unknown `type` unless there is an attachment.
     attachments: [{ contentType: 'application/vnd.microsoft.card.adaptive', content, title: 'Open in CorpGrid', title_link: link }],

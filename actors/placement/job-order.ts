@@ -18,7 +18,7 @@ export interface PlaceableJob {
 
 export type OpenedJob = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>;
 
-export function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): PlaceableJob {
+export function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority }: OpenedJob): PlaceableJob {
   const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
   return { job: id, tenant, person: personName(submittedBy), priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
 }

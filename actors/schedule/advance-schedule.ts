@@ -122,10 +122,9 @@ async function startRun(parts: ScheduleContext, row: ScheduleRow, dueAt: number,
     const isTransient = statusOf(error) >= 429;
     if (isTransient && parts.now - dueAt <= LATE_MS) throw error;
     const problem = isListed(error) ? [error.message, error.fix].filter(Boolean).join(': ') : 'a service of the grid is unavailable';
-    const lead = `the run of ${dueText(dueAt, row.timeZone)} ${isTransient ? 'is delayed' : 'was refused'}`;
-    const reason = `${lead}: ${problem}`;
+    const reason = `the run of ${dueText(dueAt, row.timeZone)} ${isTransient ? 'is delayed' : 'was refused'}: ${problem}`;
     // A delay is reported once, whatever its further causes.
-    if (isTransient) return row.reason?.startsWith(lead) === true ? Promise.reject(error) : save(parts, row, { reason });
+    if (isTransient) return row.delayedRun === dueAt ? Promise.reject(error) : save(parts, row, { reason, delayedRun: dueAt });
     const next = await save(parts, row, { state: 'active', reason });
     // The last step first, so that none with `when` starts. A step may have ended meanwhile.
     for (const id of next === null ? [] : jobs.toReversed()) await parts.jobs.control(id, 'cancel', row.tenant).catch(() => {});

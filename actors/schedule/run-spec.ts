@@ -6,18 +6,18 @@ import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
 /** The job that one step of a schedule submits for a due time. */
 
-type Schedule = Pick<ScheduleRow, 'name' | 'tenant' | 'timeZone' | 'isDated'>;
+type Schedule = Pick<ScheduleRow, 'name' | 'tenant' | 'timeZone' | 'isLiteral'>;
 
 export function specOfRun(
   step: JobSpec,
-  { name, tenant, timeZone, isDated }: Schedule,
+  { name, tenant, timeZone, isLiteral }: Schedule,
   dueAt: number,
   idOf: (step: string) => string,
 ): JobSpec {
-  const spec = isDated === true ? withDate(step, dueText(dueAt, timeZone).slice(0, 10)) : step;
+  const spec = isLiteral ? step : withDate(step, dueText(dueAt, timeZone).slice(0, 10));
   const { needs, from, run } = spec;
   const shards = 'outputsOf' in spec.shards ? { ...spec.shards, outputsOf: idOf(spec.shards.outputsOf) } : spec.shards;
-  const zone = isDated === true && lacksZone(spec) && !mayUseWindows(spec) && { TZ: zoneVariable(timeZone) };
+  const zone = !isLiteral && lacksZone(spec) && !mayUseWindows(spec) && { TZ: zoneVariable(timeZone) };
   const due = seesDueTime(spec) && { CORPGRID_DUE_AT: `${new Date(dueAt).toISOString().slice(0, 19)}Z` };
   const env = run === undefined ? spec.env : { ...spec.env, ...zone, ...due };
   return { ...spec, tenant, schedule: { name, dueAt }, needs: needs?.map(idOf), from: from?.map(idOf), shards, env };

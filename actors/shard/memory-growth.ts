@@ -7,7 +7,6 @@ import { mibWords } from '#contract/agent/machine-limits.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { type GrownShard, RECLAIMED } from '#store/history.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
-import { NOTE } from '#contract/jobs/job-notes.ts';
 
 import type { AttemptEnd, EndArgs } from './end-committer.ts';
 import type { ShardProtocol } from './shard.protocol.ts';
@@ -98,9 +97,7 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args:
         const reason = `it needed more than ${mibWords(exceeded)} of memory, and is repeated with ${mibWords(nextLimitMiB)}`;
         highestLimitMiB = Math.max(highestLimitMiB, nextLimitMiB);
         const needed = `${grown.add(attempt.index).size === 1 ? 'a shard' : `${grown.size} shards`} needed more than 2 GiB of memory`;
-        owner.grew(
-          `${NOTE}${needed} and started again with up to ${mibWords(highestLimitMiB)}; a given memory limit avoids the repetition`,
-        );
+        owner.grew(`${needed} and started again with up to ${mibWords(highestLimitMiB)}; a given memory limit avoids the repetition`);
         end(attempt, 'released', reason, { ...reported, nextLimitMiB });
         context.pipe(services.commitQueue.answered(), scheduleCheck);
       });

@@ -81,7 +81,7 @@ export const shardActor = defineActor({
         const attempt = live.get(event.message.fence);
         if (attempt === undefined || args.isReplaced?.(attempt.fence) === true) return;
         if (event.message.event === 'stored') attempts.pacer.saved(attempt);
-        checkpoints.take(event, (reason) => attempts.end(attempt, 'failed', reason, { failure: { cause: 'other', message: reason } }));
+        checkpoints.take(event, (reason) => attempts.end(attempt, 'failed', reason));
       },
       failedFiles(event) {
         const attempt = live.get(event.message.fence);
@@ -98,7 +98,7 @@ export const shardActor = defineActor({
         const message = 'its client stopped it';
         for (const attempt of live.of(index)) {
           attempts.stop(attempt);
-          attempts.end(attempt, 'failed', message, { failure: { cause: 'other', message } });
+          attempts.end(attempt, 'failed', message);
         }
       },
       restart: (index) =>

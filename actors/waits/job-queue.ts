@@ -116,7 +116,7 @@ export class JobQueue {
     for (const id of ids) {
       const row = jobs.has(id) ? null : await this.#store.findJob(id);
       if (row === null) continue;
-      const { tenant, submittedBy, spec, priority = spec.priority } = row;
+      const { tenant, submittedBy, spec, priority } = row;
       jobs.set(id, {
         id,
         tenant,

@@ -1,6 +1,6 @@
 import { NoRoomError } from '#agent/bundle/disk-room.ts';
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
-import { AddressError, OutageError, TransferError } from '#agent/bundle/transfer.ts';
+import { AddressError, MissingObjectError, OutageError, TransferError } from '#agent/bundle/transfer.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { FailureCause, Fault } from '#contract/agent/attempt-report.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
@@ -42,11 +42,16 @@ function faultOf(error: Error): Fault | undefined {
   return isMachineFault(error) ? 'machine' : undefined;
 }
 
+function factsOf(error: Error): Partial<ShardFailure> | undefined {
+  if (error instanceof DriverFailure) return error.facts;
+  return error instanceof MissingObjectError ? { isObjectMissing: true } : undefined;
+}
+
 /** What the coordinator is told about an error that ended an attempt. */
 export function failureOf(error: unknown): AttemptFailure {
   if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON_LENGTH) };
   const fault = faultOf(error);
   const cause = error instanceof TransferError ? error.failure : error instanceof OutageError ? ({ code: 'transfer' } as const) : undefined;
-  const facts = error instanceof DriverFailure ? error.facts : undefined;
+  const facts = factsOf(error);
   return { reason: error.message.slice(0, MAX_REASON_LENGTH), ...(fault && { fault }), ...(cause && { cause }), ...(facts && { facts }) };
 }

@@ -3,7 +3,6 @@ import { buffer } from 'node:stream/consumers';
 import { interruptible } from '#agent/bulk/paced.ts';
 import type { LocalFile } from './shared-object.ts';
 import { scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
-import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { ObjectUse } from '#contract/agent/peer-link.ts';
 import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { Body } from '#contract/primitives.ts';
@@ -107,7 +106,9 @@ export async function receive<T>(
     } catch (error) {
       if (signal.aborted) download?.withdraw();
       if (!(error instanceof ChunkError)) throw error;
-      throw new TransferError(`${hasOtherBytes(sha256)}: ${error.message}`, { failure: { code: 'damaged-object', object: sha256 } });
+      throw new TransferError(`${what} has other bytes than promised: ${error.message}`, {
+        failure: { code: 'damaged-object', object: sha256 },
+      });
     }
   }
   const pieces = interruptible(transfer, 'download', (signal) => fetchRemaining(listed, signal));

@@ -3,7 +3,6 @@ import { readFileSync, statSync } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
 
 import { throttledDiskWork, type Paced, withPageEviction } from '#agent/bulk/paced.ts';
-import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body } from '#contract/primitives.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { MEDIUM_FILE_BYTES, shareEventLoop, SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
@@ -37,7 +36,7 @@ export async function* checkedBytes(body: Body, source: AsyncIterable<Uint8Array
     yield chunk;
   }
   if (size !== body.size || hash.digest('hex') !== body.sha256) {
-    throw new TransferError(`${hasOtherBytes(body.sha256)} (${size} of ${body.size})`, {
+    throw new TransferError(`object ${body.sha256} has other bytes than promised (${size} of ${body.size})`, {
       failure: { code: 'damaged-object', object: body.sha256 },
     });
   }

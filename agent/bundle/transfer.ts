@@ -2,7 +2,6 @@ import { interruptible, throttled, type Paced } from '#agent/bulk/paced.ts';
 import type { PeerDownloads } from './peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
-import { rethrowAsFailedFetch, stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { BODY_LIMIT_FIX, bodyLimitText, messageOf } from '#runtime/errors.ts';
@@ -43,6 +42,9 @@ export class AddressError extends TransferError {}
 /** The temporary credentials that signed the URL have ended. A new URL works once the coordinator has renewed them. */
 export class ExpiredCredentialsError extends AddressError {}
 
+/** The store lacks the object of a download, or the requested part of it. */
+export class MissingObjectError extends TransferError {}
+
 /** The uploaded bytes arrived with another hash. */
 export class MismatchError extends TransferError {}
 
@@ -57,12 +59,20 @@ export function retryPolicy(transfer: Transfer): RetryPolicy {
   return {
     ...transfer,
     stallMs: STALL_MS,
-    stallMessage: stalledFor,
+    stallMessage: (ms) => `nothing moved for ${ms} ms`,
     async recover(error, failures) {
       if (error instanceof TransferError) throw error;
       if (failures === TRIES) throw new OutageError(messageOf(error), { cause: error });
       await pause(transfer, backoffMs(failures, BACKOFF, transfer.random));
     },
+  };
+}
+
+/** For `catch`: a request that got no response. */
+export function rethrowAsFailedFetch(signal: AbortSignal): (cause: unknown) => never {
+  return (cause) => {
+    signal.throwIfAborted();
+    throw new Error('fetch failed', { cause });
   };
 }
 
@@ -88,7 +98,7 @@ export function storedBytes(
 ): AsyncGenerator<Uint8Array> {
   async function request(range: string, signal: AbortSignal, from: number, more: Readonly<Record<string, string>>): Promise<Reply> {
     const response = await fetchSigned({ method, url, headers: { ...headers, ...more, range } }, transfer.gridUrl, signal);
-    if (response.status !== 416 || from === span.start) await expectOk(response, what);
+    if (response.status !== 416 || from === span.start) await expectOk(response, what, 'download');
     return response;
   }
   let { start } = span;
@@ -103,17 +113,18 @@ export function storedBytes(
 }
 
 /** Throws for a failed response: a plain Error if it is worth retrying, and otherwise a TransferError. */
-export async function expectOk(response: Reply, what: string): Promise<void> {
+export async function expectOk(response: Reply, what: string, direction: 'download' | 'upload' = 'upload'): Promise<void> {
   if (response.ok) return;
   const body = response.status === 400 || response.status === 413 ? await response.text() : '';
   if (body === '') await response.body?.cancel().catch(() => {});
-  const message = storeAnswered(what, response.status);
+  const message = `${what}: the store answered ${response.status}`;
   if (response.status >= 500 || response.status === 429) throw new Error(message);
   const options = { failure: { code: 'transfer' } } as const;
   if (response.status === 413 && !body.includes('"TOO_LARGE"')) {
     throw new TransferError(`${message}; ${bodyLimitText('the store')}: ${BODY_LIMIT_FIX}`, options);
   }
   if (/<Code>(?:ExpiredToken|TokenRefreshRequired)</.test(body)) throw new ExpiredCredentialsError(message, options);
+  if (direction === 'download' && [404, 416].includes(response.status)) throw new MissingObjectError(message, options);
   if (response.status === 422) throw new MismatchError(message, options);
   // Garage reports an expired address with 400, other stores with 403.
   const isAddress = response.status === 403 || body.includes('Date is too old');

@@ -2,7 +2,6 @@ import { statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 
 import { evictionOf, interruptible, throttled, throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
-import { rethrowAsFailedFetch } from '#contract/agent/legacy/failure-texts.ts';
 import { isChunkedUpload, MAX_WHOLE_BYTES, MISMATCH_TRIES } from '#contract/data/uploads.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
@@ -21,7 +20,7 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { hashFile } from './fetch-object.ts';
 import { DamagedFileError } from './file-snapshot.ts';
 import { MIN_PART_BYTES, openOutput } from './output-parts.ts';
-import { AddressError, expectOk, MismatchError, OutageError, retryPolicy, type Transfer } from './transfer.ts';
+import { AddressError, expectOk, MismatchError, OutageError, retryPolicy, rethrowAsFailedFetch, type Transfer } from './transfer.ts';
 
 /**
  * The timeout for the response to an upload. A store writes the object to disk first, which takes long for gigabytes and looks like a dead

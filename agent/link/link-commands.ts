@@ -1,7 +1,6 @@
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import { commandsOf, type AttemptSpec, type ToAgent } from '#contract/agent/agent-link.ts';
-import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -152,7 +151,10 @@ export class SessionCommands {
     if (admitted === null) return uplink.failed(command, CANNOT_WRITE);
     if (!admitted) {
       this.#args.log.warn({ fence: fenceText(fence), partition }, 'refused a command with a stale epoch');
-      return uplink.failed(command, { reason: LOWER_EPOCH, cause: { code: 'stale-epoch' } });
+      return uplink.failed(command, {
+        reason: 'its machine has seen a higher epoch than that of its lease',
+        cause: { code: 'stale-epoch' },
+      });
     }
     attempts.add(command);
   }

@@ -1,11 +1,9 @@
 import { hasProgramOf, missingProgramAdvice } from '#bin/advice/missing-program.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
-import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
-import { headlineOf } from '#contract/jobs/failure-words.ts';
+import { headlineOf, plainFailure } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { recallOrigin } from '#sdk/client/missed/job-misses.ts';
@@ -68,7 +66,7 @@ async function firstFailures(client: GridClient, job: JobSummary): Promise<Shard
   const count = job.counts.failed;
   if (count === 0) {
     // A job that stops at its first failure does not count that shard as failed, but names it in the job's reason.
-    const shard = failureOfJob(job)?.shard;
+    const shard = job.failure?.shard;
     const page = shard === undefined ? [] : await client.shardReports(job.id, shard, 1);
     return page.filter(({ reason }) => reason !== null);
   }
@@ -108,7 +106,7 @@ export async function failureSummary(
   const [first] = failed;
   if (first === undefined) return { lines: [], hasFiles: false };
   const count = Math.max(job.counts.failed, 1);
-  const failure = shardFailureOf(first);
+  const failure = first.failure ?? plainFailure(first.reason ?? '');
   const named = failed.slice(0, MAX_NAMED_FAILURES).map(({ shard, input, deviceName, reason }) => {
     const label = inputLabel(input);
     return onOneLine(
@@ -132,7 +130,7 @@ export async function failureSummary(
     local === undefined ? [] : `  here:  ${local}`,
     isStep
       ? []
-      : `  retry: ${CLI} retry ${shortId(job.id)} --failed${job.session ? ' --update' : ''}${raisedLimits(failed.map(shardFailureOf))}`,
+      : `  retry: ${CLI} retry ${shortId(job.id)} --failed${job.session ? ' --update' : ''}${raisedLimits(failed.flatMap((each) => each.failure ?? []))}`,
   ];
   return {
     lines: lines.flat(),

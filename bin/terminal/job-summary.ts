@@ -88,7 +88,7 @@ export function exportLine({ out, files, bytes, pruned }: ExportedResults): stri
 const KEPT_BECAUSE = { inputs: 'took its inputs from there', 'no-files': 'has no files' } as const;
 
 /** The lines that describe a download. They do not repeat the `warning` of a job that has been printed. */
-export function resultsLines(results: FetchedResults, warning = ''): string[] {
+export function resultsLines(results: FetchedResults, { warnings = [] }: Pick<JobSummary, 'warnings'> = {}): string[] {
   const { folder, outputs, receipts, missing, files, relocated = 0, renamed, empty = 0, replaced, kept, edited, failedFiles } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
@@ -110,7 +110,7 @@ export function resultsLines(results: FetchedResults, warning = ''): string[] {
       ? []
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
     renamed === undefined ? [] : `  renamed ${counted(renamed, 'file')} whose name this system cannot store; shards.json has both names`,
-    empty === 0 || warning.includes(NO_MATCH)
+    empty === 0 || warnings.some(({ code }) => code === 'empty' || code === 'no-results')
       ? []
       : `  warning: in ${counted(empty, 'shard')} ${NO_MATCH}: ${onOneLine(results.emptyShards ?? '')}`,
     replaced === undefined || results.movedFolders !== undefined

@@ -56,25 +56,21 @@ export const MAX_WARNING_LENGTH = 2_000;
  * - `deleted`: it deleted files of its working directory.
  * - `converted`: outputs lose a property, such as being a link.
  * - `machine`: the machine lacks the job's locale, or its clock is behind the files.
- * - `process-ids`: only in stored jobs: their agent gave all shards the same process ids.
- * - `logged`: a note that is also in the shard's stderr, or a code of a later release.
+ * - `logged`: a note that is also in the shard's stderr.
  */
 export const ShardWarning = z.object({
-  code: z
-    .enum([
-      'uncollected',
-      'by-products',
-      'temporary',
-      'outside',
-      'unchanged',
-      'checkpoint',
-      'deleted',
-      'converted',
-      'machine',
-      'process-ids',
-      'logged',
-    ])
-    .catch('logged'),
+  code: z.enum([
+    'uncollected',
+    'by-products',
+    'temporary',
+    'outside',
+    'unchanged',
+    'checkpoint',
+    'deleted',
+    'converted',
+    'machine',
+    'logged',
+  ]),
   text: z.string().max(MAX_WARNING_LENGTH),
   /** With `uncollected`: the output patterns that would collect the files. */
   outputs: z.array(z.string().max(MAX_WARNING_LENGTH)).max(16).optional().catch(undefined),
@@ -130,12 +126,12 @@ export type Fault = z.infer<typeof Fault>;
  * - `transfer`: the grid or its object store did not serve a download or an upload.
  * - `stale-epoch`: the agent has seen a higher epoch than that of the lease.
  * - `damaged-object`: the downloaded `object` does not have its hash.
- * - `other`: anything else, including a code of a later release.
+ * - `other`: anything else.
  */
 export const FailureCause = z.object({
-  code: z.enum(['transfer', 'stale-epoch', 'damaged-object', 'other']).catch('other'),
+  code: z.enum(['transfer', 'stale-epoch', 'damaged-object', 'other']),
   object: Sha256.optional(),
-  /** For the job's clients. Agents up to data format 3 omit it, and such coordinators ignore it. A value in an unknown form is dropped. */
+  /** Stored with the attempt. An invalid value is left out, and does not end the session. */
   failure: ShardFailure.optional().catch(undefined),
 });
 export type FailureCause = z.infer<typeof FailureCause>;

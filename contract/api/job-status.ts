@@ -1,6 +1,4 @@
-import type { JobFailure } from '../jobs/failure.ts';
 import type { JobState } from '../jobs/job-states.ts';
-import { jobFailureOf } from '../jobs/legacy/failure-texts.ts';
 import type { QueuePlace } from '../jobs/why-pending.ts';
 import { interruptionsText, isSuspended } from './interruptions.ts';
 import type { JobSummary } from './live.ts';
@@ -33,11 +31,6 @@ export function soFar(job: Pick<JobSummary, 'open' | 'finishedAt'>): string {
   return isGrowing(job) ? ' so far' : '';
 }
 
-/** Undefined unless the job has failed. */
-export function failureOfJob({ state, reasons, failure }: JobSummary): JobFailure | undefined {
-  return state === 'failed' ? jobFailureOf(reasons[0]?.reason ?? '', failure) : undefined;
-}
-
 /** Why the job does not run, or why it failed; null if there is nothing to say. */
 export function jobStatusNote(job: JobSummary): string | null {
   const { state, waiting, reasons, counts, shards } = job;
@@ -68,9 +61,6 @@ export function queueLines(queue: QueuePlace | undefined): string[] {
 
 export const NO_MATCH = 'no new or changed file matched the declared outputs';
 
-/** The start of the warning of a job that had no file to write to its bucket. */
-export const NO_RESULTS = `${NO_MATCH}, so only shards.json was written`;
-
-export function hasResultsInBucket({ state, buckets, warning = '' }: JobSummary): boolean {
-  return state === 'done' && buckets?.out !== undefined && !warning.includes(NO_RESULTS);
+export function hasResultsInBucket({ state, buckets, warnings = [] }: JobSummary): boolean {
+  return state === 'done' && buckets?.out !== undefined && !warnings.some(({ code }) => code === 'no-results');
 }

@@ -137,7 +137,9 @@ export const JobSummary = z.strictObject({
   waiting: JobWait.optional(),
   /** When this coordinator first saw that wait. */
   waitingSince: z.number().optional(),
-  /** Something that its submitter should know, such as results that differ between machines. Each line is one warning. */
+  /** What its submitter should know, such as results that differ between machines. `code` names the subject of the one line `text`. */
+  warnings: z.array(z.strictObject({ code: z.string(), text: z.string() })).optional(),
+  /** The texts of `warnings`, one on each line. */
   warning: z.string().optional(),
   /** If a shard wrote files that were not collected: the output patterns that match them. `warning` has a line on them. */
   advisedOutputs: z.array(z.string()).optional(),

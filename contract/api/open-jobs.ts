@@ -73,7 +73,7 @@ const Reported = {
 
 export const FinishedShard = z.discriminatedUnion('state', [
   z.strictObject({ state: z.literal('done'), output: ObjectRef, outputBase64: z.string().optional(), ...Reported }),
-  z.strictObject({ state: z.literal('failed'), reason: z.string(), failure: ShardFailure.optional(), ...Reported }),
+  z.strictObject({ state: z.literal('failed'), reason: z.string(), failure: ShardFailure, ...Reported }),
 ]);
 export type FinishedShard = z.infer<typeof FinishedShard>;
 

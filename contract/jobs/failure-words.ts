@@ -5,7 +5,11 @@ import type { ShardFailure } from './failure.ts';
 /** Where a worker failed: during its start-up, at the item whose number it reported last, or (null) in a shard with no such report. */
 export type FailurePlace = 'start' | number | null;
 
-/** Clients up to data format 3 parse these words. */
+/** A failure of which only the reason is known. */
+export function plainFailure(message: string): ShardFailure {
+  return { cause: 'other', message };
+}
+
 export function workerReason(at: FailurePlace, cause: string): string {
   return `worker failed${at === 'start' ? ' to start' : at === null ? '' : ` at item ${at}`}: ${cause}`;
 }
@@ -19,7 +23,7 @@ export function headlineOf({ message, worker, item }: ShardFailure): string {
   return worker === undefined ? message : workerReason(worker === 'start' ? worker : (item ?? null), message);
 }
 
-/** The rest of a reason. Clients up to data format 3 parse these words. */
+/** The rest of a reason. */
 export function quoteNote({ quote }: Pick<ShardFailure, 'quote'>): string {
   return quote === undefined ? '' : `; its ${quote.stream} ends: ${quote.text}`;
 }

@@ -9,10 +9,7 @@ export type LimitName = z.infer<typeof LimitName>;
 export const MAX_FAILURE_TEXT = 2000;
 const Text = z.string().max(MAX_FAILURE_TEXT);
 
-/**
- * The cause of a shard's failure, which the agent reports but does not sign. A value that only a later release knows is left out, or
- * becomes `other`.
- */
+/** The cause of a shard's failure, which the agent reports but does not sign. Every failed attempt is stored with one. */
 export const ShardFailure = z.object({
   /**
    * - `exit`, `signal`: the program ended with a failing exit code, or by a signal.
@@ -20,13 +17,15 @@ export const ShardFailure = z.object({
    * - `error`: its persistent worker replied with an error.
    * - `transfer`, `damaged-object`: an object could not be transferred, or did not have its hash.
    */
-  cause: z.enum(['exit', 'signal', 'limit', 'error', 'transfer', 'damaged-object', 'other']).catch('other'),
+  cause: z.enum(['exit', 'signal', 'limit', 'error', 'transfer', 'damaged-object', 'other']),
   /** What happened, without `worker`, `item` and `quote`. */
   message: Text,
   /** Present if a persistent worker failed: during its start-up, or while it had the shard. */
-  worker: z.enum(['start', 'shard']).optional().catch(undefined),
+  worker: z.enum(['start', 'shard']).optional(),
   /** The number of the input item that the worker last reported working on. */
   item: z.uint32().optional(),
+  /** With `exit`, unless the program was a WebAssembly module. */
+  exitCode: z.int().optional(),
   signal: z.string().max(32).optional(),
   /** Present if the program never started: the system's error, such as `ENOENT`. */
   startError: z
@@ -36,8 +35,10 @@ export const ShardFailure = z.object({
     .catch(undefined),
   /** The program that the machine lacks, or whose library it lacks, in a job without an environment. */
   missingProgram: z.string().max(200).optional().catch(undefined),
+  /** With `transfer`: the object store lacks an object of the attempt, or a part of it. */
+  isObjectMissing: z.literal(true).optional(),
   /** The limit that was exceeded. With another cause than `limit`, the program's output suggests that it was reached. */
-  limit: z.object({ name: LimitName, value: z.number() }).optional().catch(undefined),
+  limit: z.object({ name: LimitName, value: z.number() }).optional(),
   /** The program's last lines, joined into one. Its log has them with their line breaks. */
   quote: z.object({ stream: z.enum(['stdout', 'stderr']), text: Text }).optional(),
 });

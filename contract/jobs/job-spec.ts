@@ -188,7 +188,7 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly repairOf?: string | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
-  /** The coordinator sets this for a process job: no agent that changes the nature of its inputs has run it. */
+  /** The coordinator sets this for a process job: its inputs are regular files. Only manifests and a migration read it. */
   readonly regularInputs?: true | undefined;
   /** Set by the coordinator: results are compared, and all agents can show a program exactly the job's cores. */
   readonly exactCores?: true | undefined;

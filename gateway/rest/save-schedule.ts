@@ -44,10 +44,10 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const { state, nextAt } = isKept ? old : { state: 'active' as const, nextAt: first };
   const { id = order.id, revision = 0, lastRun = null, isPaused = false } = old ?? {};
   const warnings = steps.flatMap(({ spec }) => stepWarnings(spec, timeZone));
-  if (old !== undefined && old.isDated !== true)
+  if (old?.isLiteral)
     warnings.push(`unlike the schedule that it replaced, it fills in {date}, and its commands have the time zone ${timeZone}`);
   const replaced = colleague === undefined ? [] : [`the replaced schedule ${name} belonged to ${colleague}`];
-  const derived = { cron, timeZone, warnings, isPaused, isDated: true, needsTrim: order.keep !== undefined, rewound: old?.rewound };
+  const derived = { cron, timeZone, warnings, isPaused, needsTrim: order.keep !== undefined, rewound: old?.rewound };
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
   if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return { ...row, warnings: [...warnings, ...replaced] };
   throw busy(name);
@@ -68,7 +68,7 @@ export async function changeSchedule({ store }: Services, old: ScheduleRow, chan
     needsTrim: keep != null,
     revision: old.revision + 1,
     ...((cron !== old.cron || timeZone !== old.timeZone) && { nextAt: first, state: old.state === 'stopped' ? 'stopped' : 'active' }),
-    ...(old.isDated && steps && { warnings: steps.flatMap(({ spec }) => stepWarnings(spec, timeZone)) }),
+    ...(!old.isLiteral && steps && { warnings: steps.flatMap(({ spec }) => stepWarnings(spec, timeZone)) }),
   };
   if (old.state !== 'starting' && (await store.saveSchedule(row, {}))) return row;
   throw busy(old.name);

@@ -35,7 +35,8 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     const {
       id: _id,
       revision: _revision,
-      isDated: _dated,
+      isLiteral: _literal,
+      delayedRun: _delayed,
       needsTrim: _trim,
       rewound: _rewound,
       isPaused,
@@ -81,7 +82,7 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
       out: spec.buckets?.out ?? null,
     }));
     const runs = (await latestRuns(parts(), row, SHOWN_RUNS)).map(([dueAt, listed]) => {
-      const warnings = listed.flatMap((job) => listedSummary(job).warning?.split('\n') ?? []);
+      const warnings = listed.flatMap((job) => listedSummary(job).warnings ?? []).map(({ text }) => text);
       return { dueAt, jobs: listed.map(({ id }) => id).toReversed(), status: statusOfRun(listed), warnings };
     });
     return { ...(await summaryOf(row)), steps, runs };

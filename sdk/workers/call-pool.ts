@@ -1,7 +1,6 @@
 import { MAX_INLINE_INPUT_BYTES } from '#contract/api/open-jobs.ts';
 import { quoteNote } from '#contract/jobs/failure-words.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -216,7 +215,7 @@ export class CallPool {
     else if (reply.hasPrinted) this.#job.log.showSoon();
     if (!this.#sent.delete(calls)) return;
     this.#planFlush();
-    if ('reason' in outcome) return this.#retryOrReject(calls, outcome.reason, shardFailureOf(outcome));
+    if ('reason' in outcome) return this.#retryOrReject(calls, outcome.reason, outcome.failure);
     if (reply === null) return this.#retryOrReject(calls, MALFORMED, { cause: 'other', message: MALFORMED });
     this.#failedStart = null;
     for (const [n, [hasReturned, bytes, ms]] of reply.outcomes.entries()) {
@@ -233,7 +232,7 @@ export class CallPool {
 
   async #showWarnings(): Promise<void> {
     const job = await this.#options.client.job(this.jobId).catch(() => null);
-    for (const line of job?.warning?.split('\n') ?? []) this.#options.output('stderr', `corpgrid: warning: ${printable(line)}\n`);
+    for (const { text } of job?.warnings ?? []) this.#options.output('stderr', `corpgrid: warning: ${printable(text)}\n`);
   }
 
   #retryOrReject(calls: readonly Call[], reason: string, failure: ShardFailure): void {

@@ -13,7 +13,7 @@ const KEEP_ALIVE_MS = 60_000;
 /** How long requests are repeated while the grid is unreachable. The Python client has the same limit. */
 const MAX_OUTAGE_MS = 600_000;
 
-export type ShardOutcome = { readonly output: Uint8Array } | { readonly reason: string; readonly failure?: ShardFailure | undefined };
+export type ShardOutcome = { readonly output: Uint8Array } | { readonly reason: string; readonly failure: ShardFailure };
 
 export interface StreamListener {
   waiting(text: string): void;

@@ -46,8 +46,6 @@ export const Device = defineEntity({
     builder: p.boolean().default(false),
     /** A temporary device that has left for good. */
     retired: p.boolean().default(false).index('devices_retired'),
-    /** When it was updated to an agent that notices damaged files. */
-    checksFilesSince: p.bigint('number').nullable(),
     /** The names of its pools, which may have been deleted; null for none. */
     pools: p.json<string[]>().nullable(),
     /** What is needed to wake the device, or other devices through it. */

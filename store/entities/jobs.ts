@@ -3,6 +3,7 @@ import { defineEntity, p } from '@mikro-orm/core';
 import type { JobTiming } from '#contract/api/job-timing.ts';
 import type { JobUpload } from '#contract/data/job-upload.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { AttemptState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 import { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -39,8 +40,8 @@ export const ObjectOwner = defineEntity({
   properties: {
     sha256: p.text().primary(),
     tenant: p.text().primary(),
-    /** Verified, unlike the size in `objects`. Null in the rows of releases up to data format 3. */
-    size: p.bigint('number').nullable(),
+    /** Verified, unlike the size in `objects`. */
+    size: p.bigint('number'),
     /** The column of `storage_totals` that has its size. */
     countedAs: p.text().nullable(),
     /** A job that refers to it has been counted or deleted since `countedAs` was set. */
@@ -157,9 +158,9 @@ export const Job = defineEntity({
     uses: p.json<Record<string, number>>().nullable(),
     /** From the spec: the job whose votes prove the shards that this one inherited. It cannot be deleted before this one. */
     retryOf: p.uuid().nullable(),
-    warning: p.text().nullable(),
-    /** The output patterns that `warning` advises. */
-    advisedOutputs: p.json<string[]>().nullable(),
+    warnings: p.json<JobWarning[]>().nullable(),
+    /** An agent with a known fault may have computed its results, so no other job takes them. Only a migration sets this. */
+    isUnreliable: p.boolean().default(false),
     /** The shards and attempts in whose sandboxes users have run commands. */
     entered: p.json().nullable(),
     /** `commandHashOf(spec)`, by which jobs with `cache` find this one. */
@@ -281,7 +282,7 @@ export const ShardAttempt = defineEntity({
     leasedAt: p.bigint('number'),
     endedAt: p.bigint('number').nullable(),
     reason: p.text().nullable(),
-    /** The details of a failure. Null if the attempt has not failed, or if an agent up to data format 3 reported the failure. */
+    /** The details of a failure. Null if the attempt has not failed. */
     failure: p.json<ShardFailure>().nullable(),
     /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
     machineClass: p.text().nullable(),

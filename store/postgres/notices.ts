@@ -29,7 +29,9 @@ function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
 /** Inserts the notices for a job that has just ended. The coordinator's own jobs and skipped steps get none. */
 export function notifyOfJob(job: string): RawBuilder<unknown> {
   return insertFor(sql`
-    select tenant, 'job.' || state, id, spec ->> 'name', reason, finished_at, notify, warning, spec -> 'schedule' ->> 'name' from jobs
+    select tenant, 'job.' || state, id, spec ->> 'name', reason, finished_at, notify, (
+      select string_agg(w ->> 'text', chr(10) order by n) from jsonb_array_elements(warnings) with ordinality e (w, n) where w -> 'isNote' is null
+    ), spec -> 'schedule' ->> 'name' from jobs
     where id = ${job}::uuid and not ${isPrivateJob(job) || isServerJob(job)}::boolean and deployment is null and spec -> 'build' is null
       and reason is distinct from ${SKIPPED}
   `);

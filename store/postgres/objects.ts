@@ -11,7 +11,7 @@ import { READY_SHARDS } from './rows.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
-import { addToTotals, SIZE_OF_OWNED } from './storage/count-storage.ts';
+import { addToTotals } from './storage/count-storage.ts';
 import {
   CHECKPOINT_OBJECTS,
   KEEPS_CHECKPOINTS,
@@ -156,7 +156,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
           released as (update objects o set is_held = false from lists where o.sha256 = lists.sha256),
           unused as (delete from copy_uses c using deleted where c.sha256 = deleted.sha256),
           disowned as (delete from object_owners o using deleted where o.sha256 = deleted.sha256 returning o.*)
-          ${addToTotals(sql`select tenant, counted_as, -${SIZE_OF_OWNED} from disowned o where counted_as is not null`)}
+          ${addToTotals(sql`select tenant, counted_as, -size from disowned where counted_as is not null`)}
         `.execute(tx);
         await sql`delete from bucket_reads where object = any(${gone.map((o) => o.sha256)}::text[])`.execute(tx);
         return gone;

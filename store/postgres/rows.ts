@@ -16,22 +16,22 @@ import { storableFailure } from '../rules/storable-text.ts';
 export type Selected<Row> = { [Field in keyof Required<Row>]: Required<Row>[Field] | (undefined extends Row[Field] ? null : never) };
 
 export const LISTED_JOB_COLUMNS = sql`j.id, j.tenant, j.submitted_by as "submittedBy", j.priority, j.state, j.reason, j.failure,
-  j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warning, j.entered, j.upload, j.timing,
-  j.time_limit_seconds as "timeLimitSeconds", j.advised_outputs as "advisedOutputs"`;
-export const JOB_COLUMNS = sql`${LISTED_JOB_COLUMNS}, j.partition, j.submitted_key as "submittedKey", j.spec, j.notify`;
+  j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warnings, j.entered, j.upload, j.timing,
+  j.time_limit_seconds as "timeLimitSeconds"`;
+export const JOB_COLUMNS = sql`${LISTED_JOB_COLUMNS}, j.partition, j.submitted_key as "submittedKey", j.spec, j.notify,
+  j.is_unreliable as "isUnreliable"`;
 
 /** The number of shards of the job `j` whose inputs have arrived, from the first. Null if it lacks none. */
 export const READY_SHARDS = sql`case when j.upload ->> 'finishedAt' is null then (j.upload ->> 'readyShards')::int end`;
 
-export type JobRecord = Selected<JobRow> & { readonly priority: number };
-export type ListedJobRecord = Omit<JobRecord, 'partition' | 'submittedKey' | 'spec' | 'notify'>;
+export type JobRecord = Selected<JobRow>;
+export type ListedJobRecord = Omit<JobRecord, 'partition' | 'submittedKey' | 'spec' | 'notify' | 'isUnreliable'>;
 
 export const failureJson = (failure: JobFailure | undefined) => sql`${failure ? JSON.stringify(storableFailure(failure)) : null}::jsonb`;
 
 export function listedJobRow({
   failure,
-  warning,
-  advisedOutputs,
+  warnings,
   entered,
   upload,
   timing,
@@ -41,8 +41,7 @@ export function listedJobRow({
   return {
     ...row,
     ...(failure && { failure }),
-    ...(warning !== null && { warning }),
-    ...(advisedOutputs && { advisedOutputs }),
+    ...(warnings && { warnings }),
     ...(entered && { entered }),
     ...(upload && { upload }),
     ...(timing && { timing }),
@@ -50,8 +49,15 @@ export function listedJobRow({
   };
 }
 
-export function jobRow({ partition, submittedKey, spec, notify, ...listed }: JobRecord): JobRow {
-  return { ...listedJobRow(listed), partition, spec, ...(submittedKey !== null && { submittedKey }), ...(notify && { notify }) };
+export function jobRow({ partition, submittedKey, spec, notify, isUnreliable, ...listed }: JobRecord): JobRow {
+  return {
+    ...listedJobRow(listed),
+    partition,
+    spec,
+    ...(submittedKey !== null && { submittedKey }),
+    ...(notify && { notify }),
+    ...(isUnreliable && { isUnreliable }),
+  };
 }
 
 /** `state` is an expression that replaces the stored state. */
@@ -139,19 +145,17 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
 
 export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key as "publicKey", d.state, d.session_epoch as "sessionEpoch", d.capabilities,
   d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep,
-  d.pending_update as "pendingUpdate",
-  d.checks_files_since as "checksFilesSince"`;
+  d.pending_update as "pendingUpdate"`;
 
 export type DeviceRecord = Omit<Selected<DeviceRow>, 'builder' | 'retired'> & { builder: boolean; retired: boolean };
 
-export function deviceRow({ builder, retired, sleep, pendingUpdate, pools, checksFilesSince, ...row }: DeviceRecord): DeviceRow {
+export function deviceRow({ builder, retired, sleep, pendingUpdate, pools, ...row }: DeviceRecord): DeviceRow {
   return {
     ...row,
     ...(builder && { builder }),
     ...(retired && { retired }),
     ...(sleep && { sleep }),
     ...(pendingUpdate && { pendingUpdate }),
-    ...(checksFilesSince && { checksFilesSince }),
     ...poolsField(pools),
   };
 }

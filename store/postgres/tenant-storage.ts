@@ -6,7 +6,7 @@ import { MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
 import { cancelOnAbort } from './cancel-on-abort.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
-import { countObjects, isCountable, KIND_OF_OWNED, SHARDS_OF_JOB, SIZE_OF_OWNED } from './storage/count-storage.ts';
+import { countObjects, isCountable, KIND_OF_OWNED, SHARDS_OF_JOB } from './storage/count-storage.ts';
 import { hashesIn, IS_NO_SERVER, PARTS_OF_JOB } from './storage/job-parts.ts';
 import { KEEPS_CHECKPOINTS, USE_INDEXES } from './storage/references.ts';
 import { type Database, inTransaction } from './transaction.ts';
@@ -126,7 +126,7 @@ function measurement(tenant: string, at: number) {
         union all select sha256, null from upload_reservations where tenant = ${tenant}
       ) p group by sha256
     ), owned as materialized (
-      select o.sha256, o.counted_as, ${SIZE_OF_OWNED} as size, case when o.sha256 not in (select sha256 from stored_models)
+      select o.sha256, o.counted_as, o.size, case when o.sha256 not in (select sha256 from stored_models)
         then least(e.kind, case when needs_count then ${KIND_OF_OWNED} else counted_as end) end as kind
       from examined e, lateral (select * from object_owners where sha256 = e.sha256 and tenant = ${tenant} offset 0) o
     ), reserved as materialized (

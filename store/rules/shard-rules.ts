@@ -1,4 +1,4 @@
-import { mapTexts } from '#contract/jobs/failure-words.ts';
+import { mapTexts, plainFailure } from '#contract/jobs/failure-words.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
@@ -251,10 +251,14 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
     attempt.stop = { ...stopOf(attempt, at, change.state !== 'failed'), seconds, checkpointMs };
   if (attempt.state === 'leased') attempt.replacedAfter = Math.max(...workingSet.attemptsOf(shard.id).map(({ fence }) => fence.seq));
   if (attempt.state === 'suspect' && change.state === 'failed' && seconds !== undefined) attempt.result = { at, seconds, shards: 0 };
-  if (change.state === 'failed' && change.failure !== undefined) attempt.failure = mapTexts(change.failure, storableText);
+  if (change.state === 'failed') attempt.failure = storedFailure(change);
   endAttempt(attempt, change.state, storableText(change.reason), at);
   workingSet.touch(shard, attempt);
   return outcome(true, shard, attempt.doubt === 'doubted');
+}
+
+function storedFailure({ reason, failure = plainFailure(reason) }: EndChange): ShardFailure {
+  return mapTexts(failure, storableText);
 }
 
 /** For a shard that still waits for more memory after an attempt: changes its memory limit, or uses up its allowed failures. */
@@ -267,7 +271,7 @@ function applyRevision(workingSet: WorkingSet, change: EndChange, maxFailures: n
   if (change.state === 'failed') {
     shard.failures = Math.max(shard.failures, maxFailures);
     failIfAtLimit(shard, change.failShardAt);
-    Object.assign(attempt, { state: change.state, reason: change.reason, failure: change.failure });
+    Object.assign(attempt, { state: change.state, reason: change.reason, failure: storedFailure(change) });
   }
   workingSet.touch(shard, attempt);
   return outcome(true, shard);

@@ -1,4 +1,5 @@
 import type { JobFailure } from '#contract/jobs/failure.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 
 /**
  * Makes untrusted text storable. PostgreSQL rejects U+0000 in text, so one such string would fail a whole commit that also holds other
@@ -10,4 +11,8 @@ export function storableText(text: string): string {
 
 export function storableFailure(failure: JobFailure): JobFailure {
   return { ...failure, message: storableText(failure.message) };
+}
+
+export function storableWarning({ text, outputs, ...fields }: JobWarning): JobWarning {
+  return { ...fields, text: storableText(text), ...(outputs && { outputs: outputs.map(storableText) }) };
 }

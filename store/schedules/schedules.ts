@@ -13,8 +13,10 @@ export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun' 
   readonly state: Exclude<ScheduleSummary['state'], 'paused'>;
   /** Separate from `state`, because a paused schedule can be run on request. */
   readonly isPaused?: boolean;
-  /** The schedule's runs get `{date}` and `TZ`. Absent in schedules of version 0.1.0, whose jobs run as they were stored. */
-  readonly isDated?: boolean;
+  /** Its jobs run as they were stored, without `{date}` and `TZ`. A migration has set this for the schedules of version 0.1.0. */
+  readonly isLiteral?: true;
+  /** The due time of the latest run whose delay was reported. */
+  readonly delayedRun?: number;
   /** Old runs beyond the number `keep` may have to be deleted once the latest run has ended. */
   readonly needsTrim?: boolean;
   /** How often a backward jump of the clock has made `nextAt` earlier, and the value of `nextAt` before the latest jump. */

@@ -100,16 +100,6 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await store.findDevice('dev-1')).not.toHaveProperty('pendingUpdate');
     });
 
-    it('records when a device was updated to an agent that checks its files', async () => {
-      const { store } = await Scene.open(open);
-      await store.createEnrolmentToken(token);
-      await store.enrol('token', device(1), 1_000);
-      const found = [];
-      for (const [n, level] of [2, 1, 2, 2].entries())
-        found.push((await store.openSession('dev-1', { ...CAPABILITIES, level }, 2_000 + n))?.device.checksFilesSince);
-      expect(found).toEqual([undefined, undefined, 2_002, 2_002]);
-    });
-
     it('retires only temporary devices, which are then listed only by id and cannot connect', async () => {
       const { store } = await Scene.open(open);
       await store.createEnrolmentToken(token);

@@ -140,12 +140,13 @@ export function storeCommandsContract(open: OpenStore): void {
       expect(await scene.claim(['a', 'b'])).toEqual([]);
       expect(await store.seal(manifest, scene.epoch())).toBe(false);
       for (let again = 0; again < 2; again++) expect(await store.seal(manifest, scene.epoch(), 'one failed')).toBe(true);
-      await store.noteWarning(JOB, 'not collected', ['*.jpg', 'a\0']);
-      await store.noteWarning(JOB, 'careful');
-      expect(await store.findJob(JOB)).toMatchObject({ state: 'failed', reason: 'one failed', finishedAt: 5_000, warning: 'careful' });
-      expect(await store.listJobs({ tenant: null, limit: 1 }, 0)).toMatchObject([
-        { warning: 'careful', advisedOutputs: ['*.jpg', 'a\uFFFD'] },
-      ]);
+      await store.saveWarnings(JOB, [{ code: 'grid', text: 'careful' }]);
+      await store.saveWarnings(JOB, []);
+      expect(await store.findJob(JOB)).not.toHaveProperty('warnings');
+      await store.saveWarnings(JOB, [{ code: 'uncollected', text: 'not\0', outputs: ['*.jpg', 'a\0'] }]);
+      const warnings = [{ code: 'uncollected', text: 'not\uFFFD', outputs: ['*.jpg', 'a\uFFFD'] }];
+      expect(await store.findJob(JOB)).toMatchObject({ state: 'failed', reason: 'one failed', finishedAt: 5_000, warnings });
+      expect(await store.listJobs({ tenant: null, limit: 1 }, 0)).toMatchObject([{ warnings }]);
       const entered = [
         { shard: 1, attempt: 7 },
         { shard: 0, attempt: 2 },

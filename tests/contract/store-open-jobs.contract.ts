@@ -158,6 +158,7 @@ export function storeOpenJobsContract(open: OpenStore): void {
       const outcomes = await store.shardOutcomes(JOB, [1, 2, 3, 4, 5, 6, 7]);
       const plain = { reason: null, device: 'a', deviceName: 'a', exitCode: null, seconds: null, stderr: '', stderrSize: 0 };
       const reported = { exitCode: 3, seconds: 1.5 };
+      const failure = { cause: 'other', message: 'exit code 3' };
       const failed = { reason: 'exit code 3', stderr: `${'x'.repeat(long.length - 3)}end`, stderrSize: long.length + 6, ...reported };
       expect(
         outcomes.map(({ bytes, stderr, ...rest }) => ({ ...rest, bytes: bytes && [...bytes], stderr: Buffer.from(stderr).toString() })),
@@ -165,7 +166,7 @@ export function storeOpenJobsContract(open: OpenStore): void {
         { ...plain, index: 1, output: object('out 1'), bytes: [1], stderr: 'note', stderrSize: 4, ...reported },
         { ...plain, index: 2, output: object('out 2'), bytes: [2] },
         { ...plain, index: 3, output: object('out'), bytes: null, device: 'b', deviceName: null },
-        { ...plain, index: 4, output: null, bytes: null, device: 'b', deviceName: null, ...failed },
+        { ...plain, index: 4, output: null, bytes: null, device: 'b', deviceName: null, ...failed, failure },
       ]);
     });
 

@@ -8,8 +8,10 @@ import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
 const MINUTE = 60_000;
 const EXIT = { fails: 'the program ended with exit code 1' };
-/** As agents of version 0.2.0 report it. */
-const MISSING = { fails: 'the command "solver" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin' };
+const MISSING = {
+  fails: 'the command "solver" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin',
+  facts: { startError: 'ENOENT' },
+};
 
 const runs = (...agents: SimulatedAgent[]): number => agents.reduce((sum, { programs }) => sum + programs.length, 0);
 const without = (...agents: SimulatedAgent[]) => ({ constraints: { excludeDevices: agents.map(({ id }) => id) } });
@@ -30,8 +32,8 @@ async function gridOf() {
     async outcome(job: string) {
       const ms = await office.finish(job, 1_000);
       const failed = (await store.shardsOf(job)).flatMap(({ index, state }) => (state === 'failed' ? index : []));
-      const { state, warning, reason } = (await store.findJob(job)) ?? {};
-      return { state, warning, reason, failed, ms };
+      const { state, warnings, reason } = (await store.findJob(job)) ?? {};
+      return { state, warning: warnings?.map(({ text }) => text).join('\n'), reason, failed, ms };
     },
   };
 }
@@ -118,7 +120,7 @@ describe('a missing program', () => {
 
   it('is not assumed for a script that may have had effects', () => {
     const job = { version: 1, name: 'post', run: 'curl host; typo', shards: { count: 1 }, maxFailures: 2 };
-    const reported = { reason: 'the program ended with exit code 127', seconds: 1 };
+    const reported = { failure: { cause: 'exit', message: '', exitCode: 127 }, seconds: 1 } as const;
     expect([job, { ...job, secrets: ['KEY'] }].map((each) => lacksProgram(JobSpec.parse(each), reported))).toEqual([true, false]);
   });
 
@@ -129,7 +131,7 @@ describe('a missing program', () => {
     for (let n = 0; n < 4; n++) await grid.broken(MISSING);
     const job = await grid.run(1);
     await grid.pass(10_000);
-    expect((await grid.store.findJob(job))?.warning).toMatch(/^the job waits for another machine .* was not found/);
+    expect((await grid.store.findJob(job))?.warnings?.[0]?.text).toMatch(/^the job waits for another machine .* was not found/);
     expect(await grid.outcome(job)).toMatchObject({ state: 'done', warning: expect.not.stringContaining('waits') });
   });
 });

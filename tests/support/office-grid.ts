@@ -9,6 +9,7 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
+import type { ProgramFailure } from './simulated-attempt.ts';
 import { type AgentWorld, SimulatedAgent } from './simulated-agent.ts';
 import { simulatedGrid } from './simulated-grid.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
@@ -28,7 +29,7 @@ export interface OfficeMachine extends Partial<Pick<AgentWorld, 'onObeyed' | 'on
   readonly memoryMiB?: (command: AttemptSpec) => number;
   readonly allocatesWithinMs?: number;
   /** Default: the right output. */
-  readonly answer?: (command: AttemptSpec) => Uint8Array | { fails: string } | undefined;
+  readonly answer?: (command: AttemptSpec) => Uint8Array | ProgramFailure | undefined;
 }
 
 export const rightOutput = (shard: number): Uint8Array => new TextEncoder().encode(`the result of shard ${shard}`);

@@ -6,13 +6,19 @@ import { type ResourceSample, SAMPLE_EVERY_MS } from '#contract/agent/attempt-re
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
 import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { type Context, type Timer, defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { exceeded, memoryReason } from '#agent/drivers/limit-reasons.ts';
 
+export interface ProgramFailure {
+  readonly fails: string;
+  readonly facts?: Partial<ShardFailure>;
+}
+
 export interface AttemptWorld {
   /** Returns the command's output on this machine, or the reason for its failure. */
-  readonly compute: (command: AttemptSpec) => Uint8Array | Promise<Uint8Array> | { readonly fails: string };
+  readonly compute: (command: AttemptSpec) => Uint8Array | Promise<Uint8Array> | ProgramFailure;
   /** The attempt's duration in milliseconds. */
   readonly durationMs: (command: AttemptSpec) => number;
   /** The memory that the program uses from half of its time on, when it fails if that exceeds its limit. Samples show it earlier. Default: 16. */
@@ -80,8 +86,8 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
       let program: SimulatedProgram | undefined;
       context.onStop(() => program?.become('stopped'));
 
-      function fail(reason: string, fault?: 'program'): void {
-        owner.failed({ fence, job, shard, reason, fault });
+      function fail(reason: string, fault?: 'program', facts?: Partial<ShardFailure>): void {
+        owner.failed({ fence, job, shard, reason, fault, facts });
         context.stop();
       }
 
@@ -169,9 +175,9 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         });
       }
 
-      function end(made: Uint8Array | { readonly fails: string }): void {
+      function end(made: Uint8Array | ProgramFailure): void {
         owner.vacated(fence);
-        if (!(made instanceof Uint8Array)) return fail(made.fails, 'program');
+        if (!(made instanceof Uint8Array)) return fail(made.fails, 'program', made.facts);
         vote({ output: { sha256: sha256Hex(made), size: made.length }, bytes: made });
       }
 

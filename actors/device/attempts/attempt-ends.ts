@@ -1,7 +1,6 @@
 import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { causeInText } from '#contract/agent/legacy/failure-texts.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { type AttemptMemory, CROWDED } from '#contract/agent/auto-memory.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
@@ -29,7 +28,7 @@ export function attemptEndOf(
     return mayRelease || [ENTERED, SERVER_UNLOADED].includes(message.reason)
       ? { event: 'released', outcome: 'none' }
       : { event: 'failed', outcome: 'failed' };
-  const { code, object } = message.cause ?? causeInText(message.reason);
+  const { code, object } = message.cause ?? {};
   // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement backs off from it.
   if (code === 'stale-epoch') return { event: 'released', outcome: 'unserved' };
   const failure = code === 'transfer' ? 'unserved' : 'failed';

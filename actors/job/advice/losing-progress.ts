@@ -4,12 +4,11 @@ import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
 import type { JobPace } from '../job.protocol.ts';
 
-export const LOSING = 'keeps losing its progress';
 const MADE_ROOM = 'it made room for other work that needed its memory or GPU; save checkpoints, or make the shards shorter';
 
 export function losingWarning(spec: JobSpec, { index, times, lostMs, madeRoom }: NonNullable<JobPace['losing']>): string {
   const remedy = madeRoom === true ? MADE_ROOM : remedyOf(spec);
-  return `shard ${index} ${LOSING} (${roughDuration(lostMs / 1_000)} in its first ${times} interruptions): ${remedy}`;
+  return `shard ${index} keeps losing its progress (${roughDuration(lostMs / 1_000)} in its first ${times} interruptions): ${remedy}`;
 }
 
 function remedyOf(spec: JobSpec): string {

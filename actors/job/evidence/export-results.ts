@@ -6,9 +6,10 @@ import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts'
 import type { BucketOptions } from '#actors/services/buckets/bucket.ts';
 import { PrefixWriter } from '#actors/services/buckets/prefix-writer.ts';
 import { ResultsFolder } from '#actors/services/results/results-folder.ts';
-import { NO_MATCH, NO_RESULTS } from '#contract/api/job-status.ts';
+import { NO_MATCH } from '#contract/api/job-status.ts';
 import { type ExportedResults, type ExportOrder, type ImportedObject, prefixUrl, splitBucketUrl } from '#contract/data/buckets.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
+import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 import { lostOutputFix, lostOutputsText, RECORDS } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { DamagedObject } from '#runtime/objects/verified-reads.ts';
@@ -20,6 +21,8 @@ import { ShardReports } from '../views/shard-reports.ts';
 
 const MAX_NAMED_LEFTOVERS = 5;
 const CHECKED_AT_ONCE = 16;
+
+type Exported = Omit<ExportedResults, 'warnings'> & { readonly warnings?: readonly JobWarning[] };
 
 export interface Export extends BucketOptions, ExportOrder {
   /** The wall clock, ms. */
@@ -33,7 +36,7 @@ export interface Export extends BucketOptions, ExportOrder {
  *
  * @throws BucketError, with OBJECT_MISSING after writing the others if outputs are lost; and what `ResultsFolder` throws
  */
-export async function exportResults(services: Services<JobStoreMethods>, job: JobRow, order: Export): Promise<ExportedResults> {
+export async function exportResults(services: Services<JobStoreMethods>, job: JobRow, order: Export): Promise<Exported> {
   const damaged = new Set<string>();
   for (;;) {
     try {
@@ -50,7 +53,7 @@ function exportOnce(
   services: Services<JobStoreMethods>,
   job: JobRow,
   { onProgress, now, prune = false, ...options }: Export,
-): Promise<ExportedResults> {
+): Promise<Exported> {
   const { spec, tenant } = job;
   const out = prefixUrl(options.out);
   return withBucket(services, { ...options, tenant, url: out }, async (bucket) => {
@@ -93,13 +96,14 @@ function exportOnce(
 
     const writes = await writer.writes();
     const other = (before ?? writes.find(isConcurrent))?.job;
-    const warnings: string[] = [];
-    if (names.length === 0) warnings.push(`${NO_RESULTS} to ${out}`);
-    else if (folder.emptyShards > 0) warnings.push(`in ${folder.emptyShards} of the shards, ${NO_MATCH}`);
+    const warnings: JobWarning[] = [];
+    if (names.length === 0) warnings.push({ code: 'no-results', text: `${NO_MATCH}, so only shards.json was written to ${out}` });
+    else if (folder.emptyShards > 0) warnings.push({ code: 'empty', text: `in ${folder.emptyShards} of the shards, ${NO_MATCH}` });
     if (other)
-      warnings.push(
-        `job ${shortId(other)} also wrote to ${out} meanwhile, and files of the same name replaced each other: give each job its own prefix`,
-      );
+      warnings.push({
+        code: 'shared-prefix',
+        text: `job ${shortId(other)} also wrote to ${out} meanwhile, and files of the same name replaced each other: give each job its own prefix`,
+      });
 
     const own = new Set([...names, RECORDS.shards].map((name) => prefix + name));
     const earlier = writes.filter(({ key }) => !own.has(key));
@@ -121,7 +125,10 @@ function exportOnce(
     const left = pruned === undefined ? (await firstUnchanged(writer, leftovers)).map(({ key }) => key.slice(prefix.length)) : [];
     const more = left.length > MAX_NAMED_LEFTOVERS ? ' and more' : '';
     if (left.length > 0)
-      warnings.push(`${out} still holds files of earlier jobs: ${left.slice(0, MAX_NAMED_LEFTOVERS).join(', ')}${more}. ${advice}`);
+      warnings.push({
+        code: 'leftovers',
+        text: `${out} still holds files of earlier jobs: ${left.slice(0, MAX_NAMED_LEFTOVERS).join(', ')}${more}. ${advice}`,
+      });
     return { ...written, ...(pruned !== undefined && { pruned }), ...(warnings.length > 0 && { warnings }) };
   });
 }

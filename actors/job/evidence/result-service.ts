@@ -58,9 +58,11 @@ export function createResultService(services: Services, clock: Clock): ResultSer
           fix: 'try again when one has ended',
         });
       exporting.push(job.tenant);
-      return exportResults(services, job, { ...order, now: () => clock.wall(), signal, tries: EXPORT_TRIES }).finally(() =>
+      const options = { ...order, now: () => clock.wall(), signal, tries: EXPORT_TRIES };
+      const { warnings, ...exported } = await exportResults(services, job, options).finally(() =>
         exporting.splice(exporting.indexOf(job.tenant), 1),
       );
+      return { ...exported, ...(warnings && { warnings: warnings.map(({ text }) => text) }) };
     },
     logHead: () => log.head(clock.wall()),
     logGrowth: (from) => log.growth(from, clock.wall()),

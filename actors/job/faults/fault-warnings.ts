@@ -3,7 +3,6 @@
 const MAX_NAMED_DEVICES = 10;
 const MAX_NAMED_RANGES = 100;
 const OVERRULED = 'overruled failures on ';
-const WAITING = 'the job waits for another machine to check a failure on ';
 
 export const UNCHECKED =
   'no other machine was free to check the failures, so their machine may be at fault: `corpgrid retry JOB --failed` runs those shards again';
@@ -16,13 +15,8 @@ export interface OverruledFailures {
   readonly wasPaused: boolean;
 }
 
-/** Whether a restarted job writes this line of its stored warning again. */
-export function isFaultWarning(line: string): boolean {
-  return line.startsWith(OVERRULED) || line.startsWith(WAITING);
-}
-
 export function waitingWarning(name: string, reason: string): string {
-  return `${WAITING}${name}: ${reason}`;
+  return `the job waits for another machine to check a failure on ${name}: ${reason}`;
 }
 
 export function overruledWarnings(devices: readonly OverruledFailures[]): string[] {

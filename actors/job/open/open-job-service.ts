@@ -2,7 +2,7 @@ import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import { type Append, type FinishedShard, MAX_INLINE_OUTPUT_BYTES, MAX_RESULTS, type ResultsPage } from '#contract/api/open-jobs.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
+import { plainFailure } from '#contract/jobs/failure-words.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
 import { MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
 import type { NamedObject } from '#contract/jobs/spec-objects.ts';
@@ -176,8 +176,8 @@ function resultOf({ index, output, reason, stderr, stderrSize, ...attempt }: Sha
   const omitted = stderrSize > stderr.length && { stderrOmitted: stderrSize - stderr.length };
   const reported = { stderrBase64: Buffer.from(stderr).toString('base64'), ...omitted, exitCode, seconds, device, deviceName };
   if (output === null) {
-    const failed = { reason: reason ?? 'the reason is unknown', failure: attempt.failure };
-    return { shard: index, state: 'failed', ...failed, failure: shardFailureOf(failed), ...reported };
+    const why = reason ?? 'the reason is unknown';
+    return { shard: index, state: 'failed', reason: why, failure: attempt.failure ?? plainFailure(why), ...reported };
   }
   return { shard: index, state: 'done', output, ...(bytes && { outputBase64: Buffer.from(bytes).toString('base64') }), ...reported };
 }

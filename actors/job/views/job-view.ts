@@ -1,8 +1,5 @@
-import { outputsInText } from '#contract/agent/legacy/output-advice.ts';
 import { isSuspended, shardActivity, suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { splitNotes } from '#contract/jobs/job-notes.ts';
-import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { SKIPPED } from '#contract/jobs/needs.ts';
 import { type ListedJob, outlineOf } from '#store/job-list.ts';
 import type { JobTally } from '#store/job-tally.ts';
@@ -16,12 +13,12 @@ export function jobSummary(job: JobRow, tally: JobTally): JobSummary {
 export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary {
   const entered = job.entered && [...new Set(job.entered.map(({ shard }) => shard))].sort((a, b) => a - b);
   const effect = outline.verified ? 'an entered attempt does not count, and its shard runs again' : 'a user may have changed the result';
-  const { warnings: stored, notes } = splitNotes(job.warning);
-  const warnings = [
-    stored,
-    entered && outline.session === undefined ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : [],
-  ].flat();
-  const advisedOutputs = job.advisedOutputs?.slice() ?? stored.flatMap(outputsInText);
+  const stored = job.warnings ?? [];
+  const warnings = stored.flatMap(({ code, text, isNote }): NonNullable<JobSummary['warnings']> => (isNote ? [] : [{ code, text }]));
+  if (entered && outline.session === undefined)
+    warnings.push({ code: 'entered', text: `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` });
+  const notes = stored.flatMap(({ text, isNote }) => (isNote ? text : []));
+  const advisedOutputs = stored.flatMap(({ outputs = [] }) => outputs);
   const displaced = tally.interruptions?.displaced;
   const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended, displaced);
   return {
@@ -39,11 +36,11 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     ...(job.timing && job.finishedAt !== null && { timing: job.timing }),
     ...(text && { waiting: { status: 'waiting', reason: displaced === undefined ? 'owner' : 'slots', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
-    ...(warnings.length > 0 && { warning: warnings.join('\n') }),
+    ...(warnings.length > 0 && { warnings, warning: warnings.map((warning) => warning.text).join('\n') }),
     ...(advisedOutputs.length > 0 && { advisedOutputs }),
     ...(notes.length > 0 && { notes }),
     ...(entered && { entered }),
-    ...(job.state === 'failed' && { failure: jobFailureOf(job.reason ?? '', job.failure) }),
+    ...(job.failure && { failure: job.failure }),
     ...(job.reason === SKIPPED && { skipped: true }),
     reasons:
       job.reason === null ? [] : [{ reason: job.reason, shards: job.state === 'queued' ? tally.counts.pending : tally.counts.failed }],

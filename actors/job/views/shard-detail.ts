@@ -1,6 +1,5 @@
 import type { ShardDetail } from '#contract/api/live.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
 import { marksOf } from '#store/rules/attempt-rules.ts';
@@ -50,7 +49,7 @@ export async function readShard({ store, objects }: EvidenceSource, job: JobRow,
       endedAt,
       reason,
       ...marksOf({ state, ...others }),
-      ...(state === 'failed' && { failure: shardFailureOf({ reason, failure }) }),
+      ...(state === 'failed' && { failure }),
     })),
   };
 }

@@ -4,7 +4,6 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { wasEntered } from '#contract/exec/entered.ts';
 import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
@@ -121,7 +120,7 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
     ...(output === null && running && { leasedAt: running.leasedAt, ...marksOf(running) }),
     progress: output !== null ? 1 : reported.length > 0 ? Math.max(...reported) : (stored?.progress ?? null),
     reason: output === null ? (failed?.reason ?? null) : null,
-    ...(output === null && failed && { failure: shardFailureOf(failed) }),
+    ...(output === null && failed && { failure: failed.failure }),
     output,
     ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
     ...(outputPatterns && { outputPatterns }),

@@ -2,7 +2,6 @@ import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
-import { shardFailureOf, startErrorOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { usesCountedResources } from '#contract/jobs/requirements.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 
@@ -11,12 +10,11 @@ import { MINUTE_MS } from './estimates.ts';
 /** A lost connection that resumed at once is no suspension that a program could notice. */
 const MIN_NOTICED_MS = 1_000;
 /** Shells and the dynamic loader end with this code if a command or a library is missing. */
-const EXIT_CODE_127 = /^the program ended with exit code 127\b/;
+const NOT_FOUND = 127;
 /** Exit code 127 means a missing program only within this time. A longer shard would cost too much to try on every machine. */
 const MAX_NOT_FOUND_SECONDS = 10;
 
 interface ReportedFailure {
-  readonly reason: string;
   readonly failure?: ShardFailure | undefined;
   readonly seconds?: number | undefined;
 }
@@ -46,20 +44,18 @@ export function yieldsToModels(spec: JobSpec): boolean {
  * everywhere. Modules and kernels use nothing that is installed on a machine, and placement backs off from their failures unless their job
  * continues on failure.
  */
-export function mayBeMachineFault(spec: JobSpec, reported: ReportedFailure): boolean {
-  const failure = shardFailureOf(reported);
+export function mayBeMachineFault(spec: JobSpec, { failure }: ReportedFailure): boolean {
   if (spec.build !== undefined || isInteractive(spec) || (spec.kind !== 'process' && !continuesOnFailure(spec))) return false;
-  if (failure.limit !== undefined || ['limit', 'transfer', 'damaged-object'].includes(failure.cause)) return false;
-  return allowsRepetition(spec) || startErrorOf(failure) !== undefined;
+  if (failure?.limit !== undefined || ['limit', 'transfer', 'damaged-object'].includes(failure?.cause ?? 'other')) return false;
+  return allowsRepetition(spec) || failure?.startError !== undefined;
 }
 
 /** Whether the machine lacks the program, a library of it, or a command at the start of a script. */
-export function lacksProgram(spec: JobSpec, reported: ReportedFailure): boolean {
-  const failure = shardFailureOf(reported);
+export function lacksProgram(spec: JobSpec, { failure, seconds = 0 }: ReportedFailure): boolean {
   // A file of the job is missing on every machine.
-  if (startErrorOf(failure) === 'ENOENT') return !(Array.isArray(spec.run) && /^[^/]+\//.test(spec.run[0] ?? ''));
+  if (failure?.startError === 'ENOENT') return !(Array.isArray(spec.run) && /^[^/]+\//.test(spec.run[0] ?? ''));
   // The script may have had its effects before the missing command.
-  return !hasEffects(spec) && EXIT_CODE_127.test(failure.message) && (reported.seconds ?? 0) <= MAX_NOT_FOUND_SECONDS;
+  return !hasEffects(spec) && failure?.exitCode === NOT_FOUND && seconds <= MAX_NOT_FOUND_SECONDS;
 }
 
 /** Whether a suspension may have caused a failure. It makes a program's own timeout pass earlier, by as much as it has lasted. */

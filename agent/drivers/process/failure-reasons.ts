@@ -122,7 +122,7 @@ export function exitFailure(
   const last = lastLines(stderr);
   const text = last !== '' || stdout.includes('\0') ? last : lastLines(stdout);
   const failure = (hint: string | null): ShardFailure => ({
-    ...(signal === null ? { cause: 'exit' } : { cause: 'signal', signal }),
+    ...(signal === null ? { cause: 'exit', ...(code !== null && { exitCode: code }) } : { cause: 'signal', signal }),
     message: `the program ended with ${signal ?? `exit code ${code}`}${hint === null ? '' : ` (${hint})`}`,
     ...(text !== '' && { quote: { stream: last === '' ? 'stdout' : 'stderr', text } }),
   });

@@ -4,7 +4,6 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import { outputAdvice } from '#contract/agent/legacy/output-advice.ts';
 import { type Capture, captureIn, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
@@ -189,5 +188,8 @@ function uncollectedWarning(names: readonly string[], isOnlyShard: boolean): Sha
   }
   const patterns = [...new Set(names.map(patternOf))];
   const outputs = patterns.length > MAX_NAMED_FILES ? ['.'] : patterns;
-  return { code: 'uncollected', text: `the command wrote ${listOf(names)}, ${outputAdvice(names.length, outputs)}`, outputs };
+  const flags = outputs.map((pattern) => `--output ${shellWord(pattern)}`).join(' ');
+  const [verb, object] = names.length === 1 ? ['was', 'it'] : ['were', 'them'];
+  const text = `the command wrote ${listOf(names)}, which ${verb} not collected. To get ${object}, add ${flags} (\`outputs\` in a job file)`;
+  return { code: 'uncollected', text, outputs };
 }

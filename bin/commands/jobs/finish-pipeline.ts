@@ -7,7 +7,7 @@ import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
-import { failureOfJob, hasResultsInBucket, isOver } from '#contract/api/job-status.ts';
+import { hasResultsInBucket, isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { timingText } from '#contract/api/words/timing-words.ts';
@@ -73,7 +73,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       const steps = await withMissed(client, (await options.repairer?.followRepairs(ended, signal)) ?? ended, options.repairer?.known);
       const say = options.json === true ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
-      noteFields(steps.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
+      noteFields(steps.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
       const results = new Map<string, FetchedResults>();
       for (const [n, step] of steps.entries()) {
         // A repair takes the place of the submitted job.
@@ -87,7 +87,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
         }
         const fetched = await download(client, step, path.resolve(out), signal, true, stagings.get(id));
         results.set(step.id, fetched);
-        for (const line of resultsLines(fetched, step.state === 'done' ? step.warning : '')) say(line);
+        for (const line of resultsLines(fetched, step.state === 'done' ? step : {})) say(line);
       }
       if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
       for (const step of steps) exitFor(step);

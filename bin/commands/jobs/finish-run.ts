@@ -124,7 +124,7 @@ async function deliverOne(
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
         ...failures.lines,
-        ...(results === undefined ? [] : resultsLines(results, job.warning)),
+        ...(results === undefined ? [] : resultsLines(results, job)),
         ...(job.session && results
           ? [`  --continue resumes this work; to write it into your project: ${CLI} results ${shortId(job.id)} --apply`]
           : []),

@@ -18,7 +18,6 @@ import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { hasRandomIds, mapShardCount } from '#contract/jobs/job-spec.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
@@ -108,7 +107,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const advice =
         result.ok || job.origin?.captureList !== undefined
           ? null
-          : missingProgramAdvice(shardFailureOf(result), undefined, job.origin?.mayCapture);
+          : missingProgramAdvice(result.facts ?? {}, undefined, job.origin?.mayCapture);
       if (advice !== null) note(onOneLine(advice));
       if (json === true) printJson(report);
       if (!result.ok) process.exitCode = EXIT.failed;

@@ -6,7 +6,6 @@ import type { JobDescription } from '#contract/api/job-description.ts';
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { commandText } from '#contract/jobs/command-text.ts';
-import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { GridError } from '#runtime/errors.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -50,7 +49,7 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   const hints = { quotesLog: true, isStep: !hasFlags };
   const { lines: failures } = description === null ? { lines: [] } : await failureSummary(client, job, hints);
   const reasons =
-    failures.length === 0 ? job.reasons : job.reasons.map((each) => ({ ...each, reason: jobFailureOf(each.reason, job.failure).message }));
+    failures.length === 0 ? job.reasons : job.reasons.map((each) => ({ ...each, reason: job.failure?.message ?? each.reason }));
   const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job), hasFlags);
   for (const line of [title, ...(description === null ? [] : descriptionLines(description, job)), ...state, ...failures]) print(line);
   // Another machine's files say nothing about the job.

@@ -7,7 +7,6 @@ import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
 import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { note, onOneLine, printJson } from '#bin/terminal/print.ts';
-import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -127,7 +126,7 @@ export async function followJobs(
       else await printOutcome(client, summary);
     }
   }
-  noteFields(summaries.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
+  noteFields(summaries.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
   for (const summary of summaries) exitFor(summary);
 }
 

@@ -1,7 +1,6 @@
 import { sql } from 'kysely';
 
 import type { Capabilities } from '#contract/agent/agent-link.ts';
-import { FILE_CHECKS_LEVEL } from '#contract/agent/protocol-level.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
 
 import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../../rules/shard-rules.ts';
@@ -69,10 +68,6 @@ async function openSessions(db: Database, openings: readonly SessionRequest[]): 
       update devices d set
         session_epoch = session_epoch + 1,
         capabilities = given.capabilities,
-        checks_files_since = case
-          when d.capabilities is not null and coalesce((d.capabilities ->> 'level')::bigint, 0) < ${FILE_CHECKS_LEVEL}
-            and (given.capabilities ->> 'level')::bigint >= ${FILE_CHECKS_LEVEL}
-          then given.at else checks_files_since end,
         last_seen_at = given.at,
         state_at = given.at,
         state = case when state = 'draining' then 'draining' else 'present' end

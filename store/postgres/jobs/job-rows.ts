@@ -4,7 +4,7 @@ import { isServerJob } from '#contract/jobs/private-job.ts';
 
 import type { UnfinishedJob } from '../../open-work.ts';
 import type { JobRow } from '../../rows.ts';
-import { storableText } from '../../rules/storable-text.ts';
+import { storableWarning } from '../../rules/storable-text.ts';
 import type { Store } from '../../store.ts';
 import { strings } from '../arrays.ts';
 import { isJobId, JOB_COLUMNS, type JobRecord, jobRow } from '../rows.ts';
@@ -16,7 +16,7 @@ export async function findJob(db: Database, id: string): Promise<JobRow | null> 
   return rows[0] ? jobRow(rows[0]) : null;
 }
 
-type Methods = Pick<Store, 'findJob' | 'jobNames' | 'unfinishedJobs' | 'noteWarning' | 'markEntered'>;
+type Methods = Pick<Store, 'findJob' | 'jobNames' | 'unfinishedJobs' | 'saveWarnings' | 'markEntered'>;
 
 /** The reads and writes of a job's own row that need no epoch. */
 export function jobRowMethods(db: Database): Methods {
@@ -39,13 +39,10 @@ export function jobRowMethods(db: Database): Methods {
       `.execute(db);
       return rows;
     },
-    async noteWarning(job, warning, advisedOutputs) {
+    async saveWarnings(job, warnings) {
       if (!isJobId(job)) return;
-      const outputs = advisedOutputs ? JSON.stringify(advisedOutputs.map(storableText)) : null;
-      await sql`
-        update jobs set warning = nullif(${storableText(warning)}, ''), advised_outputs = coalesce(${outputs}::jsonb, advised_outputs)
-        where id = ${job}
-      `.execute(db);
+      const json = JSON.stringify(warnings.map(storableWarning));
+      await sql`update jobs set warnings = nullif(${json}::jsonb, '[]') where id = ${job}`.execute(db);
     },
     async markEntered(job, mark) {
       await sql`update jobs set entered = coalesce(entered, '[]') || ${JSON.stringify([mark])}::jsonb where id = ${job}`.execute(db);

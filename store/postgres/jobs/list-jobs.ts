@@ -29,8 +29,7 @@ interface CacheEntry {
 
 /**
  * A job's row caches its outline (the part of its spec that lists show) when it is first listed, and its tally (shard counts) when it is
- * listed well after its end. So listing reads no spec twice, and counts only the shards of unfinished jobs. An outline without
- * `commandLine` is of a release up to data format 3, and is replaced.
+ * listed well after its end. So listing reads no spec twice, and counts only the shards of unfinished jobs.
  */
 export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
   const { tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, project, arePrivate = false } = query;
@@ -45,7 +44,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const open = areOpen ? sql`and j.finished_at is null and j.counted is null` : sql``;
   const chosen = ids === undefined ? sql`` : sql`and j.id = any(${[...ids]}::uuid[])`;
   const newest = (more: RawBuilder<unknown>) => sql`(
-    select ${LISTED_JOB_COLUMNS}, j.tally, case when j.outline -> 'commandLine' is not null then j.outline end as outline
+    select ${LISTED_JOB_COLUMNS}, j.tally, j.outline
     from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${owned} ${open} ${chosen} ${servers} ${more}
     order by j.submitted_at desc, j.id desc limit ${limit}
   )`;

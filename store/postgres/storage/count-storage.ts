@@ -31,7 +31,6 @@ export const SHARDS_OF_JOB = sql`coalesce((select total from unbegun_shards wher
 const IS_COUNTED_FOR_OWNER = sql`j.counted is not null and j.tenant = o.tenant and ${IS_NO_SERVER}`;
 export const KIND_OF_OWNED = sql`case when ${anyJob(JOBS_WITH_INPUT, IS_COUNTED_FOR_OWNER)} then 'inputs'
   when ${anyJob(JOBS_WITH_OUTPUT, IS_COUNTED_FOR_OWNER)} then 'outputs' end`;
-export const SIZE_OF_OWNED = sql`coalesce(o.size, (select size from objects where sha256 = o.sha256))`;
 
 /** `changes` has rows of a tenant, a kind and a number of bytes. */
 export function addToTotals(changes: RawBuilder<unknown>): RawBuilder<unknown> {
@@ -93,7 +92,7 @@ export function countObjects(db: Database, tenant?: string): Promise<boolean> {
     // A new statement sees the jobs that were counted or deleted before the locks were granted.
     tx.send(sql`
       with found as materialized (
-        select sha256, tenant, counted_as, ${KIND_OF_OWNED} as kind, ${SIZE_OF_OWNED} as size from ${chosen} join object_owners o using (sha256, tenant)
+        select sha256, tenant, counted_as, ${KIND_OF_OWNED} as kind, o.size from ${chosen} join object_owners o using (sha256, tenant)
       ), counted as (
         update object_owners o set counted_as = f.kind, needs_count = false from found f where (o.sha256, o.tenant) = (f.sha256, f.tenant)
       )

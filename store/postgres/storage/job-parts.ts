@@ -32,7 +32,7 @@ export const PARTS_OF_JOB = sql`lateral (
 
 /** The size with which the object `p` counts for a tenant. Null if it is not the tenant's. */
 export const sizeFor = (tenant: RawBuilder<unknown>): RawBuilder<unknown> => sql`(
-  select coalesce(w.size, (select size from objects where sha256 = w.sha256)) from object_owners w where w.sha256 = p.sha256 and w.tenant = ${tenant}
+  select w.size from object_owners w where w.sha256 = p.sha256 and w.tenant = ${tenant}
 )`;
 
 /**

@@ -70,7 +70,7 @@ export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSign
         )
       select count(*) as jobs, (
         coalesce(sum((c ->> 'inputs')::bigint + (c ->> 'outputs')::bigint + (c ->> 'logs')::bigint), 0) + (
-          select coalesce(sum((select max(coalesce(j.size, s.size)) from objects s, ${ofTenant('object_owners')} and j.sha256 = o.sha256 and s.sha256 = o.sha256)), 0) from files o
+          select coalesce(sum((select max(j.size) from ${ofTenant('object_owners')} and j.sha256 = o.sha256)), 0) from files o
           where not ${anyJob(JOBS_WITH_INPUT, sql`${stays} and ${isSeen}`)} and not ${anyJob(JOBS_WITH_OUTPUT, sql`${stays} and ${isSeen}`)}
         ) + (
           select coalesce(sum((select size from objects where sha256 = saved.sha256)), 0) from (

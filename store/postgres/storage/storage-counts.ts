@@ -4,7 +4,7 @@ import { FULL_CHECK_MS, type StorageCountMethods } from '../../retention.ts';
 import { ADVISORY_LOCKS } from '../advisory-locks.ts';
 import { deleteUnusedSignatures } from '../jobs/retention.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
-import { countedIn, countJobs, countObjects, countStorage, SIZE_OF_OWNED } from './count-storage.ts';
+import { countedIn, countJobs, countObjects, countStorage } from './count-storage.ts';
 import { correctHeld } from './held-objects.ts';
 
 const PAGE_ROWS = 5_000;
@@ -39,7 +39,7 @@ async function correctTotals(tx: Tx): Promise<void> {
   await sql`
     with parts (tenant, kind, bytes) as (
       ${countedIn('jobs', 1)}
-      union all select tenant, counted_as, ${SIZE_OF_OWNED} from object_owners o where counted_as is not null
+      union all select tenant, counted_as, size from object_owners where counted_as is not null
       union all select tenant, 'files', counted_bytes from batches
       union all select tenant, 'logs', octet_length(statement) from answers join storage_totals using (tenant) where at <= answers_until
       union all select tenant, unnest(array['inputs', 'outputs', 'logs', 'files']), -unnest(array[inputs, outputs, logs, files]) from storage_totals

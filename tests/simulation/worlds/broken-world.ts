@@ -25,7 +25,7 @@ function brokenMachine(seed: number): FaultPlan {
         const row = tables.jobs.get(job)?.row;
         if (state !== 'failed' || row?.state !== 'done') continue;
         if (doubt === 'doubted') violations.add(`job ${job} is sealed with a doubted failure of shard ${index}`);
-        if (doubt === 'overruled' && device === agents[0]?.id && row.warning?.includes(device) !== true)
+        if (doubt === 'overruled' && device === agents[0]?.id && row.warnings?.some(({ text }) => text.includes(device)) !== true)
           violations.add(`job ${job} does not name the overruled failure of shard ${index}`);
       }
     },

@@ -1,4 +1,3 @@
-import { FILE_CHECKS_LEVEL } from '#contract/agent/protocol-level.ts';
 import { poolsField } from '#store/pools.ts';
 import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/rules/shard-rules.ts';
 import { storableText } from '#store/rules/storable-text.ts';
@@ -100,10 +99,8 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         await tx.lock('device', [id], 'no key update');
         const device = tables.devices.get(id);
         if (!device || device.row.state === 'revoked' || device.row.retired) return null;
-        const wasOlder = device.row.capabilities !== null && (device.row.capabilities.level ?? 0) < FILE_CHECKS_LEVEL;
         const row: DeviceRow = {
           ...device.row,
-          ...(wasOlder && (capabilities.level ?? 0) >= FILE_CHECKS_LEVEL && { checksFilesSince: at }),
           sessionEpoch: device.row.sessionEpoch + 1,
           state: device.row.state === 'draining' ? 'draining' : 'present',
           capabilities: structuredClone(capabilities),

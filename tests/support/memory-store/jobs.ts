@@ -16,7 +16,7 @@ import { requireJobs, requiredJobsOf } from '#store/rules/needed-jobs.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { idOfDeleted } from '#store/retention.ts';
 import { FINISHED_SHARD_STATES, OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES, type ShardUnderChange } from '#store/rules/shard-rules.ts';
-import { storableFailure, storableText } from '#store/rules/storable-text.ts';
+import { storableFailure, storableText, storableWarning } from '#store/rules/storable-text.ts';
 import type { ActiveJob, JobRow, NewJob, ShardRange, ShardRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { byShardAndTime, byTime } from '#store/rules/vote-order.ts';
@@ -37,7 +37,7 @@ type JobChanges = Pick<
   | 'resolveSpec'
   | 'unblockMerge'
   | 'seal'
-  | 'noteWarning'
+  | 'saveWarnings'
   | 'noteDecided'
   | 'setPriority'
   | 'setTimeLimit'
@@ -254,13 +254,14 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         const job = tables.jobs.get(id);
         if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, entered: [...(job.row.entered ?? []), mark] } });
       }),
-    noteWarning: (id, warning, outputs) =>
-      connection.transaction('noteWarning', async (tx) => {
+    saveWarnings: (id, warnings) =>
+      connection.transaction('saveWarnings', async (tx) => {
         await tx.statement();
         await tx.lock('job', [id], 'no key update');
         const job = tables.jobs.get(id);
-        const advice = outputs && { advisedOutputs: outputs.map(storableText) };
-        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, warning: storableText(warning), ...advice } });
+        if (job === undefined) return;
+        const { warnings: _before, ...row } = job.row;
+        tx.set<MemoryJob>(job, { row: { ...row, ...(warnings.length > 0 && { warnings: warnings.map(storableWarning) }) } });
       }),
     noteDecided: (id, epoch, decided) =>
       connection.transaction('noteDecided', async (tx) => {

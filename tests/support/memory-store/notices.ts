@@ -46,7 +46,7 @@ export function notifyOfJob(tx: Transaction, tables: Tables, row: JobRow): void 
       name: spec.name,
       reason,
       at: finishedAt ?? 0,
-      warning: row.warning ?? null,
+      warning: row.warnings?.flatMap(({ text, isNote }) => (isNote ? [] : text)).join('\n') || null,
       schedule: spec.schedule?.name ?? null,
     },
     notify,

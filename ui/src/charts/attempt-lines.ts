@@ -2,7 +2,6 @@ import { attemptText } from '#contract/api/interruptions.ts';
 import type { AttemptDetail, ShardDetail, VoteDetail } from '#contract/api/live.ts';
 import { stateWord } from '#contract/api/words/state-words.ts';
 import { headlineOf } from '#contract/jobs/failure-words.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
 /** The outcome of an attempt: voted, running, suspended, lost through no fault of its own, or failed. */
 export type AttemptKind = 'good' | 'working' | 'suspended' | 'lost' | 'bad';
@@ -37,7 +36,7 @@ function outcomeOf(
   vote: VoteDetail | undefined,
   isAccepted: boolean,
 ): Pick<AttemptLine, 'kind' | 'label' | 'reason'> {
-  const reason = attempt.state === 'failed' && attempt.reason !== null ? headlineOf(shardFailureOf(attempt)) : attempt.reason;
+  const reason = attempt.failure === undefined ? attempt.reason : headlineOf(attempt.failure);
   const label = attemptText(stateWord(attempt.state), attempt);
   if (attempt.suspended) return { kind: 'suspended', label, reason };
   if (attempt.state === 'voted')

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { anybody, session } from './scene.ts';
@@ -33,9 +32,12 @@ it('a command that the agent refused for its epoch frees its slot, and is no fai
     const freed: unknown[] = [];
     const { device, ended } = session(stage, { held: [attempt], placement: anybody({ freed: (one: unknown) => void freed.push(one) }) });
     const { fence, job, index: shard } = attempt;
-    device.fromAgent({ message: { type: 'attemptFailed', fence, job, shard, reason: LOWER_EPOCH }, consumed() {} });
+    device.fromAgent({
+      message: { type: 'attemptFailed', fence, job, shard, reason: 'stale', cause: { code: 'stale-epoch' } },
+      consumed() {},
+    });
     await stage.host.settle();
-    expect(ended).toEqual([{ ...attempt, device: 'dev-one', event: 'released', reason: LOWER_EPOCH }]);
+    expect(ended).toEqual([{ ...attempt, device: 'dev-one', event: 'released', reason: 'stale' }]);
     expect(freed).toMatchObject([{ fences: [fence], outcome: 'unserved' }]);
   });
 });

@@ -74,7 +74,7 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
       const module = { sha256: '0'.repeat(64), size: 1 };
       const spec = JobSpec.parse({ version: 1, name: id, kind: 'wasm', module, shards: { count: 1 }, resources });
       pending.splice(0, 1, id);
-      placement.open({ id, tenant: 'default', submittedBy: 'ann', spec, submittedAt: 0 });
+      placement.open({ id, tenant: 'default', submittedBy: 'ann', spec, priority: 0, submittedAt: 0 });
       await stage.host.advance(100);
       await meanwhile();
       placement.closed(id);

@@ -388,11 +388,11 @@ scenario('logs and progress arrive while a shard runs, from its own device only,
   ]);
 });
 
-scenario('the fields of a failure come from its agent, or from the words of a released one', async (grid) => {
+scenario('the fields of a failure come from its agent, and never from its reason', async (grid) => {
   const failure = { cause: 'signal', signal: 'SIGSEGV', message: 'it crashed', quote: { stream: 'stdout', text: 'a\0b' } } as const;
-  const released = 'the program exceeded its time limit of 5 s: raise it with --time or limits.timeoutSeconds';
+  const reason = 'the program exceeded its time limit of 5 s: raise it with --time or limits.timeoutSeconds';
   const answer: Answer = ({ fence, job, shard }, device) => {
-    const told = shard === 0 ? { reason: 'other words', cause: { code: 'other' as const, failure } } : { reason: released };
+    const told = shard === 0 ? { reason: 'other words', cause: { code: 'other' as const, failure } } : { reason };
     device.send({ type: 'attemptFailed', fence, job, shard, fault: 'program', ...told });
     return null;
   };
@@ -401,6 +401,6 @@ scenario('the fields of a failure come from its agent, or from the words of a re
   expect(job.failure).toEqual({ shard: 0, message: '2 of 2 shards failed; shard 0: it crashed' });
   expect((await grid.jobService.shardReports(JOB, { from: 0, to: 2 }, null)).map((report) => report.failure)).toEqual([
     { ...failure, quote: { stream: 'stdout', text: 'a\uFFFDb' } },
-    { cause: 'limit', message: released, limit: { name: 'timeoutSeconds', value: 5 } },
+    { cause: 'other', message: reason },
   ]);
 });

@@ -65,7 +65,8 @@ it('counts interruptions only for a disturbed job, and warns of a shard that kee
     await office.pass(10_000);
     desk.senses({ owner: 'present', paused: { until: null } });
     await office.pass(2_000);
-    expect((await office.store.findJob(job))?.warning?.match(/keeps losing its progress .*shards shorter/g) ?? []).toHaveLength(warnings);
+    const losing = { code: 'losing', text: expect.stringMatching(/keeps losing its progress .*shards shorter/) };
+    expect((await office.store.findJob(job))?.warnings ?? []).toEqual(Array.from({ length: warnings }, () => losing));
   }
   expect(count).toHaveBeenCalled();
 });

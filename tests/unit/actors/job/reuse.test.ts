@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
 import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
@@ -174,16 +174,17 @@ scenario('a job that reused nothing says why', async (grid, stage) => {
 
 type Scene = Awaited<ReturnType<typeof sceneOf>>;
 
-function inputsOf(grid: Scene, count: number) {
-  const bytes = fileSetOf(Object.fromEntries(Array.from({ length: count }, (_, n) => [`in/${n}`, '{"type":"file"'])));
-  return { bundles: [{ object: grid.objects.keep(bytes), readOnly: true }] };
-}
-
-scenario('says so when it reuses the result of an agent that does not notice damaged files', async (grid) => {
-  await grid.addDevice('current', { site: 'new', level: 2 });
-  await grid.addDevice('older', { site: 'old', level: 1 });
-  const warningAt = async (site: string) => (await grid.run('1-2', { constraints: { sites: [site] } })).summary.warning ?? '';
-  const sameIds = expect.stringMatching(/^shard \d: [^:]* the same process ids\. [^.]*$/);
-  expect([await warningAt('new'), await warningAt('new'), await warningAt('old')]).toEqual([sameIds, '', sameIds]);
-  expect(await warningAt('old')).toContain('2 of the reused results came from an agent of version 0.2.0 or older');
+scenario('takes no result of a job that is marked as unreliable, with the cache or in a retry', async (grid) => {
+  grid.broken.add('2');
+  const { id } = await grid.run('1-2');
+  grid.broken.clear();
+  const { findJob } = grid.store;
+  vi.spyOn(grid.store, 'findJob').mockImplementation(async (job) => {
+    const row = await findJob(job);
+    return row && { ...row, isUnreliable: true };
+  });
+  expect((await grid.run('1-1')).ran).toEqual(['1']);
+  const { ran, summary } = await grid.retry(id);
+  expect(summary.warnings).toEqual([{ code: 'unreliable', text: expect.stringContaining(`no result of job ${id} is kept`) }]);
+  expect(ran).toEqual(['1', '2']);
 });

@@ -4,7 +4,7 @@ import { specOfRun } from '#actors/schedule/run-spec.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 const DUE = '2026-12-30T02:00:00Z';
-function runOf(fields: object, schedule: object = { isDated: true }): JobSpec {
+function runOf(fields: object, schedule: object = {}): JobSpec {
   const spec = JobSpec.parse({
     version: 1,
     name: 'a',
@@ -37,7 +37,7 @@ it('leaves {date} to a parameter of that name, except in URLs', () => {
 });
 
 it('does not change the keys or the zone of a schedule from before {date}', () => {
-  const { run, buckets, env } = runOf({}, {});
+  const { run, buckets, env } = runOf({}, { isLiteral: true });
   expect([run, buckets, env]).toEqual(['echo {date} ${date}', { out: 's3://lab/{date}/' }, { CORPGRID_DUE_AT: DUE }]);
 });
 
@@ -47,7 +47,7 @@ it.each([
   ['US/Pacific', 'America/Los_Angeles'],
   ['+05:30', '<+0530>-05:30'],
 ])('gives %s as TZ=%s', (timeZone, TZ) => {
-  expect(runOf({ cache: true }, { isDated: true, timeZone }).env).toEqual({ TZ });
+  expect(runOf({ cache: true }, { timeZone }).env).toEqual({ TZ });
 });
 
 it('keeps a job’s own zone, and gives a cached command the due time that it names', () => {

@@ -146,10 +146,16 @@ it.each([
   ['a refused connection', (request) => request.socket.destroy(), { event: 'released', outcome: 'unserved' }],
   ['a missing object', status(404), { event: 'failed', outcome: 'unserved' }],
   ['other bytes', (_, response) => response.end(BYTES.toReversed()), { event: 'failed', outcome: 'failed', damagedObject: BODY.sha256 }],
-] satisfies [string, Answer, object][])('%s means the same to the coordinator by its code and by its text', async (_, answer, end) => {
-  const { cause, ...released } = failureOf(await fetchFrom((await storeThat(answer)).transfer).catch((error: unknown) => error));
-  expect(attemptEndOf({ type: 'attemptFailed', ...released, cause, reason: 'in other words' }, false)).toEqual(end);
-  expect(attemptEndOf({ type: 'attemptFailed', ...released }, false)).toEqual(end);
+] satisfies [string, Answer, object][])('the coordinator recognises %s by its code', async (_, answer, end) => {
+  const failure = failureOf(await fetchFrom((await storeThat(answer)).transfer).catch((error: unknown) => error));
+  expect(attemptEndOf({ type: 'attemptFailed', ...failure, reason: 'in other words' }, false)).toEqual(end);
+});
+
+it.each([
+  [404, { isObjectMissing: true }],
+  [400, undefined],
+])('a download that gets %i has the facts %j', async (code, facts) => {
+  expect(failureOf(await fetchFrom((await storeThat(status(code))).transfer).catch((error: unknown) => error)).facts).toEqual(facts);
 });
 
 it('stopping it ends the wait at once', async () => {

@@ -1,17 +1,16 @@
 import { expect, it } from 'vitest';
 
 import { expectOk, TransferError } from '#agent/bundle/transfer.ts';
-import { causeInText, withoutExplanation } from '#contract/agent/legacy/failure-texts.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 const refusalOf = (body: string): Promise<unknown> =>
   expectOk(new Response(body, { status: 413 }), 'upload of the output').catch((error: unknown) => error);
 
-it('names the body limit of a proxy, in words that can be shortened for an older coordinator', async () => {
+it('names the body limit of a proxy', async () => {
   const error = await refusalOf('<html>');
   expect(error).toBeInstanceOf(TransferError);
   expect(messageOf(error)).toMatch(/a proxy .*client_max_body_size/);
-  expect(causeInText(withoutExplanation(messageOf(error)))).toEqual({ code: 'transfer' });
+  expect(error).toMatchObject({ failure: { code: 'transfer' } });
 });
 
 it('does not blame a proxy for the coordinator’s own limit', async () => {

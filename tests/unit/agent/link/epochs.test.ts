@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
 import type { AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
-import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 
 import { fence, openScene, run, type Scene } from './scene.ts';
 
@@ -31,8 +30,6 @@ describe('after a partition has changed its owner', () => {
     const { events, reported } = await openScene();
     await events.onMessage(runAt(2, 2));
     await events.onMessage(runAt(1, 1));
-    expect(reported).toEqual([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, reason: LOWER_EPOCH }]);
-    await events.onMessage(runAt(1, 3));
-    expect(reported.at(-1)).toMatchObject({ fence: fence(3), cause: { code: 'stale-epoch' } });
+    expect(reported).toMatchObject([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, cause: { code: 'stale-epoch' } }]);
   });
 });

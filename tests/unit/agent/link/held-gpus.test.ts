@@ -38,7 +38,7 @@ it('an agent that reconnects is charged for the GPU on which its attempt runs, n
       shards: { count: 1 },
       resources: { gpu: { vramMiB: 1024 } },
     });
-    placement.open({ id: job, tenant: 'default', submittedBy: 'ann', spec, submittedAt: 0 });
+    placement.open({ id: job, tenant: 'default', submittedBy: 'ann', spec, priority: 0, submittedAt: 0 });
     const has = { kinds: ['wasm' as const], cores: 4, slots: 4, memoryBytes: 16 * GIB, gpus: [GPU, GPU] };
     session(stage, { placement, has, held: [{ fence: fence(1), job, index: 0 }], heldGpus });
     await stage.host.settle();

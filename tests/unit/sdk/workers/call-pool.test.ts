@@ -17,7 +17,11 @@ const JOB = '/api/jobs/job';
 const REPLY = encode({ outcomes: [[true, encode('value'), 1]], hasPrinted: false });
 const STORED = { state: 'done', output: { sha256: sha256Hex(REPLY), size: REPLY.length }, stderrBase64: '' };
 const DONE = { ...STORED, outputBase64: Buffer.from(REPLY).toString('base64') };
-const FAILED_START = { state: 'failed', reason: workerReason('start', 'no such module') };
+const FAILED_START = {
+  state: 'failed',
+  reason: workerReason('start', 'no such module'),
+  failure: { cause: 'exit', message: 'no such module', worker: 'start' },
+};
 
 /** An open job on which the test decides how the shards end. */
 async function scriptedJob() {
@@ -46,7 +50,7 @@ async function scriptedJob() {
     [`${JOB}/shards/0/output`]: download.resolve,
     [`${JOB}/cancel`]: json({}),
     [`${JOB}/close`]: json({}),
-    [JOB]: json({ warning: 'it does not run on win32-x64', counts: { leased: 0 } }),
+    [JOB]: json({ warnings: [{ code: 'environment', text: 'it does not run on win32-x64' }], counts: { leased: 0 } }),
   });
   return {
     client: createGridClient({ url, key: 'cg_key' }),

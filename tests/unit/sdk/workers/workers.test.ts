@@ -4,9 +4,7 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import { describe, expect, expectTypeOf, it } from 'vitest';
 
-import { workerReason } from '#contract/jobs/failure-words.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { parseWorkerReason } from '#contract/jobs/legacy/failure-texts.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 import type { Workers, WorkersOptions } from '#sdk/index.ts';
 import { BatchSize } from '#sdk/workers/batch-size.ts';
@@ -30,11 +28,6 @@ describe('the spec of a job with `worker`', () => {
   ])('is refused with a wrong %s', (field, fields) => {
     expect(JobSpec.parse(spec)).toMatchObject({ quorum: 1, maxFailures: 1, worker: { startSeconds: 600 } });
     expect(JobSpec.safeParse({ ...spec, ...fields }).error?.issues.map((issue) => issue.path)).toEqual([[field]]);
-  });
-
-  it.each(['start', 0, 41, null] as const)('has failures from which a client reads the place %s', (at) => {
-    const cause = 'worker failed at item 9: quoted';
-    expect(parseWorkerReason(workerReason(at, cause))).toEqual({ at, cause });
   });
 });
 

@@ -1,10 +1,8 @@
 <script lang="ts">
-  import { failureOfJob } from '#contract/api/job-status.ts';
   import type { JobSummary } from '#contract/api/live.ts';
   import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
   import type { LimitName } from '#contract/jobs/failure.ts';
   import { headlineOf } from '#contract/jobs/failure-words.ts';
-  import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
   import { count } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
@@ -17,12 +15,12 @@
   /** The limits that the job form has. */
   const LIMIT_FLAGS: Partial<Record<LimitName, string>> = { memoryMiB: '--memory', timeoutSeconds: '--time' };
 
-  const failure = $derived(failureOfJob(summary));
+  const failure = $derived(summary.failure);
   const failed = $derived(report?.reason && (report.state === 'failed' || report.shard === failure?.shard) ? report : null);
   /** The job's own reason, unless it only names a shard, and a failed shard is shown. */
   const ofJob = $derived(failed === null || failure?.shard === undefined ? failure?.message : undefined);
   const input = $derived(failed === null ? '' : inputLabel(failed.input));
-  const limit = $derived(failed === null ? undefined : shardFailureOf(failed).limit);
+  const limit = $derived(failed?.failure?.limit);
   const limitFlag = $derived(limit && LIMIT_FLAGS[limit.name]);
 </script>
 
@@ -31,7 +29,7 @@
     {#if failed !== null}
       <p>
         <b>{summary.shards === 1 ? 'Failed' : `Shard ${count(failed.shard)}${input === '' ? '' : ` (${input})`} failed`}{failed.deviceName === null ? '' : ` on ${failed.deviceName}`}.</b>
-        <Sentence text={headlineOf(shardFailureOf(failed))} />
+        {#if failed.failure}<Sentence text={headlineOf(failed.failure)} />{/if}
         {#if limitFlag}In the job form, this limit is {fieldName(limitFlag)}.{/if}
       </p>
       {#if failed.failedOutput}<p>The Output tab has the declared files that it left.</p>{/if}

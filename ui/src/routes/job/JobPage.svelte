@@ -2,10 +2,8 @@
   import { onDestroy, tick, untrack } from 'svelte';
 
   import { roughDuration } from '#contract/api/interruptions.ts';
-  import { failureOfJob } from '#contract/api/job-status.ts';
   import { connectArguments } from '#contract/exec/connect-arguments.ts';
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
-  import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
   import { shortId } from '#contract/jobs/short-id.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -79,7 +77,7 @@
     if (states.length === 0 || (opening !== null && openedFailed === (now?.state === 'failed'))) return;
     openedFailed = now?.state === 'failed';
     const running = now?.finishedAt === null ? states.indexOf(SHARD_STATES.indexOf('leased')) : -1;
-    opening = running >= 0 ? running : Math.min(states.length - 1, (now && failureOfJob(now)?.shard) ?? Math.max(0, states.indexOf(SHARD_STATES.indexOf('failed'))));
+    opening = running >= 0 ? running : Math.min(states.length - 1, now?.failure?.shard ?? Math.max(0, states.indexOf(SHARD_STATES.indexOf('failed'))));
   });
   $effect(() => {
     const { states } = view.current;
@@ -169,7 +167,7 @@
         <ShardPanel shard={selected} view={inspected.current} {summary} {report} isCommand={description.value?.kind === 'command'} showsProof={query.current.tab === 'verification'}>
           <Tabs label="Details" tabs={TABS.filter(({ value }) => value !== 'table' || !hasResults)} selected={tab} onselect={(next) => query.set({ tab: next })}>
             {#if tab === 'log'}
-              <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} lastWords={(report && shardFailureOf(report).quote?.text) ?? ''} />
+              <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} lastWords={report?.failure?.quote?.text ?? ''} />
             {:else if tab === 'table'}
               <ResultTable {summary} {selected} onchoose={choose} />
             {:else if tab === 'timeline'}

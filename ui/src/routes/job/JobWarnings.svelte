@@ -20,7 +20,6 @@
   /** A second try after a lost response creates no second job. */
   const id = randomId();
 
-  const lines = $derived(summary.warning?.split('\n') ?? []);
   /** The advice is that of one shard, and others may write files of other types. A wildcard takes no unchanged input. */
   const patterns = $derived([...new Set(summary.advisedOutputs?.map((pattern) => pattern.replace(/\*\.\w+$/, '*')))]);
   const canRepeat = $derived(summary.finishedAt !== null && summary.open === undefined && summary.session === undefined && may('POST /api/jobs'));
@@ -34,7 +33,7 @@
 </script>
 
 <Notice tone="warn">
-  {#each lines as line (line)}<p><Sentence text={line} /></p>{/each}
+  {#each summary.warnings ?? [] as { text } (text)}<p><Sentence {text} /></p>{/each}
   {#if patterns.length > 0 && canRepeat}
     <div class="toolbar">
       <Button look="solid" busy={action.busy} onclick={() => action.run(runWithFiles)}>Run again and keep the files</Button>

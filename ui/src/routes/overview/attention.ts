@@ -1,7 +1,7 @@
 import type { MapCell } from '#contract/api/cluster-map.ts';
 import type { DeploymentSummary } from '#contract/api/deployments.ts';
 import { DEVICE_STATUSES, type DeviceStatus, type FleetTotals } from '#contract/api/device-status.ts';
-import { failureOfJob, jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-status.ts';
+import { jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { MaintenanceLine } from '#contract/api/words/maintenance-words.ts';
 import { roughDuration } from '#contract/data/duration-text.ts';
@@ -90,7 +90,7 @@ function jobItems({ jobs, now }: GridState): AttentionItem[] {
   const groupSizes = new Map(groupByWait(jobs).map(({ job, all }) => [job, all.length]));
   return jobs.flatMap((job): AttentionItem[] => {
     if ((job.finishedAt !== null && now - job.finishedAt > RECENT_MS) || retried.has(job.id)) return [];
-    const item = { key: job.id, href: jobHref(job.id), detail: failureOfJob(job)?.message || jobStatusNote(job) };
+    const item = { key: job.id, href: jobHref(job.id), detail: job.failure?.message || jobStatusNote(job) };
     const status = jobStatus(job);
     const subject = `Job ${job.name}${job.schedule ? ` of the schedule ${job.schedule.name}` : ''}`;
     if (status === 'failed') return [{ ...item, tone: 'bad', title: `${subject} failed` }];

@@ -5,24 +5,22 @@ import { afterResult, type FaultView, NEW_MACHINE, planFaults } from '#actors/se
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 const MINUTE = 60_000;
+const NOT_FOUND = { cause: 'exit', message: '', exitCode: 127 } as const;
 const specOf = (fields = {}) => JobSpec.parse({ version: 1, name: 'solve', run: ['solver'], shards: { count: 1 }, ...fields });
 
 it.each([{ network: { allow: ['example.com:443'] } }, { secrets: ['TOKEN'] }])(
   'work with %j repeats only with retries, or if it never started',
   (access) => {
-    const started = { reason: 'the program ended with exit code 127; its stderr ends: the command "x" was not found: ' };
-    const unstarted = [
-      { reason: '', failure: { cause: 'other', message: '', startError: 'EACCES' } },
-      { reason: 'the command "solver" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin' },
-    ] as const;
-    expect([started, ...unstarted].map((failure) => mayBeMachineFault(specOf(access), failure))).toEqual([false, true, true]);
+    const started = { failure: NOT_FOUND };
+    const unstarted = { failure: { cause: 'other', message: '', startError: 'EACCES' } } as const;
+    expect([started, unstarted].map((failure) => mayBeMachineFault(specOf(access), failure))).toEqual([false, true]);
     expect(mayBeMachineFault(specOf({ ...access, maxFailures: 2 }), started)).toBe(true);
   },
 );
 
 it('an exceeded limit is not the fault of a machine, and a long run is not tried on every machine', () => {
-  expect(mayBeMachineFault(specOf(), { reason: '', failure: { cause: 'limit', message: '' } })).toBe(false);
-  expect([10, 11].map((seconds) => lacksProgram({}, { reason: 'the program ended with exit code 127', seconds }))).toEqual([true, false]);
+  expect(mayBeMachineFault(specOf(), { failure: { cause: 'limit', message: '' } })).toBe(false);
+  expect([10, 11].map((seconds) => lacksProgram({}, { failure: NOT_FOUND, seconds }))).toEqual([true, false]);
 });
 
 it.each([

@@ -4,7 +4,6 @@ import { exitFailure, startFailure } from '#agent/drivers/process/failure-reason
 import type { ProgramLimits } from '#agent/drivers/process/program-limits.ts';
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
 import { missingProgramAdvice } from '#bin/advice/missing-program.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
 const exit = (stderr: string, code = 127) => exitFailure({ code, signal: null } as CommandExit, { stderr }, {} as ProgramLimits);
 const NO_LIBRARY = exit(
@@ -28,9 +27,4 @@ it.runIf(process.platform === 'linux').each([
 it('does not call a missing library a command, or offer to bring a file of the job', () => {
   expect(NO_LIBRARY.message).toMatch(/^the program ended with exit code 127 \(".\/solver" needs the library libf.so,/);
   expect(missingProgramAdvice(startFailure('ENOENT', './typo.sh'))).toBeNull();
-});
-
-it('gives the advice for an agent of version 0.2.0', () => {
-  const reason = 'the command "gmsh" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin';
-  expect(missingProgramAdvice(shardFailureOf({ reason }), '/nowhere')).toContain('Add --conda gmsh');
 });

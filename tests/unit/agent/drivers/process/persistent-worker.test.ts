@@ -6,7 +6,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import type { Layer, PreparedProcess, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
-import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
+import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
@@ -93,14 +94,17 @@ describe('a persistent worker', () => {
   });
 
   it.each([
-    ['mark(3); print STDERR "boom hunter22"; exit 5', { cause: 'exit', item: 3, quote: { stream: 'stderr', text: 'boom ***' } }],
+    [
+      'mark(3); print STDERR "boom hunter22"; exit 5',
+      { cause: 'exit', exitCode: 5, item: 3, quote: { stream: 'stderr', text: 'boom ***' } },
+    ],
     ['kill KILL, $$', { cause: 'signal', signal: 'SIGKILL', message: 'the program ended with SIGKILL' }],
     ['mark(2); "x" x 2e6', { cause: 'limit', item: 2, limit: { name: 'outputMiB', value: 1 } }],
-  ])('explains `%s` in fields, which the parser of released reasons also finds', async (input, fields) => {
-    let facts: object | undefined;
-    const reason = await reasonOf(input, { process: { secrets: ['hunter22'] }, explain: (given) => (facts = given) });
+  ])('explains `%s` in fields, which say the same as its reason', async (input, fields) => {
+    let facts: ShardFailure = { cause: 'other', message: '' };
+    const reason = await reasonOf(input, { process: { secrets: ['hunter22'] }, explain: (given) => (facts = { ...facts, ...given }) });
     expect(facts).toMatchObject({ worker: 'shard', ...fields });
-    expect(shardFailureOf({ reason })).toEqual(facts);
+    expect(headlineOf(facts) + quoteNote(facts)).toBe(reason);
   });
 
   it('limits the time of each shard, without the start-up', async () => {
