@@ -46,7 +46,7 @@ function submitTwoJobs() {
     batchTransport: async () => ({
       askMissing: async (refs) => ({ missing: refs.map(({ sha256 }) => sha256) }),
       sendBatch: () => expect.unreachable(),
-      recover: (error) => Promise.reject(error),
+      recover: (failure) => Promise.reject(failure),
     }),
     upload({ sha256 }, _source, signal) {
       signals.push(signal);
