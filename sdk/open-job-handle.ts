@@ -34,10 +34,11 @@ export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id
 
 /** Waits without a limit while the job has too many unfinished shards. */
 function whenNotBusy<T>(request: () => Promise<T>): Promise<T> {
-  return withRetries(
-    () => retrying(request),
-    (error) => (error instanceof GridError && error.code === 'BUSY' ? sleep(BUSY_PAUSE_MS) : Promise.reject(error)),
-  );
+  async function recover(error: unknown): Promise<void> {
+    if (!(error instanceof GridError) || error.code !== 'BUSY') throw error;
+    await sleep(BUSY_PAUSE_MS);
+  }
+  return withRetries(() => retrying(request), recover);
 }
 
 export function openJobHandle(client: GridClient, job: Job, idleSeconds = 300): OpenJob {
