@@ -58,8 +58,8 @@ export function requests(count: number, { random, methods, maxTokens }: RequestO
   return Array.from({ length: count }, (_, n) => {
     const { sampling, ...rest } = list[n % list.length] ?? {};
     const seed = Math.floor(random() * 2 ** 32);
-    const defaults = { maxTokens, temperature: 1, topP: 1, seed, stop: [], seedPerPosition: true, unsortedDraws: true };
+    const defaults = { maxTokens, temperature: 1, topP: 1, seed, stop: [] };
     const messages = [question(random, 1 + Math.floor(random() * MAX_SENTENCES))];
-    return { messages, nativeTemplate: true, ...rest, sampling: { ...defaults, ...sampling } };
+    return { messages, ...rest, sampling: { ...defaults, ...sampling } };
   });
 }

@@ -55,7 +55,7 @@ function next(engine: InferenceHost, question: string, tokens: readonly number[]
     const resume = { tokens: [...tokens], textLength: 0 };
     const messages = [{ role: 'user' as const, content: question }];
     engine.generate(
-      { generation: randomUUID(), request: { messages, nativeTemplate: true, sampling, resume, deterministic } },
+      { generation: randomUUID(), request: { messages, sampling, resume, deterministic } },
       {
         tokens() {},
         ended: (end) => (end.outcome === 'failed' ? reject(new Error(end.reason)) : resolve()),

@@ -56,7 +56,7 @@ export async function hostContender(host: InferenceHost): Promise<Contender> {
     generate: ({ prompt, maxTokens, banned }) =>
       new Promise((resolve, reject) => {
         let tokens = 0;
-        const draws = { temperature: 1, topP: 1, seed: randomInt(2 ** 32), seedPerPosition: true, unsortedDraws: true };
+        const draws = { temperature: 1, topP: 1, seed: randomInt(2 ** 32) };
         const sampling = { maxTokens, ...draws, logitBias: banned.map((token) => ({ token, bias: BAN })), stop: [] };
         const handle = host.generate(
           { generation: randomUUID(), request: { prompt: [...prompt], sampling } },

@@ -35,7 +35,7 @@ export async function measureChats({ quick, note }: Pick<BenchmarkOptions, 'quic
     for (const kind of CACHE_KINDS) {
       const model = path.join(folder, `${kind}.gguf`);
       writeChatModel(model, kind);
-      const ours = await withHost(model, USE, (host) => chat((messages, max) => askHost(host, { messages, nativeTemplate: true }, max)));
+      const ours = await withHost(model, USE, (host) => chat((messages, max) => askHost(host, { messages }, max)));
       figures[`${kind}ChatTokens`] = ours;
       if (LLAMA_SERVER === undefined) continue;
       const server = await llamaServer(model, LLAMA_SERVER, { ...USE, cachesPrompts: true });

@@ -70,23 +70,22 @@ const REPETITION = {
 
 const REQUESTS: Record<string, Partial<GenerationRequest>> = {
   'the likeliest tokens': {},
-  'seeded draws': { sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true }) },
-  'sampling from unsorted tokens': { sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true, unsortedDraws: true }) },
-  'unsorted sampling among the likelier tokens': {
-    sampling: sampling({ temperature: 0.7, minP: 0.05, frequencyPenalty: 0.5, seed: 3, seedPerPosition: true, unsortedDraws: true }),
+  'seeded draws': { sampling: sampling({ temperature: 1, seed: 7 }) },
+  'sampling among the likelier tokens': {
+    sampling: sampling({ temperature: 0.7, minP: 0.05, frequencyPenalty: 0.5, seed: 3 }),
   },
-  'unsorted sampling with a filter that sorts': {
-    sampling: sampling({ temperature: 1, topP: 0.8, seed: 8, seedPerPosition: true, unsortedDraws: true }),
+  'sampling with a filter that sorts': {
+    sampling: sampling({ temperature: 1, topP: 0.8, seed: 8 }),
   },
-  'unsorted sampling under a grammar that rejects many tokens': {
+  'sampling under a grammar that rejects many tokens': {
     grammar: 'root ::= [^e]+',
-    sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60, seedPerPosition: true, unsortedDraws: true }),
+    sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60 }),
   },
   'sampling among a few tokens': {
-    sampling: sampling({ temperature: 0.8, topK: 20, topP: 0.9, minP: 0.01, seed: 9, seedPerPosition: true }),
+    sampling: sampling({ temperature: 0.8, topK: 20, topP: 0.9, minP: 0.01, seed: 9 }),
   },
   'sampling with reported probabilities': {
-    sampling: sampling({ temperature: 1, topP: 0.9, seed: 11, logprobs: 2, seedPerPosition: true }),
+    sampling: sampling({ temperature: 1, topP: 0.9, seed: 11, logprobs: 2 }),
   },
   'penalties and biases': {
     sampling: sampling({
@@ -101,16 +100,16 @@ const REQUESTS: Record<string, Partial<GenerationRequest>> = {
   'a repetition penalty': { sampling: sampling({ repetition: { penalty: 1.5, window: 64 } }) },
   'a repetition penalty with other penalties and biases': {
     grammar: 'root ::= [^e]+',
-    sampling: sampling({ ...REPETITION, temperature: 1, seed: 4, seedPerPosition: true, unsortedDraws: true }),
+    sampling: sampling({ ...REPETITION, temperature: 1, seed: 4 }),
   },
   'a repetition penalty with reported probabilities': {
-    sampling: sampling({ ...REPETITION, temperature: 1, seed: 11, logprobs: 2, seedPerPosition: true }),
+    sampling: sampling({ ...REPETITION, temperature: 1, seed: 11, logprobs: 2 }),
   },
   'a grammar that rejects and allows many tokens': {
     grammar: 'root ::= [^e]+',
-    sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60, seedPerPosition: true }),
+    sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60 }),
   },
-  'a grammar': { grammar: 'root ::= [a-z ]+ "." [a-z ]*', sampling: sampling({ temperature: 1, seed: 5, seedPerPosition: true }) },
+  'a grammar': { grammar: 'root ::= [a-z ]+ "." [a-z ]*', sampling: sampling({ temperature: 1, seed: 5 }) },
 };
 
 describe('audits of completions', () => {
@@ -136,7 +135,7 @@ describe('audits of completions', () => {
     await model.load();
     const request = (n: number) => ({
       prompt: `${PROMPT} number ${n}`,
-      sampling: sampling({ temperature: n % 2, seed: n, maxTokens: 30 + n, seedPerPosition: true }),
+      sampling: sampling({ temperature: n % 2, seed: n, maxTokens: 30 + n }),
     });
     const first = await Promise.all(Array.from({ length: 24 }, (_, n) => answer(model, request(n))));
     const [audits, second] = await Promise.all([
@@ -152,7 +151,7 @@ describe('audits of completions', () => {
     await model.load();
     const grammar = String.raw`root ::= "{\"a\":" [0-9] [0-9] "}"`;
     for (let seed = 0; seed < 30; seed++) {
-      const draws = sampling({ temperature: 1, seed, maxTokens: 200, seedPerPosition: true, logprobs: 0 });
+      const draws = sampling({ temperature: 1, seed, maxTokens: 200, logprobs: 0 });
       const given = await answer(model, { messages: [{ role: 'user', content: 'A number, please.' }], grammar, sampling: draws });
       expect(given.outcome).toBe('stop');
       expect(worst(await gapsOf(model, given))).toBeLessThan(NEAR);
@@ -164,12 +163,12 @@ describe('audits of completions', () => {
     const digits = Array.from({ length: 10 }, (_, digit) => [...spell(String(digit)), FIRST_BYTE_TOKEN + 0x30 + digit]).flat();
     const requestOf = (bias: number, changes: Parameters<typeof sampling>[0]): GenerationRequest => {
       const logitBias = [{ token: 300, bias: 20 }, ...[END_TOKEN, TURN_END, ...digits].map((token) => ({ token, bias }))];
-      return { prompt: PROMPT, grammar: 'root ::= [0-9]{12}', sampling: sampling({ seedPerPosition: true, logitBias, ...changes }) };
+      return { prompt: PROMPT, grammar: 'root ::= [0-9]{12}', sampling: sampling({ logitBias, ...changes }) };
     };
 
     it.each([
       ['the likeliest tokens', {}],
-      ['seeded draws', { temperature: 1, unsortedDraws: true }],
+      ['seeded draws', { temperature: 1 }],
       ['cold draws from a nucleus', { temperature: 0.2, topP: 0.7 }],
       ['sampling with reported probabilities', { temperature: 1, logprobs: 0 }],
     ])('confirms an honest completion with suppression by %s', async (_name, changes) => {
@@ -197,7 +196,7 @@ describe('audits of completions', () => {
     const { model } = await modelOnTrial({ seed: 1 });
     await model.load();
     for (let seed = 0; seed < 20; seed++) {
-      const draws = sampling({ temperature: 0.05, topP: 0.3, seed, maxTokens: 60, seedPerPosition: true, logprobs: 0 });
+      const draws = sampling({ temperature: 0.05, topP: 0.3, seed, maxTokens: 60, logprobs: 0 });
       const honest = await answer(model, { prompt: `${PROMPT} ${seed}`, grammar: 'root ::= [a-zA-Z0-9]+', sampling: draws });
       expect(worst(await gapsOf(model, honest)), `seed ${seed}`).toBeLessThan(NEAR);
     }
@@ -231,7 +230,7 @@ describe('audits of completions', () => {
     await model.load();
     await other.model.load();
     for (const temperature of [0, 1]) {
-      const request = { prompt: PROMPT, sampling: sampling({ temperature, seed: 3, seedPerPosition: true }) };
+      const request = { prompt: PROMPT, sampling: sampling({ temperature, seed: 3, topK: 1_000 }) };
       const honest = await answer(model, request);
       const altered = honest.tokens.with(20, ((honest.tokens[20] ?? 0) + 1) % 300);
       expect(worst(await gapsOf(model, { ...honest, tokens: altered }))).toBeGreaterThan(1);
@@ -304,7 +303,7 @@ describe.each(['q8_0', 'q4_0'] as const)('a quantized KV cache, %s', (kvCache) =
 
   it('resumes a completion on another replica with the same tokens', async () => {
     const [first, second] = await Promise.all([replica(kvCache), replica(kvCache)]);
-    const request = { prompt: PROMPT, sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true }) };
+    const request = { prompt: PROMPT, sampling: sampling({ temperature: 1, seed: 7 }) };
     const { tokens } = await answer(first, request);
     const rest = await answer(second, { ...request, resume: { tokens: tokens.slice(0, 15), textLength: 0 } });
     expect(rest.tokens).toEqual(tokens.slice(15));

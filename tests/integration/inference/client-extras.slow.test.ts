@@ -98,7 +98,6 @@ describe.each(engines)('%s', (_name, program) => {
     const chat = (content: string): GenerationRequest => ({
       messages: [{ role: 'user', content }],
       toolUse,
-      nativeTemplate: true,
       sampling: sampling({ maxTokens: 1 }),
     });
     const count = async (content: string): Promise<number> =>
@@ -118,7 +117,7 @@ describe.each(engines)('%s', (_name, program) => {
     await new Promise((ended) =>
       model.generate({ generation: randomUUID(), request }, { tokens: (_from, _ids, more) => void (text += more), ended }),
     );
-    expect(text).toBe('the little f');
+    expect(text).toBe(' the little f');
   });
 
   it('converts between text and tokens, beyond its context, and refuses what the model lacks', async () => {

@@ -28,7 +28,7 @@ const FAMILIES = [
 const LOAD = { contextSize: 8_192 };
 
 function requestFor(choice: ToolChoice, maxTokens = 100): GenerationRequest {
-  const toolUse = { tools: SAMPLE_TOOLS, choice, parallel: true, freeArguments: true as const };
+  const toolUse = { tools: SAMPLE_TOOLS, choice, parallel: true };
   const grammar = answerGrammar({
     toolUse,
     toolSchemas: SAMPLE_TOOLS.map(({ parameters }) => ({ schema: JSON.parse(parameters), isStrict: false })),
@@ -38,8 +38,6 @@ function requestFor(choice: ToolChoice, maxTokens = 100): GenerationRequest {
     toolUse,
     grammar,
     thinking: 'auto',
-    nativeTemplate: true,
-    chatRevision: 2,
     sampling: sampling({ maxTokens }),
   };
 }

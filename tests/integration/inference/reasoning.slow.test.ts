@@ -8,7 +8,7 @@ import { inspectModelFile } from '#agent/inference/model-file.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
-import { DEEPSEEK_R1, QWEN_3, QWEN_3_5 } from '#tests/support/thinking-templates.ts';
+import { DEEPSEEK_R1, QWEN_3_5 } from '#tests/support/thinking-templates.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -59,14 +59,10 @@ it('a stop string applies only to the text after the reasoning', async () => {
 });
 
 it('a grammar applies only to the text after the reasoning, and an audit confirms that', async () => {
-  const { model } = await modelOnTrial({ recite: RECITED, ends: true, template: QWEN_3 });
+  const { model } = await modelOnTrial({ recite: RECITED, ends: true, template: QWEN_3_5 });
   await model.load();
   const grammar = 'root ::= " the little" [a-z ]*';
-  for (const changes of [
-    sampling(),
-    sampling({ logprobs: 1 }),
-    sampling({ temperature: 0.1, seedPerPosition: true, unsortedDraws: true }),
-  ]) {
+  for (const changes of [sampling(), sampling({ logprobs: 1 }), sampling({ temperature: 0.1 })]) {
     const { request, tokens, text, outcome } = await answer(model, { grammar, sampling: changes });
     expect({ text, outcome }).toEqual({ text: TEXT, outcome: 'stop' });
     const gaps: number[] = [];
@@ -82,7 +78,7 @@ it('a grammar applies only to the text after the reasoning, and an audit confirm
 });
 
 it('a completion that moves during its reasoning resumes at the same position', async () => {
-  const { model } = await modelOnTrial({ recite: RECITED, ends: true, template: QWEN_3 });
+  const { model } = await modelOnTrial({ recite: RECITED, ends: true, template: QWEN_3_5 });
   await model.load();
   const grammar = 'root ::= " the little" [a-z ]*';
   const { tokens } = await answer(model, { grammar });
@@ -97,12 +93,12 @@ it('a completion that moves during its reasoning resumes at the same position', 
 it.each([
   ['greedily', {}],
   ['with log-probabilities', { sampling: sampling({ logprobs: 1 }) }],
-  ['under a grammar', { grammar: 'root ::= "yes"', sampling: sampling({ temperature: 1, seedPerPosition: true, unsortedDraws: true }) }],
+  ['under a grammar', { grammar: 'root ::= "yes"', sampling: sampling({ temperature: 1 }) }],
   ['deterministically', { deterministic: true }],
 ])('a budget closes reasoning that is drawn %s, alike after a move and in an audit', async (_how, fields) => {
   const { model } = await modelOnTrial({ recite: 'é the little fox', template: QWEN_3_5 });
   await model.load();
-  const budgeted = { nativeTemplate: true, chatRevision: 2, reasoningBudget: 1, ...fields } as const;
+  const budgeted = { reasoningBudget: 1, ...fields } as const;
   const whole = await answer(model, budgeted);
   expect(whole.text).toMatch(/^<think>é\s+<\/think>\s+\S/);
   for (let moved = 1; moved < 14; moved++) {
@@ -128,6 +124,6 @@ it.skipIf(LLAMA_SERVER === undefined)('a budget closes the reasoning on a llama-
   const engine = llamaServer({ host: realHost(), program: LLAMA_SERVER ?? '', file: await inspectModelFile(modelPath), isDedicated: true });
   const { model } = await modelOnTrial(modelPath, { engine });
   await model.load();
-  const { text, outcome } = await answer(model, { nativeTemplate: true, chatRevision: 2, reasoningBudget: 2, grammar: 'root ::= "yes"' });
+  const { text, outcome } = await answer(model, { reasoningBudget: 2, grammar: 'root ::= "yes"' });
   expect([text, outcome]).toEqual([expect.stringMatching(/^<think>the little\s+<\/think>\s+yes$/), 'stop']);
 });

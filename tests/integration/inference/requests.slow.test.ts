@@ -42,14 +42,13 @@ function answer(model: InferenceHost, request: Partial<GenerationRequest>): Prom
 const HOT = sampling({ temperature: 1.3, maxTokens: 24, seed: 5 });
 
 describe('request options of the engine', () => {
-  it('resumes elsewhere with the same tokens when each position has its own seed', async () => {
+  it('resumes elsewhere with the same tokens, because each position has its own seed', async () => {
     const { model } = await modelOnTrial({}, { sequences: 1 });
     await model.load();
-    const wanted = { ...HOT, seedPerPosition: true };
-    const whole = await answer(model, { sampling: wanted, deterministic: true });
+    const whole = await answer(model, { sampling: HOT, deterministic: true });
     expect(whole.ids.length).toBeGreaterThan(8);
     const before = whole.ids.slice(0, 7);
-    const rest = await answer(model, { sampling: wanted, deterministic: true, resume: { tokens: before, textLength: 3 } });
+    const rest = await answer(model, { sampling: HOT, deterministic: true, resume: { tokens: before, textLength: 3 } });
     expect([...before, ...rest.ids]).toEqual(whole.ids);
     expect(whole.text.slice(0, 3) + rest.text).toBe(whole.text);
     expect(rest.end).toMatchObject({ outcome: whole.end.outcome, completionTokens: whole.ids.length });

@@ -24,7 +24,7 @@ function requestFor(choice: ToolChoice): GenerationRequest {
   const toolUse = { tools: SAMPLE_TOOLS, choice, parallel: true };
   const toolSchemas = SAMPLE_TOOLS.map(({ parameters }) => ({ schema: JSON.parse(parameters), isStrict: false }));
   const grammar = answerGrammar({ toolUse, toolSchemas });
-  return { messages: [SAMPLE_QUESTION], toolUse, grammar, thinking: 'auto', nativeTemplate: true, sampling: sampling({ maxTokens: 100 }) };
+  return { messages: [SAMPLE_QUESTION], toolUse, grammar, thinking: 'auto', sampling: sampling({ maxTokens: 100 }) };
 }
 
 it('a split model calls tools and tokenizes like the whole one', async () => {
@@ -115,7 +115,7 @@ it('a split hybrid model reuses as much of a chat as the whole model, with the s
   const next = [question, { role: 'assistant', content: 'Yes.' } as const, question];
   let cachedTokens = 0;
   for (const messages of [[question], next, next]) {
-    const request = { messages, nativeTemplate: true, sampling: sampling({ maxTokens: 4 }) };
+    const request = { messages, sampling: sampling({ maxTokens: 4 }) };
     const [expected, split] = [await resultOf(whole, request), await resultOf(head.model, request)];
     expect([expected.outcome, split.outcome]).toMatchObject([{ cachedTokens }, { cachedTokens }]);
     expect(split.ids).toEqual(expected.ids);

@@ -16,7 +16,7 @@ import { complete, compute, resultOf, startRing } from './stage-ring.ts';
 const messages = [{ role: 'user' as const, content: 'Tell me of a lighthouse' }];
 const ask = (changes: Partial<SamplingOptions> = {}): GenerationRequest => ({
   messages,
-  sampling: sampling({ temperature: 1.2, seedPerPosition: true, ...changes }),
+  sampling: sampling({ temperature: 1.2, ...changes }),
 });
 
 async function modelFile(): Promise<string> {
@@ -31,7 +31,7 @@ it('a split model samples like the whole one, and each passes the audit of the o
   const [{ head }] = await Promise.all([startRing(file, [2, 4]), whole.load()]);
   const requests = [
     ask({ topK: 20, topP: 0.9, minP: 0.01, frequencyPenalty: 0.5, logitBias: [{ token: 300, bias: 3 }] }),
-    ask({ unsortedDraws: true, repetition: { penalty: 1.3, window: 16 }, presencePenalty: 0.4 }),
+    ask({ repetition: { penalty: 1.3, window: 16 }, presencePenalty: 0.4 }),
     ask({ logprobs: 3 }),
     { ...ask(), grammar: 'root ::= [a-m ]{30}' },
   ];

@@ -126,7 +126,7 @@ describe.skipIf(LLAMA_SERVER === undefined)('llama-server as an upstream', () =>
     const ask = await connect(url, 'tiny');
     await expectToSee(ask);
     const { promptTokens } = await ask({ messages: HELLO });
-    const prefaced = await ask({ messages: HELLO, nativeTemplate: true, templateArguments: '{"preface":"one two three"}' });
+    const prefaced = await ask({ messages: HELLO, templateArguments: '{"preface":"one two three"}' });
     expect(prefaced.promptTokens).toBeGreaterThan(promptTokens);
     expect(await ask({ messages: [{ role: 'user', content: 'one two '.repeat(600) }] })).toMatchObject({ code: 'CONTEXT_LENGTH' });
   });

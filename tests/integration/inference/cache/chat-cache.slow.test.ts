@@ -28,7 +28,7 @@ async function chatWith(kind: CacheKind, sequences = 3) {
       logitBias: FEW_LETTERS,
       ...(maxTokens === 4 && { logprobs: 0 }),
     };
-    const { ids, logprobs, end } = await engine.complete({ messages, nativeTemplate: true, sampling, deterministic }, false, true);
+    const { ids, logprobs, end } = await engine.complete({ messages, sampling, deterministic }, false, true);
     const cached = 'cachedTokens' in end ? end.cachedTokens : undefined;
     const likelihoods = logprobs.map(({ logprob }) => logprob);
     return { ids, likelihoods, outcome: end.outcome, prompt: end.promptTokens, cached, batches: engine.seen.batches - before };

@@ -48,8 +48,8 @@ describe.skipIf(VULKAN === '')('large batches on a GPU', () => {
     const logitBias = [...loaded.model.iterateAllTokens()]
       .filter((id) => loaded.model.isEogToken(id))
       .map((token) => ({ token, bias: -100 }));
-    const sampling = { maxTokens: 96, temperature: 2, topP: 1, seed: 1, seedPerPosition: true, stop: [], logitBias };
-    const request = { prompt, sampling, replyRevision: 2 as const };
+    const sampling = { maxTokens: 96, temperature: 2, topP: 1, seed: 1, stop: [], logitBias };
+    const request = { prompt, sampling };
 
     const { ids: tokens, end } = await complete(request, false, true);
     expect(Math.max(...rows.splice(0))).toBe(1_024);

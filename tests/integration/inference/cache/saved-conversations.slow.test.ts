@@ -21,12 +21,7 @@ async function replica(kind: CacheKind, sequences: number, budgetBytes = 2 ** 30
     const messages: ChatMessage[] = [SYSTEM, { role: 'user', content: `${topic}? `.repeat(160 / (topic.length + 2)) }];
     let repeated = 0;
     return async () => {
-      const { ids, logprobs, end } = await engine.complete(
-        { messages: [...messages], nativeTemplate: true, sampling: SAMPLING, ...more },
-        false,
-        false,
-        tenant,
-      );
+      const { ids, logprobs, end } = await engine.complete({ messages: [...messages], sampling: SAMPLING, ...more }, false, false, tenant);
       messages.push({ role: 'assistant', content: 'Yes.' }, { role: 'user', content: `And ${topic}?` });
       const { cachedTokens: cached = 0 } = end;
       const readAgain = Math.max(0, repeated - cached);

@@ -20,7 +20,7 @@ async function sample(options: DraftingOptions, changes: Partial<SamplingOptions
   const histogram: Histogram = new Map();
   let accepted = 0;
   for (let seed = firstSeed; seed < firstSeed + SAMPLES; seed++) {
-    const draws = { maxTokens: 5, seed, seedPerPosition: true, logitBias: FEW_LETTERS, ...changes };
+    const draws = { maxTokens: 5, seed, logitBias: FEW_LETTERS, ...changes };
     const completed = await complete({ prompt: PROMPT, sampling: sampling(draws) }, drafts);
     const key = completed.ids.slice(1, 4).join();
     histogram.set(key, (histogram.get(key) ?? 0) + 1);
@@ -68,7 +68,7 @@ function lenient(loaded: LoadedModel): Pick<LoadedModel, 'openSequence'> {
 }
 
 it.each<{ what: string; changes: Partial<SamplingOptions> }>([
-  { what: 'the engine’s sampler', changes: { temperature: 2, unsortedDraws: true } },
+  { what: 'the engine’s sampler', changes: { temperature: 2 } },
   { what: 'penalties', changes: { temperature: 1, frequencyPenalty: 1, topP: 0.98 } },
   { what: 'log-probabilities', changes: { temperature: 1.5, logprobs: 0 } },
 ])('drafts keep the distribution of $what, and a rule that accepts too much does not', async ({ changes }) => {

@@ -15,7 +15,7 @@ export const RECITES: DraftingOptions = { write: (file) => writeTinyLlama(file, 
 
 export const request = (changes: Partial<SamplingOptions> = {}, more: Partial<GenerationRequest> = {}): GenerationRequest => ({
   prompt: PROMPT,
-  sampling: sampling({ maxTokens: 60, temperature: 2, seedPerPosition: true, logitBias: FEW_LETTERS, ...changes }),
+  sampling: sampling({ maxTokens: 60, temperature: 2, logitBias: FEW_LETTERS, ...changes }),
   ...more,
 });
 export const recital = (changes: Partial<SamplingOptions> = {}): GenerationRequest => ({ prompt: spell('a'), sampling: sampling(changes) });

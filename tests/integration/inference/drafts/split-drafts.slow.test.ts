@@ -22,7 +22,7 @@ async function ringOf(write: (file: string) => void, cuts: readonly number[]): P
 const request = (changes: Partial<SamplingOptions> = {}): GenerationRequest => ({
   prompt: PROMPT,
   grammar: 'root ::= ([abc] "abcabc the fox" [abc]{2})+',
-  sampling: sampling({ maxTokens: 90, temperature: 2, seedPerPosition: true, logitBias: FEW_LETTERS, ...changes }),
+  sampling: sampling({ maxTokens: 90, temperature: 2, logitBias: FEW_LETTERS, ...changes }),
 });
 
 it.each([

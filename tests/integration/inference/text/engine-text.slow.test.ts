@@ -42,25 +42,13 @@ describe.each([
     const model = await load(await modelFile(smallVocabulary('llama-bpe', PIECES), PIECES.length));
     for (const at of PIECES.keys()) {
       const resume = { tokens: [...PIECES.keys()].slice(0, at), textLength: PIECES.slice(0, at).join('').length };
-      const { text } = await resultOf(model, { prompt: 'Go', replyRevision: 2, sampling: sampling(), resume });
+      const { text } = await resultOf(model, { prompt: 'Go', sampling: sampling(), resume });
       expect(text).toBe(PIECES.slice(at).join(''));
     }
   });
 
   it('reports the log-probabilities of the full distribution', async () => {
     const model = await load(await modelFile(smallVocabulary('qwen2')));
-    const cases: Partial<GenerationRequest>[] = [
-      { sampling: sampling({ logprobs: 20 }) },
-      { sampling: sampling({ logprobs: 0, logitBias: [{ token: 100, bias: 100 }] }) },
-      { sampling: sampling({ logprobs: 3, repetition: { penalty: 1.5, window: 16 }, frequencyPenalty: 0.5 }) },
-      { sampling: sampling({ logprobs: 5 }), grammar: 'root ::= ([a-m] [0-9]){20}' },
-    ];
-    for (const fields of cases) {
-      const request = { prompt: 'Go', sampling: sampling(), deterministic: true, ...fields };
-      const expected = await resultOf(model, request);
-      expect(expected.logprobs.length).toBeGreaterThan(5);
-      expectSameLikelihoods((await resultOf(model, { ...request, replyRevision: 2 })).logprobs, expected.logprobs);
-    }
     const { ids, logprobs } = await resultOf(model, { prompt: [70], sampling: sampling({ logprobs: 4, temperature: 2, maxTokens: 12 }) });
     const { values } = await compute(model, {
       kind: 'score-prompt',
@@ -78,8 +66,8 @@ describe.each([
   it('draws the same tokens with and without log-probabilities, and an audit confirms them', async () => {
     const model = await load(await modelFile(smallVocabulary('qwen2')));
     for (const grammar of [undefined, 'root ::= ([a-m] [0-9]){20}']) {
-      const drawn = sampling({ temperature: 1, seedPerPosition: true, unsortedDraws: true, maxTokens: 16 });
-      const request = { prompt: 'Go', replyRevision: 2 as const, grammar, sampling: { ...drawn, logprobs: 2 } };
+      const drawn = sampling({ temperature: 1, maxTokens: 16 });
+      const request = { prompt: 'Go', grammar, sampling: { ...drawn, logprobs: 2 } };
       const { ids, logprobs, outcome } = await resultOf(model, request, true);
       expect(ids).toEqual((await resultOf(model, { ...request, sampling: drawn })).ids);
       expect(logprobs.map(({ token }) => token)).toEqual(ids);
@@ -88,6 +76,24 @@ describe.each([
       expect(values.flatMap(({ gaps = [] }) => gaps)).toEqual([...ids, end].map(() => expect.closeTo(0, 2)));
     }
   });
+});
+
+it('the samplers of a whole and of a split model report the same log-probabilities', async () => {
+  const file = await modelFile(smallVocabulary('qwen2'));
+  const one = await whole(file);
+  const other = await split(file);
+  const cases: Partial<GenerationRequest>[] = [
+    { sampling: sampling({ logprobs: 20 }) },
+    { sampling: sampling({ logprobs: 0, logitBias: [{ token: 100, bias: 100 }] }) },
+    { sampling: sampling({ logprobs: 3, repetition: { penalty: 1.5, window: 16 }, frequencyPenalty: 0.5 }) },
+    { sampling: sampling({ logprobs: 5 }), grammar: 'root ::= ([a-m] [0-9]){20}' },
+  ];
+  for (const fields of cases) {
+    const request = { prompt: 'Go', sampling: sampling(), deterministic: true, ...fields };
+    const expected = await resultOf(one, request);
+    expect(expected.logprobs.length).toBeGreaterThan(5);
+    expectSameLikelihoods((await resultOf(other, request)).logprobs, expected.logprobs);
+  }
 });
 
 it('the trial reports a tokenizer that changes code', async () => {

@@ -6,7 +6,7 @@ import { engineDraw } from '#agent/inference/llama-cpp/audit/engine-draw.ts';
 import { positionSeed } from '#contract/inference/sampling.ts';
 
 const VOCABULARY = 2000;
-const SAMPLING = { maxTokens: 1, temperature: 1, topP: 1, seed: 1, stop: [], seedPerPosition: true, unsortedDraws: true };
+const SAMPLING = { maxTokens: 1, temperature: 1, topP: 1, seed: 1, stop: [] };
 const FLAT = new Map(Array.from({ length: VOCABULARY }, (_, token) => [token, 1 / VOCABULARY]));
 
 /** The gap of a first token under a grammar that rejects one token, if the auditor's own draw is allowed. */
