@@ -149,6 +149,7 @@ it('gives the failures that the release stored, and new ones, the same fields', 
     expect((await grid.client.job(id)).failure).toEqual({ shard: 0, message: expect.stringMatching(`${message}$`) as string });
     expect((await grid.client.shardReports(id, 0))[0]?.failure).toEqual({
       cause: 'exit',
+      exitCode: 3,
       message,
       quote: { stream: 'stderr', text: 'boom' },
     });

@@ -209,24 +209,25 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     expect(await json(CORPGRID, 'verify', 'before', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
   });
 
-  it.runIf(format >= 5)('reuses the cached results of the release', async () => {
+  it.runIf(format === 5)('reuses no result of agents that did not notice damaged files', async () => {
+    for (const reused of [0, 1]) expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused });
+  });
+
+  it.runIf(format >= 6)('reuses the cached results of the release', async () => {
     for (const folder of ['many', 'texts']) expect(await json(CORPGRID, ...countFiles(folder))).toMatchObject({ reused: 1 });
   });
 
-  it.runIf(format === 3 || format === 4)(
-    'keeps no result that the release computed with links in place of inputs, and keeps the others',
-    async () => {
-      const printed = async ({ id }: JobSummary) =>
-        (await grid.client.shardReports(id, 0)).map(({ outputBase64 = '' }) => atob(outputBase64));
-      expect(await printed(halfDone)).toEqual(['256\n', '']);
-      expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused: 1 });
-      expect(await printed(await json(CORPGRID, ...countFiles('many')))).toEqual(['300\n']);
-      expect(await json(CORPGRID, ...countFiles('many'))).toMatchObject({ reused: 1 });
-      const retry = await json<JobSummary>(CORPGRID, 'retry', halfDone.id, '--failed');
-      expect(await printed(retry)).toEqual(['300\n', '300\n']);
-      expect(retry.warning).toContain(`no result of job ${halfDone.id} is kept`);
-    },
-  );
+  it.runIf(format === 3 || format === 4)('keeps no result of a release that gave commands links in place of inputs', async () => {
+    const printed = async ({ id }: JobSummary) =>
+      (await grid.client.shardReports(id, 0)).map(({ outputBase64 = '' }) => atob(outputBase64));
+    expect(await printed(halfDone)).toEqual(['256\n', '']);
+    expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused: 0 });
+    expect(await printed(await json(CORPGRID, ...countFiles('many')))).toEqual(['300\n']);
+    expect(await json(CORPGRID, ...countFiles('many'))).toMatchObject({ reused: 1 });
+    const retry = await json<JobSummary>(CORPGRID, 'retry', halfDone.id, '--failed');
+    expect(await printed(retry)).toEqual(['300\n', '300\n']);
+    expect(retry.warning).toContain(`no result of job ${halfDone.id} is kept`);
+  });
 
   it('writes link frames that the release decodes to the same values', async () => {
     const release = (await import(path.resolve(released, '../../runtime/link/codec.ts'))) as { createCodec: typeof createCodec };
