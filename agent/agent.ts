@@ -9,7 +9,6 @@ import { FULL_SPEED, UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS, type Caches } from '#agent/bundle/caches.ts';
 import { watchRoom } from '#agent/bundle/disk-room.ts';
-import { LayerCache } from './bundle/layer-cache.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import { uploadBatch, uploadOutput } from '#agent/bundle/upload-file.ts';
 import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
@@ -18,6 +17,12 @@ import { LocalControl } from '#agent/control/local-control.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { JobData } from '#agent/erasure/job-data.ts';
+import { openEpochs } from '#agent/link/epochs.ts';
+import { handBack } from '#agent/link/hand-back.ts';
+import { hostSignalWait } from '#agent/link/host-signal.ts';
+import { type Journal, openJournal } from '#agent/link/journal.ts';
+import { linkActor } from '#agent/link/link.actor.ts';
+import { rotateKey } from '#agent/link/rotate-key.ts';
 import type { ModelEngines } from '#agent/models/model-engines.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
@@ -27,15 +32,8 @@ import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import { sendWakePacket, wakeReporter } from '#agent/network/wake-on-lan.ts';
 import { PeerService } from '#agent/peers/peer-service.ts';
 import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
-import { openEpochs } from '#agent/link/epochs.ts';
-import { handBack } from '#agent/link/hand-back.ts';
-import { hostSignalWait } from '#agent/link/host-signal.ts';
-import { type Journal, openJournal } from '#agent/link/journal.ts';
 import { readPause } from '#agent/state/pause.ts';
-import { rotateKey } from '#agent/link/rotate-key.ts';
-import { sessionActor } from '#agent/link/link.actor.ts';
 import { openStateFolder, type StateFolder } from '#agent/state/state-folder.ts';
-import { readCapabilities } from './capabilities.ts';
 import { findGpus, type GpuWatch, watchGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { openSensors, type Sensors } from '#agent/telemetry/sensors.ts';
 import { pausedBy, watchPause } from '#agent/telemetry/watch-pause.ts';
@@ -51,6 +49,8 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 import { useIdleIoClass } from '#runtime/os/io-class.ts';
 
 import type { AgentOptions } from './agent-options.ts';
+import { LayerCache } from './bundle/layer-cache.ts';
+import { readCapabilities } from './capabilities.ts';
 import { type Compute, openEngines, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
 import { followUpstream } from './follow-upstream.ts';
 import { gridConnection } from './grid-connection.ts';
@@ -135,9 +135,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: peerPace });
     const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer, bundles, holdings, log });
 
-    const session = system.spawn({
-      id: 'session',
-      actor: sessionActor,
+    const link = system.spawn({
+      id: 'link',
+      actor: linkActor,
       restart: 'permanent',
       args: {
         capabilities,
@@ -187,14 +187,14 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         onState: options.onState,
       },
     });
-    if (options.checkOnly !== true) control.start(session, limits, options.ending);
+    if (options.checkOnly !== true) control.start(link, limits, options.ending);
 
     return {
       device: membership.device,
       name: membership.name,
       async stop(mayDeliver) {
         for (const follower of followers) follower.cancel();
-        await handBack(session, host, mayDeliver);
+        await handBack(link, host, mayDeliver);
         await control.stop();
         await system.shutdown();
         await control.save();

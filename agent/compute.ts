@@ -1,7 +1,6 @@
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { Caches } from '#agent/bundle/caches.ts';
 import type { DriverContext } from '#agent/drivers/driver.ts';
-import { createDrivers, selectDrivers, type SelectedDrivers } from './driver-registry.ts';
 import { EngineInstalls } from '#agent/engines/engine-installs.ts';
 import { gpuCapabilities, type GpuPlan, planGpus } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, tryLlamaServer } from '#agent/inference/llama-cpp/engine-trial.ts';
@@ -19,6 +18,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { AgentOptions } from './agent-options.ts';
+import { createDrivers, selectDrivers, type SelectedDrivers } from './driver-registry.ts';
 
 /** What this machine computes with: its GPUs and its sandbox. */
 export interface Compute {

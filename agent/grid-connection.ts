@@ -1,7 +1,7 @@
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Membership } from '#agent/state/enrol.ts';
 import { localNetworkHint } from '#agent/link/local-network.ts';
-import type { SessionArgs } from '#agent/link/link-args.ts';
+import type { LinkArgs } from '#agent/link/link-args.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
@@ -25,7 +25,7 @@ interface GridConnection {
   readonly url: () => string;
   readonly hasConnected: () => boolean;
   readonly transfer: () => Omit<Transfer, 'signal'>;
-  readonly openLink: SessionArgs['openLink'];
+  readonly openLink: LinkArgs['openLink'];
 }
 
 /** How the agent reaches the coordinators of its grid. */

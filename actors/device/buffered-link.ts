@@ -2,7 +2,7 @@ import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/server-link.ts';
 
 /** The link events that a session's actor receives. */
-export interface SessionListener {
+export interface LinkListener {
   /** Resolves when the message is consumed. Until then it occupies the agent's flow-control window. */
   message(message: FromAgent): Promise<void>;
   suspended(): void;
@@ -11,18 +11,18 @@ export interface SessionListener {
 }
 
 /** A link session whose actor is still starting. Events are buffered in order meanwhile. */
-export interface BufferedSession {
+export interface BufferedLink {
   readonly link: LinkSession<unknown, ToAgent>;
   /** Delivers the buffered events and all later ones. Call it once. */
-  attach(listener: SessionListener): void;
+  attach(listener: LinkListener): void;
 }
 
 /** Must be called in the same event-loop iteration in which the link opened, because the link does not buffer events for later listeners. */
-export function bufferSession(link: LinkSession<FromAgent | null, ToAgent>): BufferedSession {
-  let waiting: ((listener: SessionListener) => void)[] = [];
-  let attached: SessionListener | null = null;
+export function bufferLink(link: LinkSession<FromAgent | null, ToAgent>): BufferedLink {
+  let waiting: ((listener: LinkListener) => void)[] = [];
+  let attached: LinkListener | null = null;
 
-  function notify(event: (listener: SessionListener) => void): void {
+  function notify(event: (listener: LinkListener) => void): void {
     if (attached === null) waiting.push(event);
     else event(attached);
   }

@@ -10,12 +10,12 @@ import { scopeErasureId } from './device-erasures.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
-import type { SessionListener } from './buffered-link.ts';
+import type { LinkListener } from './buffered-link.ts';
 import { type AccessServices, objectAccess } from './peers/object-access.ts';
 import { PeerTracker } from './peers/peer-tracker.ts';
 import { pendingOrderOf } from './pending-update.ts';
 import { PoolWatch } from './pool-watch.ts';
-import { type RecordMethods, sessionRecords } from './link-records.ts';
+import { type RecordMethods, linkRecords } from './link-records.ts';
 import { strayLeaseScan } from './attempts/stray-leases.ts';
 
 /** The heartbeats of all sessions are written in one statement at this interval. */
@@ -48,7 +48,7 @@ export const devicesActor = defineActor({
     const { services, feed } = args;
     /** The newest session of each device, by its epoch. */
     const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link'] }>();
-    const records = sessionRecords(context, services, feed);
+    const records = linkRecords(context, services, feed);
     const drains = new DrainOrders();
     const pools = new PoolWatch(services, async (assignmentOf) => {
       const applying = [...live].flatMap(([device, { ref, link }]) => {
@@ -184,7 +184,7 @@ export const devicesActor = defineActor({
   },
 });
 
-function listenerOf(ref: DeviceRef, link: DeviceArgs['link']): SessionListener {
+function listenerOf(ref: DeviceRef, link: DeviceArgs['link']): LinkListener {
   return {
     message(message) {
       // A full mailbox means that this coordinator is overloaded. The agent keeps its votes in its journal meanwhile.

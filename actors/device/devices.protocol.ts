@@ -1,5 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { BufferedSession } from '#actors/device/buffered-link.ts';
+import type { BufferedLink } from '#actors/device/buffered-link.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
 import type { UpdateRequest } from '#contract/agent/agent-update.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
@@ -14,7 +14,7 @@ import type { PresenceEntry } from '#runtime/presence/presence.ts';
 
 /** The devices of this coordinator: opens a DeviceActor for each agent session. */
 export const DevicesProtocol = protocol('devices', {
-  opened: tell<{ session: BufferedSession; hello: AgentHello }>(),
+  opened: tell<{ session: BufferedLink; hello: AgentHello }>(),
   /** A heartbeat of a live session. Heartbeats are written in one statement every few seconds. */
   beat: tell<{ device: string; sessionEpoch: number }>(),
   /** A session was ordered to drain, or with null to accept work again. */

@@ -11,7 +11,7 @@ import type { DevicesProtocol } from './devices.protocol.ts';
 export type RecordMethods = 'renewSessions' | 'findDevice' | 'setDeviceState' | 'retireDevices';
 
 /** What the store knows of sessions: their last heartbeat, and their end. */
-export interface SessionRecords {
+export interface LinkRecords {
   beat(device: string, sessionEpoch: number): void;
   /** Writes the heartbeats since the last flush. `fenced` is called for each session that a newer one has replaced. */
   flush(fenced: (device: string, sessionEpoch: number) => void): void;
@@ -25,7 +25,7 @@ export interface SessionRecords {
   publish(device: string): void;
 }
 
-export function sessionRecords(context: Context<typeof DevicesProtocol>, services: Services<RecordMethods>, feed: FeedRef): SessionRecords {
+export function linkRecords(context: Context<typeof DevicesProtocol>, services: Services<RecordMethods>, feed: FeedRef): LinkRecords {
   const heartbeats = new Map<string, number>();
   /** Since when heartbeats have been stored without a failure or a clock jump (monotonic, ms). Earlier silence retires no device. */
   let storingSince = context.clock.now();

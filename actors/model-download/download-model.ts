@@ -1,3 +1,4 @@
+import { checkFileStart, checkModel, joinFiles, type NamedFile } from '#actors/services/models/check-model.ts';
 import { partPathsOf } from '#contract/gguf/gguf-split.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { OBJECT_LIMIT } from '#contract/primitives.ts';
@@ -5,7 +6,6 @@ import { GridError } from '#runtime/errors.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 
-import { checkFileStart, checkModel, joinFiles, type NamedFile } from '#actors/services/models/check-model.ts';
 import { download, deletePartialFile, hashOf, probe, type Remote } from './download.ts';
 import type { HttpSession } from './http-requests.ts';
 

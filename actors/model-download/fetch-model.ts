@@ -1,3 +1,4 @@
+import { badModelOf } from '#actors/services/models/check-model.ts';
 import { llamaCppNote } from '#contract/inference/engine-note.ts';
 import type { PullModel, PullReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -5,7 +6,6 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { badModelOf } from '#actors/services/models/check-model.ts';
 import { withEngine } from './choose-engine.ts';
 import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
 import type { HttpSession } from './http-requests.ts';

@@ -1,7 +1,7 @@
+import { checkModel, joinFiles } from '#actors/services/models/check-model.ts';
 import type { PullModel } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { checkModel, joinFiles } from '#actors/services/models/check-model.ts';
 import { type ChoiceInputs, withEngine } from './choose-engine.ts';
 import { fileNameOf, probeParts } from './download-model.ts';
 import { probe } from './download.ts';

@@ -1,12 +1,14 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
-import { recentMachines } from '#actors/services/models/engine-support.ts';
-import { contextOf } from '#actors/services/models/model-need.ts';
 import type { ModelsRef, ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
+import { deleteAll } from '#actors/retention/sweep.ts';
+import type { Services } from '#actors/services.ts';
+import { chunkCount, HASH_BYTES } from '#actors/services/models/chunk-hashes.ts';
+import { recentMachines } from '#actors/services/models/engine-support.ts';
+import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from '#actors/services/models/inspect-object.ts';
+import { contextOf } from '#actors/services/models/model-need.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
-import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/services/storage/want-object.ts';
-import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, type SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { AddModel, JoinModel, PullLimits, PullModel, PullReport } from '#contract/inference/models.ts';
@@ -18,8 +20,6 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
-import { chunkCount, HASH_BYTES } from '#actors/services/models/chunk-hashes.ts';
-import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from '#actors/services/models/inspect-object.ts';
 import type { Uploader } from './model-download.protocol.ts';
 
 export type RegistryServices = Services<

@@ -1,3 +1,4 @@
+import { minBytesOf, type ModelFiles, needOf } from '#actors/services/models/model-need.ts';
 import {
   CONTEXTS,
   defaultUseOf,
@@ -11,7 +12,6 @@ import type { ModelFit } from '#contract/inference/model-fit.ts';
 import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 
 import { fitKindOf } from './fit-kind.ts';
-import { minBytesOf, type ModelFiles, needOf } from '#actors/services/models/model-need.ts';
 import type { ServingMachine } from './model-pool.protocol.ts';
 import { planSplit, siteCountOf, type SplitPlan, type StageMachine } from './split/plan-split.ts';
 import { stageMachinesOf } from './split/preview-split.ts';

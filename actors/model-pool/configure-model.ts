@@ -1,6 +1,8 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
-import { requirePools } from '#actors/services/pools/require-pools.ts';
 import type { Services } from '#actors/services.ts';
+import { checkLoadable } from '#actors/services/models/model-need.ts';
+import { requirePools } from '#actors/services/pools/require-pools.ts';
+import { generatesText } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, minReplicasOf, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { type ConfigureModel, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { sortedNames } from '#contract/pools/pool-rules.ts';
@@ -8,10 +10,8 @@ import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
-import { generatesText } from '#contract/inference/model-kind.ts';
 
 import { chooseContext } from './choose-context.ts';
-import { checkLoadable } from '#actors/services/models/model-need.ts';
 import type { FoundModel, ModelsRef } from './model-pool.protocol.ts';
 
 /** `split` is the number of machines over which a load request forces the model to be split. Null removes that setting. */

@@ -1,4 +1,5 @@
 import type { RemoteModel } from '#actors/model-download/model-download.protocol.ts';
+import { minBytesOf, type ModelFiles, needOf } from '#actors/services/models/model-need.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { type DeviceFit, FIT_KINDS, type ModelFit, type ModelPreview } from '#contract/inference/model-fit.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
@@ -6,7 +7,6 @@ import type { ModelFacts } from '#contract/inference/models.ts';
 
 import { chooseContext, contextCostOf } from './choose-context.ts';
 import { fitKindOf } from './fit-kind.ts';
-import { minBytesOf, type ModelFiles, needOf } from '#actors/services/models/model-need.ts';
 import type { ServingMachine } from './model-pool.protocol.ts';
 import { previewSplit } from './split/preview-split.ts';
 

@@ -1,3 +1,4 @@
+import { minBytesOf, type ModelNeed, needOf } from '#actors/services/models/model-need.ts';
 import { MODEL_BARS } from '#contract/agent/model-bars.ts';
 import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
@@ -9,7 +10,6 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
-import { minBytesOf, type ModelNeed, needOf } from '#actors/services/models/model-need.ts';
 import type { PoolReport, QueueReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, type Replica, type UsualMs } from './model-pool.state.ts';
 import type { PoolSituation } from './no-replica.ts';

@@ -1,28 +1,28 @@
+import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { StageBackend, StageEvent, StageCapacity } from '#actors/device/models/stage.protocol.ts';
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import type { PromptChain } from '#actors/generation/prompt-chain.ts';
+import type { ModelNeed } from '#actors/services/models/model-need.ts';
+import type { MemoryClaimant, MemoryObstacle } from '#actors/services/scheduling/memory-rule.ts';
+import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { ModelBar } from '#contract/agent/model-bars.ts';
 import type { UpstreamReport } from '#contract/agent/upstream-report.ts';
-import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { ServerReport } from '#contract/inference/model-server.ts';
 import type { DeviceLimits, ModelSettings } from '#contract/inference/model-settings.ts';
-import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
-import type { PromptChain } from '#actors/generation/prompt-chain.ts';
-import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { ModelTrial, TrialResult } from '#contract/inference/model-trial.ts';
 import type { ModelReplica } from '#contract/inference/models.ts';
 import type { SavedUse } from '#contract/inference/saved-states.ts';
+import type { ServerAbilities } from '#contract/inference/server-abilities.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rules.ts';
-import type { ServerAbilities } from '#contract/inference/server-abilities.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow, ModelServerRow } from '#store/stored-models.ts';
-import type { MemoryClaimant, MemoryObstacle } from '#actors/services/scheduling/memory-rule.ts';
 
-import type { ModelNeed } from '#actors/services/models/model-need.ts';
 import type { SplitPlan } from './split/plan-split.ts';
 
 /** A connected device that can serve models. Its `pools` are device pools, not the model pools of this file. */

@@ -1,10 +1,10 @@
+import { checkLoadable } from '#actors/services/models/model-need.ts';
 import { UPSTREAM_SEQUENCES } from '#contract/inference/models.ts';
 import { keyOfScope } from '#contract/pools/pool-rules.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { Autoscale, type PoolLoad } from './autoscale.ts';
-import { checkLoadable } from '#actors/services/models/model-need.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
 

@@ -1,15 +1,15 @@
+import type { Services } from '#actors/services.ts';
+import type { ModelNeed } from '#actors/services/models/model-need.ts';
+import type { MemoryClaimant, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 import type { ModelBar } from '#contract/agent/model-bars.ts';
 import { minReplicasOf, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
-import type { Services } from '#actors/services.ts';
 import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { GridError } from '#runtime/errors.ts';
-import type { MemoryClaimant, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import { ReplicaArrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
 import type { ModelHosts } from './model-hosts.ts';
-import type { ModelNeed } from '#actors/services/models/model-need.ts';
 import type {
   Acquirer,
   ModelPoolProtocol,
@@ -23,8 +23,8 @@ import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';
 import { awaitedOf, type ReplicaEntry, isLoadRunning, isLoadPending, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
-import { WarmPrompts } from './warm-prompts.ts';
 import { ReplicaSpeeds } from './replica-speeds.ts';
+import { WarmPrompts } from './warm-prompts.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
 const WORTH_WAITING_MS = 5_000;

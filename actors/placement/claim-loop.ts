@@ -10,7 +10,7 @@ import { partitionOf } from '#store/rules/partition.ts';
 import { hasUser } from '#actors/services/scheduling/estimates.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 
-import type { DeviceSessions } from './device-links.ts';
+import type { DeviceLinks } from './device-links.ts';
 import { assignModelHosts } from './model-room.ts';
 import type { PlacementContext, PlacementRef } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
@@ -71,7 +71,7 @@ export class ClaimLoop {
   readonly #context: PlacementContext;
   readonly #args: ClaimArgs;
   readonly #placement: PlacementState;
-  readonly #sessions: DeviceSessions;
+  readonly #sessions: DeviceLinks;
   readonly #claimAfter: (ms: number) => void;
   #rescans: Timer | undefined;
   #state: LoopState = 'idle';
@@ -80,7 +80,7 @@ export class ClaimLoop {
   /** Lost attempts need replacing, or a client waits, so the next claim does not wait to be batched. */
   #isUrgent = false;
 
-  constructor(context: PlacementContext, args: ClaimArgs, placement: PlacementState, sessions: DeviceSessions) {
+  constructor(context: PlacementContext, args: ClaimArgs, placement: PlacementState, sessions: DeviceLinks) {
     this.#context = context;
     this.#args = args;
     this.#placement = placement;

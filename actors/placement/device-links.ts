@@ -4,7 +4,7 @@ import type { FleetNode } from './fleet-node.ts';
 import type { SessionOf } from './placement.protocol.ts';
 
 /** The newest session of each device that is connected to this coordinator. */
-export class DeviceSessions {
+export class DeviceLinks {
   readonly #nodes: ReadonlyMap<string, FleetNode>;
   readonly #live = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef }>();
   #departed = new Map<string, DeviceRef>();

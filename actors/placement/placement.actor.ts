@@ -2,7 +2,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
-import { DeviceSessions } from './device-links.ts';
+import { DeviceLinks } from './device-links.ts';
 import { type FleetNode, fleetNode, readVitals } from './fleet-node.ts';
 import { openJobOf } from './job-order.ts';
 import { PlacementProtocol } from './placement.protocol.ts';
@@ -24,7 +24,7 @@ export const placementActor = defineActor({
   start(context, args: PlacementArgs) {
     const { clock } = context;
     const placement = new PlacementState(() => clock.now(), args.waitTimes);
-    const sessions = new DeviceSessions(placement.nodes);
+    const sessions = new DeviceLinks(placement.nodes);
     const loop = new ClaimLoop(context, args, placement, sessions);
     const reads = new StoreReads(context, args.services, placement, loop);
     args.onStart?.(placement);

@@ -1,6 +1,3 @@
-import { remediesText } from './explain-pending.ts';
-import { poolLack } from './explain-pools.ts';
-import { type ExplainedWait, lacksDevice } from './read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
@@ -16,6 +13,9 @@ import { MIB } from '#contract/primitives.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { lacksOf, type UnsuitableDevice } from './device-lacks.ts';
+import { remediesText } from './explain-pending.ts';
+import { poolLack } from './explain-pools.ts';
+import { type ExplainedWait, lacksDevice } from './read-why.ts';
 
 /** Caches the results of `idleNodeOf`, because `WaitMonitor` passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();

@@ -1,10 +1,9 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
-import { remediesText } from './explain-pending.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { isSamePerson, ownerOf } from '#contract/api/person.ts';
 import { roughDuration } from '#contract/data/duration-text.ts';
-import { shardCount } from '#contract/jobs/job-spec.ts';
 import { HELD_BY_CALLERS } from '#contract/inference/model-server.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
 import { isPrivateJob, isVisibleTo } from '#contract/jobs/private-job.ts';
 import { reservationOf } from '#contract/jobs/requirements.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -12,6 +11,8 @@ import type { JobWait, Obstacle } from '#contract/jobs/why-pending.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
+
+import { remediesText } from './explain-pending.ts';
 
 const MAX_NAMED_JOBS = 3;
 /** The most holders that are read. A holder is another job whose shards occupy the devices that suit the waiting job. */

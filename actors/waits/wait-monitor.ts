@@ -1,9 +1,6 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
-import { withDiskHold } from './explain-job.ts';
-import { type JobOutline, outlineOf } from './job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
-import { lacksDevice, readWhy } from './read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -16,7 +13,10 @@ import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { describeWait, type WaitFacts } from './describe-wait.ts';
+import { withDiskHold } from './explain-job.ts';
+import { type JobOutline, outlineOf } from './job-outline.ts';
 import { JobQueue } from './job-queue.ts';
+import { lacksDevice, readWhy } from './read-why.ts';
 
 const POLL_MS = 1_000;
 /** An explanation checks every device. These bound the work of one poll; the other jobs follow in later polls. */

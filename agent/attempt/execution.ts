@@ -3,10 +3,10 @@ import { mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type BuildCache, openBuildCache } from '#agent/bundle/build-cache.ts';
-import type { LayerCache } from '#agent/bundle/layer-cache.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
+import type { LayerCache } from '#agent/bundle/layer-cache.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type {
@@ -25,7 +25,6 @@ import type { EnvironmentCache } from '#agent/environments/environment-cache.ts'
 import type { Holdings } from '#agent/erasure/holdings.ts';
 import { sessionRestorer } from '#agent/sessions/restore-session.ts';
 import type { WorkspaceUpload } from '#agent/sessions/workspace/workspace-upload.ts';
-import { workerOwnerOf, type WorkerSeats } from './worker-seats.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { scratchMiBOf } from '#contract/jobs/process-fields.ts';
 import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
@@ -38,6 +37,7 @@ import { moduleInWorkdir } from './module-in-workdir.ts';
 import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
 import { withServerHome } from './server-home.ts';
 import { withoutJobData } from './without-job-data.ts';
+import { workerOwnerOf, type WorkerSeats } from './worker-seats.ts';
 
 export interface ExecutionArgs {
   readonly command: AttemptSpec;

@@ -1,7 +1,6 @@
 import { link, mkdir, open, readdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { LocalFile } from './shared-object.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import type { ChunkSource } from '#runtime/chunks/fetch-chunks.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -22,6 +21,7 @@ import { FileSnapshot } from './file-snapshot.ts';
 import { FolderWatch } from './folder-watch.ts';
 import { moveIntoEntry, KEPT, keptFile, readKeptObjects, writeChunkList } from './kept-object.ts';
 import { markForServer, serverBytesOf } from './server-mark.ts';
+import type { LocalFile } from './shared-object.ts';
 import type { Transfer } from './transfer.ts';
 import { fetchPartList, offerParts, type PartBody, TreeAssembly } from './tree-assembly.ts';
 

@@ -1,7 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 
 import { interruptible } from '#agent/bulk/paced.ts';
-import type { LocalFile } from './shared-object.ts';
 import { scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import type { ObjectUse } from '#contract/agent/peer-link.ts';
 import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
@@ -10,6 +9,7 @@ import { ChunkError, ChunkList, listOfOneChunk, maxListBytes } from '#runtime/ch
 import { type ChunkSource, fetchSpan } from '#runtime/chunks/fetch-chunks.ts';
 
 import { checkedBytes, objectBytes } from './fetch-object.ts';
+import type { LocalFile } from './shared-object.ts';
 import { storedBytes, type Transfer, TransferError } from './transfer.ts';
 
 /**

@@ -1,13 +1,14 @@
 import { interruptible, throttled, type Paced } from '#agent/bulk/paced.ts';
-import type { PeerDownloads } from './peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { BODY_LIMIT_FIX, bodyLimitText, messageOf } from '#runtime/errors.ts';
 import { nodeRequest, type Reply } from '#runtime/net/node-request.ts';
-import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
 import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
+import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
+
+import type { PeerDownloads } from './peer-downloads.ts';
 
 /** The context of an object transfer. URLs may be relative to `gridUrl`. */
 export interface Transfer extends Paced, Pick<RetryPolicy, 'after'> {

@@ -1,6 +1,6 @@
 import type { CacheName } from '#agent/bundle/caches.ts';
 import type { LoadedModel } from '#agent/models/model-usage.ts';
-import type { RunningShard, SessionActivity } from '#agent/link/link.protocol.ts';
+import type { RunningShard, LinkActivity } from '#agent/link/link.protocol.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { cannotWriteText } from '#contract/api/device-status.ts';
@@ -23,7 +23,7 @@ export interface AgentStatus {
   /** The models that are loaded or loading, busy or not. */
   readonly models: readonly LoadedModel[];
   /** The agent's own downloads, uploads and work on files. Absent if it is stopped. */
-  readonly transfers?: SessionActivity['transfers'];
+  readonly transfers?: LinkActivity['transfers'];
   readonly disk: {
     /** The caches and the files of running shards. */
     readonly usedBytes: number;
@@ -43,13 +43,13 @@ export interface AgentStatus {
 }
 
 /** Whether the machine computes for the grid now. A suspended shard and an idle model do not. */
-export function isWorking({ shards }: Pick<SessionActivity, 'shards'>, models: readonly LoadedModel[]): boolean {
+export function isWorking({ shards }: Pick<LinkActivity, 'shards'>, models: readonly LoadedModel[]): boolean {
   return shards.some(({ suspended }) => !suspended) || models.some(({ busy }) => busy);
 }
 
 /** The first state that applies. */
 export function stateOf(
-  activity: SessionActivity,
+  activity: LinkActivity,
   models: readonly LoadedModel[],
   isUnattended = false,
 ): Pick<AgentStatus, 'state' | 'reason' | 'until'> {

@@ -5,8 +5,9 @@ import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { CACHE_FOLDERS, Caches } from '#agent/bundle/caches.ts';
 import { reserveOf } from '#agent/bundle/disk-room.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
+import type { LinkActivity, LinkRef } from '#agent/link/link.protocol.ts';
 import { ModelUsage } from '#agent/models/model-usage.ts';
-import type { SessionActivity, SessionRef } from '#agent/link/link.protocol.ts';
+import { type Contribute, openContribution } from '#agent/state/contribution.ts';
 import { poll } from '#agent/telemetry/watch-vitals.ts';
 import { ceilingsOf, type MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -17,16 +18,15 @@ import type { Log } from '#runtime/observe/log.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { type AgentStatus, isWorking, stateOf } from './agent-status.ts';
-import { type Contribute, openContribution } from '#agent/state/contribution.ts';
 import { CoreLimit } from './core-limit.ts';
 import { DiskExcess } from './disk-excess.ts';
+import { type EndConditions, watchEnding } from './ending.ts';
 import { folderBytes } from './folder-bytes.ts';
 import { inhibitorsOf } from './inhibitors.ts';
 import { KeepAwake } from './keep-awake.ts';
 import { readLimits, UNREADABLE_LIMITS } from './limits-file.ts';
 import { LimitsWatch } from './limits-watch.ts';
 import { openRequests, takeRequests } from './requests.ts';
-import { type EndConditions, watchEnding } from './ending.ts';
 
 const POLL_MS = 500;
 const SHRINK_MS = 2_000;
@@ -99,7 +99,7 @@ export class LocalControl {
     return new LimitsWatch(() => host.clock.wall(), sensed, await readLimits(folder), admin);
   }
 
-  start(session: SessionRef, limits: LimitsWatch, ending?: EndConditions): void {
+  start(link: LinkRef, limits: LimitsWatch, ending?: EndConditions): void {
     const { host, folder } = this.#options;
     this.#checkEnd = ending && watchEnding(ending, host.clock);
     this.caches.add('modules', sharedObjects(path.join(folder, CACHE_FOLDERS.modules)));
@@ -113,7 +113,7 @@ export class LocalControl {
           () => undefined,
         ),
       );
-    every(POLL_MS, () => this.#tick(session, limits));
+    every(POLL_MS, () => this.#tick(link, limits));
     every(SHRINK_MS, async () => void (await this.#shrink()));
     every(SAVE_MS, async () => {
       // Node reads the system's time zone again when this variable is deleted, so the hours follow a laptop that travels.
@@ -122,7 +122,7 @@ export class LocalControl {
     });
   }
 
-  /** Call it before the session stops, and `save` afterwards. */
+  /** Call it before the link stops, and `save` afterwards. */
   async stop(): Promise<void> {
     for (const end of this.#pollStoppers.splice(0)) end();
     await Promise.all(this.#tasks);
@@ -144,7 +144,7 @@ export class LocalControl {
     return task;
   }
 
-  async #tick(session: SessionRef, limits: LimitsWatch): Promise<void> {
+  async #tick(link: LinkRef, limits: LimitsWatch): Promise<void> {
     const { folder } = this.#options;
     // The requests are taken first, so that a reply reflects the limits that were set before its request.
     const requests = await takeRequests(folder);
@@ -154,15 +154,15 @@ export class LocalControl {
     const limitBytes = diskMiB * MIB;
     const isLowered = limitBytes < this.caches.limitBytes;
     this.caches.limitBytes = limitBytes;
-    const shrunk = isLowered ? this.#run(async () => void ((await this.#shrink()) || session.diskExceeded())) : undefined;
+    const shrunk = isLowered ? this.#run(async () => void ((await this.#shrink()) || link.diskExceeded())) : undefined;
     for (const request of requests) {
       void this.#run(async () => {
         await shrunk;
-        const work = request.verb === 'clean' ? this.#clean(session) : this.#status(session, limits);
+        const work = request.verb === 'clean' ? this.#clean(link) : this.#status(link, limits);
         await request.reply(await work.catch((error: Error) => ({ error: error.message })));
       });
     }
-    const activity = await this.#readActivity(session);
+    const activity = await this.#readActivity(link);
     const hasWork = isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes);
     void this.#awake.update(hasWork, activity.vitals);
     const { shards, modelRequests } = this.#contribution.total;
@@ -198,18 +198,18 @@ export class LocalControl {
     return folderBytes(path.join(this.#options.folder, 'work'));
   }
 
-  async #readActivity(session: SessionRef): Promise<SessionActivity> {
-    const activity = await session.activity(undefined, ASK);
+  async #readActivity(link: LinkRef): Promise<LinkActivity> {
+    const activity = await link.activity(undefined, ASK);
     this.#isBusy = activity.shards.length > 0;
     return activity;
   }
 
-  async #clean(session: SessionRef): Promise<Cleaned> {
+  async #clean(link: LinkRef): Promise<Cleaned> {
     const { host } = this.#options;
     const before = await this.caches.bytes();
     // The idle models are noted first, because a model that is unloading counts as busy.
     const idle = new Set(this.models.loaded().flatMap(({ model, busy }) => (busy ? [] : [model])));
-    session.unloadIdleModels();
+    link.unloadIdleModels();
     const deadline = host.clock.now() + UNLOAD_MS;
     while (this.models.loaded().some(({ model }) => idle.has(model)) && host.clock.now() < deadline) await pause(host, 100);
     await this.caches.empty();
@@ -217,11 +217,11 @@ export class LocalControl {
     return { freedBytes: Math.max(0, before - keptBytes), keptBytes };
   }
 
-  async #status(session: SessionRef, limits: LimitsWatch): Promise<AgentStatus> {
+  async #status(link: LinkRef, limits: LimitsWatch): Promise<AgentStatus> {
     const caches = await this.caches.usage();
     caches.models += this.models.savedDiskBytes;
     const workBytes = await this.#workBytes();
-    const activity = await this.#readActivity(session);
+    const activity = await this.#readActivity(link);
     const models = this.models.loaded();
     const { limitBytes } = this.caches;
     return {

@@ -8,8 +8,8 @@ import type { DisplaceOrder } from '#contract/agent/agent-link.ts';
 import type { MeasuredAttempt } from './memory-review.ts';
 import type { RunningShard } from './link.protocol.ts';
 
-/** What the agent's session knows about one of its attempts. */
-export interface SessionAttempt extends MeasuredAttempt {
+/** What the LinkActor knows about one of its attempts. */
+export interface LinkAttempt extends MeasuredAttempt {
   readonly lease: WorkerLease | undefined;
   /** Present for a job with `publish`. */
   readonly input: UserInput | undefined;
@@ -41,7 +41,7 @@ export function describeAttempt({
   memoryBytes,
   preemption,
   displacement,
-}: SessionAttempt): RunningShard {
+}: LinkAttempt): RunningShard {
   const { job, shard, about } = command;
   const suspended = preemption?.isSuspended === true;
   const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null, ...(displacement && { displaced: true as const }) };

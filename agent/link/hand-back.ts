@@ -3,9 +3,9 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 
-import type { SessionParts } from './link-commands.ts';
-import type { HandBackStep, SessionRef } from './link.protocol.ts';
-import type { SessionArgs } from './link-args.ts';
+import type { LinkParts } from './link-commands.ts';
+import type { HandBackStep, LinkRef } from './link.protocol.ts';
+import type { LinkArgs } from './link-args.ts';
 
 const POLL_MS = 25;
 /** The wait for the grid's acknowledgement. The time for saving is bounded by each attempt. */
@@ -18,12 +18,12 @@ const BRIEF_SAVING_MS = 55_000;
 const SESSION_DELIVERY_MS = 1_800_000;
 
 /** Before the agent stops: waits until its attempts have saved their checkpoints and the grid has them back. Never rejects. */
-export async function handBack(session: SessionRef, host: Host, mayDeliver = true): Promise<void> {
+export async function handBack(link: LinkRef, host: Host, mayDeliver = true): Promise<void> {
   const startedAt = host.clock.now();
   let unhinderedAt = startedAt;
   for (let sendingMs = 0, deliveryMs = 0; sendingMs < SENDING_MS && deliveryMs < DELIVERY_MS; await pause(host, POLL_MS)) {
-    // The agent also stops when its session has crashed.
-    const step = await session.handBack(undefined, { timeoutMs: 5_000 }).catch(() => 'done');
+    // The agent also stops when its LinkActor has crashed.
+    const step = await link.handBack(undefined, { timeoutMs: 5_000 }).catch(() => 'done');
     if (step === 'done' || (step === 'delivering' && !mayDeliver)) return;
     if (step !== 'saving-briefly') unhinderedAt = host.clock.now();
     else if (!mayDeliver || host.clock.now() - unhinderedAt >= BRIEF_SAVING_MS) return;
@@ -34,13 +34,13 @@ export async function handBack(session: SessionRef, host: Host, mayDeliver = tru
 }
 
 /**
- * The session actor's part of `handBack`. It reports a pause, because no coordinator counts a paused machine's releases against it.
+ * The LinkActor's part of `handBack`. It reports a pause, because no coordinator counts a paused machine's releases against it.
  *
  * @param sensed the latest vitals without that pause
  */
 export function handBackStep(
-  { attempts, heartbeat, uplink, results }: SessionParts,
-  { log, bulk, isLastRun = false }: SessionArgs,
+  { attempts, heartbeat, uplink, results }: LinkParts,
+  { log, bulk, isLastRun = false }: LinkArgs,
   sensed: Vitals,
 ): HandBackStep {
   // The files of an interactive session cannot be computed again, so the agent waits for a lost connection.

@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import { isDiskFull, isTooHot, MAX_REPORTED_SAVED, type Vitals } from '#contract/agent/vitals.ts';
-import type { Timer } from '#runtime/actor/actor.ts';
+import type { Readings } from '#agent/attempt/worker-seats.ts';
 import { UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { validBytes, validVitals } from '#agent/telemetry/valid-readings.ts';
+import { isDiskFull, isTooHot, MAX_REPORTED_SAVED, type Vitals } from '#contract/agent/vitals.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 
-import type { SessionArgs } from './link-args.ts';
-import type { SessionContext } from './link.protocol.ts';
+import type { LinkArgs } from './link-args.ts';
+import type { LinkContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
-import type { Readings } from '#agent/attempt/worker-seats.ts';
 
 /** The interval while the agent has work, and otherwise. The grid's leases are several times as long. */
 const BUSY_MS = 1_000;
@@ -34,19 +34,19 @@ export interface CurrentWork {
 export class Heartbeat {
   vitals: Vitals;
   isTooHot: boolean;
-  readonly #context: SessionContext;
-  readonly #readLoad: SessionArgs['readLoad'];
+  readonly #context: LinkContext;
+  readonly #readLoad: LinkArgs['readLoad'];
   readonly #uplink: Uplink;
   readonly #work: CurrentWork;
   readonly #isWatched: boolean;
-  readonly #upstreams: SessionArgs['upstreams'];
+  readonly #upstreams: LinkArgs['upstreams'];
   #isIdle = false;
   #saved: NonNullable<Vitals['savedStates']> = [];
   #timer: Timer;
   /** The vitals that were last sent on this connection. */
   #lastReported: Vitals | null = null;
 
-  constructor(context: SessionContext, { vitals, readLoad, bulk, upstreams }: SessionArgs, uplink: Uplink, work: CurrentWork) {
+  constructor(context: LinkContext, { vitals, readLoad, bulk, upstreams }: LinkArgs, uplink: Uplink, work: CurrentWork) {
     this.vitals = validVitals(vitals);
     this.isTooHot = isTooHot(this.vitals, false);
     this.#context = context;

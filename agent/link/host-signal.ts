@@ -49,7 +49,7 @@ export function hostSignalWait(
     // Node reads signals between its timers and its immediates.
     await setImmediate();
     await checked;
-    // The session then knows that it stops, and gives that as the reason for the release.
+    // The LinkActor then knows that it stops, and gives that as the reason for the release.
     if (isEnding) await pause(host, UNANNOUNCED_MS);
     return !isEnding;
   };

@@ -9,10 +9,10 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
+import { syncFile } from '#runtime/os/durable-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { syncFile } from '#runtime/os/durable-file.ts';
 import { readVoteFiles, removeVoteFiles } from './read-vote-files.ts';
 import { type FoundVote, type LoggedVote, VoteLog } from './vote-log.ts';
 

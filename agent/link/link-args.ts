@@ -27,12 +27,12 @@ import type { Epochs } from './epochs.ts';
 import type { AwaitHostSignal } from './host-signal.ts';
 import type { Journal } from './journal.ts';
 
-/** The link events that the session handles. */
+/** The link events that the LinkActor handles. */
 export type LinkEvents = Required<
   Pick<LinkClientOptions<ToAgent, FromAgent>, 'onOpen' | 'onMessage' | 'onSuspended' | 'onRefused' | 'onRoom'>
 >;
 
-export interface SessionArgs {
+export interface LinkArgs {
   readonly capabilities: Capabilities;
   readonly upstreams?: UpstreamOffers | undefined;
   /** The vitals at the agent's start. */

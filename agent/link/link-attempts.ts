@@ -1,11 +1,13 @@
 import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
+import { excessOf, fitsBeside, isWithin, OVER_LIMITS_REASON, type Reserved, reservedBy } from '#agent/attempt/within-limits.ts';
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
+import { WorkerSeats } from '#agent/attempt/worker-seats.ts';
 import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
+import { SandboxServer } from '#agent/models/sandbox-server.ts';
 import { SessionPolicy } from '#agent/sessions/session-policy.ts';
 import { UserInput } from '#agent/sessions/user-input.ts';
-import { SandboxServer } from '#agent/models/sandbox-server.ts';
 import type { AgentHello, CheckpointMessage, DisplaceOrder, AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
@@ -15,17 +17,15 @@ import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
 
 import { AttemptQueue } from './attempt-queue.ts';
-import { type SessionAttempt, describeAttempt } from './attempt-state.ts';
+import { type LinkAttempt, describeAttempt } from './attempt-state.ts';
 import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
+import type { LinkArgs } from './link-args.ts';
+import type { RunningShard, LinkContext } from './link.protocol.ts';
 import { createMemoryReview } from './memory-review.ts';
 import { Paging } from './paging.ts';
 import { Preemption, RELEASE_REASONS } from './preemption.ts';
-import type { SessionArgs } from './link-args.ts';
-import type { RunningShard, SessionContext } from './link.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
-import { excessOf, fitsBeside, isWithin, OVER_LIMITS_REASON, type Reserved, reservedBy } from '#agent/attempt/within-limits.ts';
-import { WorkerSeats } from '#agent/attempt/worker-seats.ts';
 
 /** Why a paused machine hands work back. */
 export function pauseReason({ outsideHours }: Vitals): string {
@@ -47,21 +47,21 @@ interface Parts {
  *
  * No queued attempt starts while the machine may not work or has no connection. Placement sees that too, and reclaims them.
  */
-export class SessionAttempts {
+export class LinkAttempts {
   /** The worker processes that are kept between attempts. */
   readonly seats: WorkerSeats;
   readonly memory: ReturnType<typeof createMemoryReview>;
   /** The agent is stopping. Its vitals show a pause meanwhile. */
   isStopping = false;
-  readonly #context: SessionContext;
-  readonly #args: SessionArgs;
+  readonly #context: LinkContext;
+  readonly #args: LinkArgs;
   readonly #parts: Parts;
-  readonly #attempts = new Map<string, SessionAttempt>();
-  readonly #queue = new AttemptQueue<SessionAttempt>();
+  readonly #attempts = new Map<string, LinkAttempt>();
+  readonly #queue = new AttemptQueue<LinkAttempt>();
   readonly #signer: VoteSigner;
   readonly #owner: AttemptOwner;
 
-  constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
+  constructor(context: LinkContext, args: LinkArgs, parts: Parts) {
     const { self } = context;
     this.#context = context;
     this.#args = args;
@@ -114,7 +114,7 @@ export class SessionAttempts {
     return this.#attempts.get(fenceText(fence))?.ref;
   }
 
-  attemptOf(fence: Fence): SessionAttempt | undefined {
+  attemptOf(fence: Fence): LinkAttempt | undefined {
     return this.#attempts.get(fenceText(fence));
   }
 
@@ -126,7 +126,7 @@ export class SessionAttempts {
     return Array.from(this.#attempts.values(), ({ command }) => command);
   }
 
-  started(): SessionAttempt[] {
+  started(): LinkAttempt[] {
     return [...this.#attempts.values()].filter((attempt) => !this.#queue.isWaiting(attempt));
   }
 
@@ -170,7 +170,7 @@ export class SessionAttempts {
     this.conditionChanged();
   }
 
-  displaced(): SessionAttempt[] {
+  displaced(): LinkAttempt[] {
     return [...this.#attempts.values()].filter(
       ({ displacement, preemption }) => displacement !== undefined && preemption?.isSuspended === true,
     );
@@ -356,7 +356,7 @@ export class SessionAttempts {
     return (await this.#args.awaitHostSignal?.(maxMs)) === true && !this.isStopping;
   }
 
-  #freeSlot(attempt: SessionAttempt): void {
+  #freeSlot(attempt: LinkAttempt): void {
     this.#queue.remove(attempt);
     // Under a limit, the attempts of other jobs may be waiting for these cores.
     for (const job of this.#parts.heartbeat.vitals.limits === undefined ? [attempt.command.job] : this.#queue.jobs())
@@ -384,13 +384,13 @@ export class SessionAttempts {
   }
 
   #advanceQueue(job: string): void {
-    const mayStart = ({ command }: SessionAttempt): boolean => this.#parts.uplink.isConnected && this.#mayWork(command);
+    const mayStart = ({ command }: LinkAttempt): boolean => this.#parts.uplink.isConnected && this.#mayWork(command);
     const { started, next } = this.#queue.advance(job, mayStart, ({ command }) => this.#fits(command));
     for (const attempt of started) this.#start(attempt);
     for (const attempt of next) attempt.ref ??= this.#spawn(attempt, true);
   }
 
-  #start(attempt: SessionAttempt): void {
+  #start(attempt: LinkAttempt): void {
     attempt.startedAt = this.#context.clock.wall();
     attempt.ref?.start();
     const ref = (attempt.ref ??= this.#spawn(attempt, false));
@@ -413,7 +413,7 @@ export class SessionAttempts {
     this.#updatePreemption(attempt);
   }
 
-  #spawn(attempt: SessionAttempt, isQueued: boolean): AttemptRef {
+  #spawn(attempt: LinkAttempt, isQueued: boolean): AttemptRef {
     const { command } = attempt;
     const { fence, job, shard } = command;
     attempt.server = this.#serverFor(command);
@@ -469,7 +469,7 @@ export class SessionAttempts {
     return ref;
   }
 
-  #updatePreemption({ preemption, command, isFinishing, displacement, hasCheckpoint }: SessionAttempt): void {
+  #updatePreemption({ preemption, command, isFinishing, displacement, hasCheckpoint }: LinkAttempt): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const order = isFinishing === true ? undefined : displacement;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : order === undefined ? null : 'displaced';

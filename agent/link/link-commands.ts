@@ -1,3 +1,4 @@
+import { workerOwnerOf } from '#agent/attempt/worker-seats.ts';
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import { commandsOf, type AttemptSpec, type ToAgent } from '#contract/agent/agent-link.ts';
@@ -7,38 +8,37 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
-import { tellModels } from './model-commands.ts';
-import type { SessionArgs } from './link-args.ts';
-import { pauseReason, type SessionAttempts } from './link-attempts.ts';
-import type { SessionErasures } from './link-erasures.ts';
+import type { LinkArgs } from './link-args.ts';
+import { pauseReason, type LinkAttempts } from './link-attempts.ts';
+import type { LinkErasures } from './link-erasures.ts';
 import type { Execs } from './link-execs.ts';
-import { CANNOT_WRITE, type SessionResults } from './link-results.ts';
+import { CANNOT_WRITE, type LinkResults } from './link-results.ts';
+import { tellModels } from './model-commands.ts';
 import type { Uplink } from './uplink.ts';
-import { workerOwnerOf } from '#agent/attempt/worker-seats.ts';
 
 /** Most remembered stops are of attempts that had already ended; far fewer commands are ever in flight. */
 const STOPS_REMEMBERED = 10_000;
 
-export interface SessionParts {
+export interface LinkParts {
   readonly uplink: Uplink;
   readonly heartbeat: Heartbeat;
   readonly drain: Drain;
-  readonly attempts: SessionAttempts;
-  readonly results: SessionResults;
-  readonly erasures: SessionErasures;
+  readonly attempts: LinkAttempts;
+  readonly results: LinkResults;
+  readonly erasures: LinkErasures;
   readonly execs: Execs;
   readonly models: ModelsRef;
   readonly logs: GenerationLogs;
 }
 
-/** Checks the epoch of each command of the grid, and passes it to the part of the session that carries it out. */
-export class SessionCommands {
-  readonly #args: SessionArgs;
-  readonly #parts: SessionParts;
+/** Checks the epoch of each command of the grid, and passes it to the part of the LinkActor that carries it out. */
+export class LinkCommands {
+  readonly #args: LinkArgs;
+  readonly #parts: LinkParts;
   /** Stops for attempts that are not running here: they have ended, or their command has not arrived yet. */
   readonly #stoppedEarly = new Set<string>();
 
-  constructor(args: SessionArgs, parts: SessionParts) {
+  constructor(args: LinkArgs, parts: LinkParts) {
     this.#args = args;
     this.#parts = parts;
   }

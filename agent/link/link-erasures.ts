@@ -1,4 +1,5 @@
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
+import { workerOwnerOf } from '#agent/attempt/worker-seats.ts';
 import { erasureMatcher, tenantsOf } from '#agent/erasure/job-data.ts';
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
@@ -14,12 +15,11 @@ import {
 import type { PromptScope } from '#contract/inference/generation.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 
-import type { SessionArgs } from './link-args.ts';
-import type { SessionAttempts } from './link-attempts.ts';
-import type { SessionResults } from './link-results.ts';
-import type { SessionContext } from './link.protocol.ts';
+import type { LinkArgs } from './link-args.ts';
+import type { LinkAttempts } from './link-attempts.ts';
+import type { LinkResults } from './link-results.ts';
+import type { LinkContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
-import { workerOwnerOf } from '#agent/attempt/worker-seats.ts';
 
 /** The interval for removing job data whose cache time is over. */
 const EXPIRE_MS = 20_000;
@@ -29,21 +29,21 @@ const ERASED = { reason: 'its machine was ordered to erase the data of the job',
 
 interface Parts {
   readonly uplink: Uplink;
-  readonly attempts: SessionAttempts;
-  readonly results: SessionResults;
+  readonly attempts: LinkAttempts;
+  readonly results: LinkResults;
   readonly models: ModelsRef;
   readonly logs: GenerationLogs;
 }
 
 /** Carries out the grid's orders to erase: it ends the work that they concern, has its data removed, and then confirms. */
-export class SessionErasures {
-  readonly #context: SessionContext;
-  readonly #args: SessionArgs;
+export class LinkErasures {
+  readonly #context: LinkContext;
+  readonly #args: LinkArgs;
   readonly #parts: Parts;
   /** The engines of these models may have prompts of these scopes in their memory. */
   readonly #prompts = new Map<string, { readonly model: string; readonly scope: DataScope }>();
 
-  constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
+  constructor(context: LinkContext, args: LinkArgs, parts: Parts) {
     const { jobData, log } = args;
     this.#context = context;
     this.#args = args;

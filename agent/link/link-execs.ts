@@ -6,7 +6,7 @@ import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
 
 import type { Heartbeat } from './heartbeat.ts';
 import { type PublishedPorts, publishPorts } from './published-ports.ts';
-import type { SessionAttempts } from './link-attempts.ts';
+import type { LinkAttempts } from './link-attempts.ts';
 import type { Uplink } from './uplink.ts';
 
 const MAX_SESSIONS = 64;
@@ -23,7 +23,7 @@ export interface Execs {
 }
 
 /** Answers the orders about commands that users run in this machine's attempts, and about the ports that they publish. */
-export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, after: Scheduler['after'], report: Uplink['report']): Execs {
+export function createExecs(attempts: LinkAttempts, heartbeat: Heartbeat, after: Scheduler['after'], report: Uplink['report']): Execs {
   const sessions = new Map<string, ExecSession & { readonly idle: Cancellable }>();
 
   function keepAlive(name: string, session: ExecSession): void {

@@ -8,8 +8,8 @@ import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { createOutbox, type ResultOutbox } from './outbox.ts';
-import type { SessionArgs, UploadTerms } from './link-args.ts';
-import type { SessionContext } from './link.protocol.ts';
+import type { LinkArgs, UploadTerms } from './link-args.ts';
+import type { LinkContext } from './link.protocol.ts';
 import type { Uplink } from './uplink.ts';
 
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */
@@ -21,10 +21,10 @@ export const CANNOT_WRITE: AttemptFailure = { reason: 'its machine cannot write 
  *
  * The disk is written in the background, because a large result on a slow one could delay the heartbeat too long.
  */
-export class SessionResults {
+export class LinkResults {
   readonly outbox: ResultOutbox;
-  readonly #context: SessionContext;
-  readonly #args: SessionArgs;
+  readonly #context: LinkContext;
+  readonly #args: LinkArgs;
   readonly #uplink: Uplink;
   readonly #onEnd: () => void;
   readonly #unwritten = new Map<string, Fence>();
@@ -37,7 +37,7 @@ export class SessionResults {
   readonly #reports = new Map<string, AttemptReportMessage>();
 
   /** @param onEnd called when a result is settled or lost */
-  constructor(context: SessionContext, args: SessionArgs, uplink: Uplink, onEnd: () => void) {
+  constructor(context: LinkContext, args: LinkArgs, uplink: Uplink, onEnd: () => void) {
     const { journal, log, upload, uploadBatch } = args;
     this.#context = context;
     this.#args = args;

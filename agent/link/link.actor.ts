@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 
+import { OVER_LIMITS_REASON } from '#agent/attempt/within-limits.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
@@ -10,18 +11,17 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { createDrain } from './drain.ts';
 import { handBackStep } from './hand-back.ts';
 import { Heartbeat } from './heartbeat.ts';
-import type { SessionArgs } from './link-args.ts';
-import { pauseReason, SessionAttempts } from './link-attempts.ts';
-import { SessionCommands, type SessionParts } from './link-commands.ts';
-import { SessionErasures } from './link-erasures.ts';
+import type { LinkArgs } from './link-args.ts';
+import { pauseReason, LinkAttempts } from './link-attempts.ts';
+import { LinkCommands, type LinkParts } from './link-commands.ts';
+import { LinkErasures } from './link-erasures.ts';
 import { createExecs } from './link-execs.ts';
-import { SessionResults } from './link-results.ts';
-import { type SessionContext, SessionProtocol } from './link.protocol.ts';
+import { LinkResults } from './link-results.ts';
+import { type LinkContext, LinkProtocol } from './link.protocol.ts';
 import { Uplink } from './uplink.ts';
 import { availabilityOf } from './vitals-log.ts';
-import { OVER_LIMITS_REASON } from '#agent/attempt/within-limits.ts';
 
-function createParts(context: SessionContext, args: SessionArgs): SessionParts {
+function createParts(context: LinkContext, args: LinkArgs): LinkParts {
   const unfinished = (): number => attempts.size + results.fences().length;
   const uplink = new Uplink(context, args.openLink, hello);
   const drain = createDrain({
@@ -33,7 +33,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     release: () => attempts.releaseAll('the machine is draining and its grace period has ended'),
     drained: () => void uplink.send({ type: 'drained' }),
   });
-  const results = new SessionResults(context, args, uplink, () => drain.check());
+  const results = new LinkResults(context, args, uplink, () => drain.check());
   const heartbeat = new Heartbeat(context, args, uplink, {
     running: () => attempts.started().length,
     unfinished,
@@ -52,7 +52,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
       if (uplink.isConnected) results.outbox.send();
     },
   });
-  const attempts: SessionAttempts = new SessionAttempts(context, args, { uplink, heartbeat, drain });
+  const attempts: LinkAttempts = new LinkAttempts(context, args, { uplink, heartbeat, drain });
   const logs = new GenerationLogs({ after: (ms, run) => context.after(ms, run), send: uplink.report });
   // An unknown presence counts as present.
   const isInUse = (): boolean => heartbeat.vitals.owner === 'present' || heartbeat.vitals.owner === 'unknown';
@@ -79,7 +79,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     contribute: args.contribute,
   };
   const models = context.spawn({ id: 'models', actor: args.models, restart: 'permanent', args: modelArgs });
-  const erasures = new SessionErasures(context, args, { uplink, attempts, results, models, logs });
+  const erasures = new LinkErasures(context, args, { uplink, attempts, results, models, logs });
   const execs = createExecs(attempts, heartbeat, (ms, run) => context.after(ms, run), uplink.report);
 
   /** Lists what the agent still holds, which the grid compares with its leases. */
@@ -99,14 +99,14 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   return { uplink, heartbeat, drain, attempts, results, erasures, execs, models, logs };
 }
 
-export const sessionActor = defineActor({
-  protocol: SessionProtocol,
+export const linkActor = defineActor({
+  protocol: LinkProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, args: SessionArgs) {
+  start(context, args: LinkArgs) {
     args.bulk?.update(args.vitals);
     const parts = createParts(context, args);
     const { uplink, heartbeat, drain, attempts, results, models, logs } = parts;
-    const commands = new SessionCommands(args, parts);
+    const commands = new LinkCommands(args, parts);
     let sensed = args.vitals;
     context.onStop(() => {
       attempts.seats.end();

@@ -7,7 +7,7 @@ import type { Context } from '#runtime/actor/actor.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
-export interface SessionReport {
+export interface LinkReport {
   readonly connected: boolean;
   readonly running: number;
   readonly unsettledVotes: number;
@@ -33,8 +33,8 @@ export interface RunningShard {
   readonly displaced?: true;
 }
 
-/** What the machine's user is told about the session. */
-export interface SessionActivity {
+/** What the machine's user is told about the link and its work. */
+export interface LinkActivity {
   readonly isConnected: boolean;
   readonly isDraining: boolean;
   readonly isTooHot: boolean;
@@ -46,7 +46,7 @@ export interface SessionActivity {
 }
 
 /** The agent's side of the link. It carries out commands, keeps votes until they are settled, and sends heartbeats. */
-export const SessionProtocol = protocol('session', {
+export const LinkProtocol = protocol('link', {
   opened: tell<{ resumed: boolean }>(),
   /** From the link. `consumed` frees the sender's flow-control window, once the command was carried out or refused. */
   message: tell<{ message: ToAgent; consumed: () => void }>(),
@@ -60,14 +60,14 @@ export const SessionProtocol = protocol('session', {
   failed: tell<FailedAttempt>(),
   /** A new reading of the machine's vitals. */
   vitals: tell<Vitals>(),
-  report: ask<void, SessionReport>(),
-  activity: ask<void, SessionActivity>(),
+  report: ask<void, LinkReport>(),
+  activity: ask<void, LinkActivity>(),
   /** The agent is stopping: releases the attempts after a last checkpoint. It is repeated until the reply is `done`. */
   handBack: ask<void, HandBackStep>(),
   unloadIdleModels: tell(),
   /** The files in use exceed a new disk limit: gives up all attempts and models. Those that fit the limit come back. */
   diskExceeded: tell(),
 });
-export type SessionContext = Context<typeof SessionProtocol>;
+export type LinkContext = Context<typeof LinkProtocol>;
 export type HandBackStep = 'saving' | 'saving-briefly' | 'delivering-session' | 'delivering' | 'sending' | 'done';
-export type SessionRef = Ref<typeof SessionProtocol>;
+export type LinkRef = Ref<typeof LinkProtocol>;

@@ -1,3 +1,4 @@
+import { crowdedOut, isOverReservation, MIN_FREE_BYTES, reservedBy } from '#agent/attempt/within-limits.ts';
 import type { MemoryGrowth, RunningProcess } from '#agent/drivers/driver.ts';
 import type { MachineBytes } from '#agent/models/saved-budget.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
@@ -7,10 +8,9 @@ import { type Fence, MIB } from '#contract/primitives.ts';
 
 import type { Heartbeat } from './heartbeat.ts';
 import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
+import type { LinkArgs } from './link-args.ts';
 import { mayPageOut, type Paging } from './paging.ts';
 import type { Preemption } from './preemption.ts';
-import type { SessionArgs } from './link-args.ts';
-import { crowdedOut, isOverReservation, MIN_FREE_BYTES, reservedBy } from '#agent/attempt/within-limits.ts';
 
 export interface MeasuredAttempt {
   readonly command: AttemptSpec;
@@ -32,7 +32,7 @@ interface Attempts {
 }
 
 /** Pages out or releases the attempts whose memory the machine cannot spare. */
-export function createMemoryReview({ capabilities, readLoad }: SessionArgs, heartbeat: Heartbeat, attempts: Attempts) {
+export function createMemoryReview({ capabilities, readLoad }: LinkArgs, heartbeat: Heartbeat, attempts: Attempts) {
   /** The machine's free memory at the last call of `reviewSuspended`. */
   let earlierFreeBytes: number | null = null;
   let modelBytes = 0;

@@ -20,7 +20,7 @@ export interface OutboxOptions {
   readonly log: Log;
   readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Timer;
-  /** Runs async work, and calls `then` in the session's actor. */
+  /** Runs async work, and calls `then` in the LinkActor. */
   readonly pipe: <T>(work: Promise<T>, then: (result: Settled<T>) => void) => void;
   /** Returns false if the link accepts nothing now. */
   readonly send: (message: FromAgent) => boolean;

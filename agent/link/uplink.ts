@@ -5,8 +5,8 @@ import type { Fence } from '#contract/primitives.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient } from '#runtime/link/client.ts';
 
-import type { SessionArgs } from './link-args.ts';
-import type { SessionContext } from './link.protocol.ts';
+import type { LinkArgs } from './link-args.ts';
+import type { LinkContext } from './link.protocol.ts';
 
 /** Messages that may wait for room in the link's window. Reports are exempt. */
 const MAX_WAITING = 65_536;
@@ -14,7 +14,7 @@ const MAX_REPEATED_STOPS = 64;
 
 export type AttemptName = Pick<AttemptSpec, 'fence' | 'job' | 'shard'>;
 
-/** The agent's end of the link. It passes the link's events to the session. */
+/** The agent's end of the link. It passes the link's events to the LinkActor. */
 export class Uplink {
   isConnected = false;
   sessionCount = 0;
@@ -23,7 +23,7 @@ export class Uplink {
   #stopped: Fence[] = [];
   readonly #backlog = new Backlog<FromAgent>({ send: (message) => this.link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
 
-  constructor({ self }: SessionContext, open: SessionArgs['openLink'], hello: () => AgentHello) {
+  constructor({ self }: LinkContext, open: LinkArgs['openLink'], hello: () => AgentHello) {
     this.link = open(
       {
         onOpen: ({ resumed }) => void self.opened({ resumed }),

@@ -1,14 +1,15 @@
+import { OVER_LIMITS_REASON } from '#agent/attempt/within-limits.ts';
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
-import { OVER_LIMITS_REASON } from '#agent/attempt/within-limits.ts';
+import { threadShare } from '#agent/inference/thread-share.ts';
+import { allocatedCores } from '#agent/telemetry/allocation.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { MIB } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
-import { allocatedCores } from '#agent/telemetry/allocation.ts';
 
 import type { ModelFiles } from './model-files.ts';
 import { type GenerationArgs, ModelGenerations, type ServingEngine } from './model-generations.ts';
@@ -20,7 +21,6 @@ import { type ModelOffer, partsOf, takesImages } from './offered-model.ts';
 import { type MachineBytes, savedBudget } from './saved-budget.ts';
 import { ServedModels, type ServingArgs } from './served-models.ts';
 import type { StageStore } from './stage-store.ts';
-import { threadShare } from '#agent/inference/thread-share.ts';
 import type { UpstreamOffers } from './upstream-offers.ts';
 
 export interface ModelsArgs extends ServingArgs, GenerationArgs {

@@ -4,6 +4,7 @@ import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { throttled } from '#agent/bulk/paced.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { listedOf } from '#agent/bundle/fetch-listed.ts';
+import { PeerDownloads } from '#agent/bundle/peer-downloads.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Holdings } from '#agent/erasure/holdings.ts';
 import { listedModel } from '#agent/models/fetch-ranges.ts';
@@ -17,7 +18,6 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 
-import { PeerDownloads } from '#agent/bundle/peer-downloads.ts';
 import { mayDial, type PeerServer, readPeer, startPeerServer } from './peer-wire.ts';
 
 /** After the link starts a new session, the machine stops serving unless the coordinator allows it again within this time. */

@@ -2,8 +2,8 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { Pause } from '#contract/agent/vitals.ts';
-
 import { writeDurably } from '#runtime/os/durable-file.ts';
+
 import { readPolledFile } from './polled-file.ts';
 
 /** This file exists while the machine's owner has paused it. Only the owner can write to the state folder. */

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 
 import { type WebSocket, WebSocketServer } from 'ws';
 
-import { bufferSession } from '#actors/device/buffered-link.ts';
+import { bufferLink } from '#actors/device/buffered-link.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
@@ -80,7 +80,7 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
       if (isOutdated(hello.data.capabilities)) outdated.add(session.peer);
       else outdated.delete(session.peer);
       // Without the copy, each decoded string would keep the text of the whole hello in memory.
-      devices.opened({ session: bufferSession(session), hello: structuredClone(hello.data) });
+      devices.opened({ session: bufferLink(session), hello: structuredClone(hello.data) });
     },
   });
 

@@ -1,4 +1,4 @@
-import { bufferSession } from '#actors/device/buffered-link.ts';
+import { bufferLink } from '#actors/device/buffered-link.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
@@ -57,7 +57,7 @@ export async function officeGrid(seed: number, periodMs?: number) {
     limits: { ...GRID_LINK_LIMITS, ...linkLimits },
     authenticate: async (peer) => ({ publicKey: (await store.findDevice(peer))?.publicKey ?? '' }),
     entropy: random,
-    onSession: (session, hello) => void refs.devices.opened({ session: bufferSession(session), hello: AgentHello.parse(hello) }),
+    onSession: (session, hello) => void refs.devices.opened({ session: bufferLink(session), hello: AgentHello.parse(hello) }),
   });
   network.listen(ADDRESS, virtualProcess(host, ADDRESS), (socket) => link.accept(socket));
 

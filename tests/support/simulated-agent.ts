@@ -6,9 +6,9 @@ import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { Epochs } from '#agent/link/epochs.ts';
 import type { Journal } from '#agent/link/journal.ts';
-import type { SessionArgs } from '#agent/link/link-args.ts';
-import { sessionActor } from '#agent/link/link.actor.ts';
-import type { SessionRef } from '#agent/link/link.protocol.ts';
+import type { LinkArgs } from '#agent/link/link-args.ts';
+import { linkActor } from '#agent/link/link.actor.ts';
+import type { LinkRef } from '#agent/link/link.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
@@ -108,18 +108,18 @@ interface Disk {
   full: boolean;
 }
 
-/** One machine: the real session actor and link over a simulated network, disk and driver. */
+/** One machine: the real LinkActor and link over a simulated network, disk and driver. */
 export class SimulatedAgent {
   readonly id: string;
   readonly key: KeyPair;
   readonly disk: Disk = { votes: new Map(), acknowledged: new Map(), outputs: new Map(), epochs: new Map(), full: false };
   readonly #world: AgentWorld;
-  #life: { readonly process: VirtualProcess; readonly system: System; readonly session: SessionRef } | null = null;
+  #life: { readonly process: VirtualProcess; readonly system: System; readonly session: LinkRef } | null = null;
   #lives = 0;
   refusedForGood = false;
   /** Default: all of it. */
   memoryFreeBytes: number | undefined;
-  sendWakePacket: SessionArgs['sendWakePacket'];
+  sendWakePacket: LinkArgs['sendWakePacket'];
   readonly programs: SimulatedProgram[] = [];
   readonly #asleep: SimulatedProgram[] = [];
   #vitals = VITALS;
@@ -149,8 +149,8 @@ export class SimulatedAgent {
     const process = virtualProcess(host, this.id, this.#world.drift?.());
     const system = createSystem({ name: `${this.id}.${this.#lives}`, host: process.host });
     const session = system.spawn({
-      id: 'session',
-      actor: sessionActor,
+      id: 'link',
+      actor: linkActor,
       restart: 'permanent',
       args: {
         capabilities: { ...CAPABILITIES, ...own },
@@ -229,7 +229,7 @@ export class SimulatedAgent {
         programs: this.programs,
         onObeyed: (command) => this.#world.onObeyed(this, command),
       }),
-    } satisfies Partial<SessionArgs>;
+    } satisfies Partial<LinkArgs>;
   }
 
   /** Delivers a command that was delayed for a long time. */

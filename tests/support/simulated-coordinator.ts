@@ -1,7 +1,7 @@
 import { DeploymentService } from '#actors/deployment/deployment-service.ts';
 import type { DeploymentsRef } from '#actors/deployment/deployment.protocol.ts';
 import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
-import { bufferSession } from '#actors/device/buffered-link.ts';
+import { bufferLink } from '#actors/device/buffered-link.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';
@@ -162,7 +162,7 @@ export class SimulatedCoordinator {
       },
       entropy: random,
       onSession(session, hello) {
-        refs.devices.opened({ session: bufferSession(session), hello: AgentHello.parse(hello) });
+        refs.devices.opened({ session: bufferLink(session), hello: AgentHello.parse(hello) });
       },
     });
     const { contact } = cluster;

@@ -1,5 +1,5 @@
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
-import { bufferSession } from '#actors/device/buffered-link.ts';
+import { bufferLink } from '#actors/device/buffered-link.ts';
 import { inBatches } from '#agent/link/vote-batches.ts';
 import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import type { PeerCommand } from '#contract/agent/peer-link.ts';
@@ -155,7 +155,7 @@ export class SimulatedDevice {
       close,
     };
     this.#link = { toGrid: (message) => this.#host.scheduler.after(1, () => open && void onMessage(message)), cut: close };
-    this.#devices.opened({ session: bufferSession(session), hello });
+    this.#devices.opened({ session: bufferLink(session), hello });
     for (const vote of this.#unsettled.values()) this.#link.toGrid(vote);
   }
 

@@ -16,9 +16,9 @@ import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import { StageStore } from '#agent/models/stage-store.ts';
-import type { SessionArgs } from '#agent/link/link-args.ts';
-import { sessionActor } from '#agent/link/link.actor.ts';
-import type { SessionRef } from '#agent/link/link.protocol.ts';
+import type { LinkArgs } from '#agent/link/link-args.ts';
+import { linkActor } from '#agent/link/link.actor.ts';
+import type { LinkRef } from '#agent/link/link.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
@@ -116,7 +116,7 @@ export class Machine {
   readonly #world: SplitWorld;
   readonly #key: KeyPair;
   readonly #options: MachineOptions;
-  #running: { readonly process: VirtualProcess; readonly session: SessionRef } | undefined;
+  #running: { readonly process: VirtualProcess; readonly session: LinkRef } | undefined;
 
   constructor(world: SplitWorld, name: string, key: KeyPair, options: MachineOptions) {
     this.name = name;
@@ -191,13 +191,13 @@ export class Machine {
             return message;
           },
           ...events,
-        })) satisfies SessionArgs['openLink'],
-    } as unknown as SessionArgs; // prettier-ignore
+        })) satisfies LinkArgs['openLink'],
+    } as unknown as LinkArgs; // prettier-ignore
     const system = createSystem({ name: this.name, host, onCrash: ({ error }) => crashes.push(error) });
-    this.#running = { process, session: system.spawn({ id: 'session', actor: sessionActor, restart: 'permanent', args }) };
+    this.#running = { process, session: system.spawn({ id: 'link', actor: linkActor, restart: 'permanent', args }) };
   }
 
-  #attemptArgs(process: VirtualProcess): Partial<SessionArgs> {
+  #attemptArgs(process: VirtualProcess): Partial<LinkArgs> {
     const { host, network, random, key } = this.#world;
     const attempt = { compute: () => Uint8Array.of(1), durationMs: () => 600_000, upload: async () => {} };
     const events = { onObeyed() {}, onSettled() {}, onEnd() {} };

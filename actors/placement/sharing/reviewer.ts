@@ -3,7 +3,7 @@ import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 
 import { claimantOf } from '../demand.ts';
-import type { DeviceSessions } from '../device-links.ts';
+import type { DeviceLinks } from '../device-links.ts';
 import { charge, type FleetNode, withoutModels, without } from '../fleet-node.ts';
 import type { PlaceableJob } from '../job-order.ts';
 import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';
@@ -31,7 +31,7 @@ export class Reviewer {
   isDue = false;
   readonly #context: PlacementContext;
   readonly #placement: PlacementState;
-  readonly #sessions: DeviceSessions;
+  readonly #sessions: DeviceLinks;
   /** The jobs that `pause --now` has suspended. A lease that was under way may still arrive. */
   readonly paused = new Set<string>();
   #next: { readonly at: number; readonly timer: Timer } | undefined;
@@ -39,7 +39,7 @@ export class Reviewer {
   /** The last report of each other coordinator, by its name. */
   readonly #reports = new Map<string, SharesReport & { readonly at: number }>();
 
-  constructor(context: PlacementContext, placement: PlacementState, sessions: DeviceSessions) {
+  constructor(context: PlacementContext, placement: PlacementState, sessions: DeviceLinks) {
     this.#context = context;
     this.#placement = placement;
     this.#sessions = sessions;

@@ -1,6 +1,5 @@
 import { buffer } from 'node:stream/consumers';
 
-import { keepBytes } from '../storage/want-object.ts';
 import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { ChunkList } from '#runtime/chunks/chunk-list.ts';
@@ -9,6 +8,8 @@ import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { ChunkListRow } from '#store/chunk-lists.ts';
 import type { Store } from '#store/store.ts';
+
+import { keepBytes } from '../storage/want-object.ts';
 
 /**
  * The chunk lists of stored objects. An owner is a tenant, or the devices of a scope (`listOwnerOf`), and sees only its own lists. An

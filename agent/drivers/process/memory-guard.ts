@@ -1,9 +1,10 @@
-import type { MemoryGrowth } from '../driver.ts';
-import { oneLine } from '../one-line.ts';
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+
+import type { MemoryGrowth } from '../driver.ts';
+import { oneLine } from '../one-line.ts';
 
 /** A session that has grown by less than this has not caused the shortage. It waits for `GRACE_MS`, so that the cause ends first. */
 const STEADY_BYTES = 4 * MIB;

@@ -1,6 +1,5 @@
 import { platform } from 'node:process';
 
-import { isAnyGpuBusy } from './sessions/gpu-work.ts';
 import { grantedAccess } from '#agent/sandbox/gpu-access.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { captureIn } from '#contract/environments/capture.ts';
@@ -18,6 +17,7 @@ import { runInWorker } from './persistent-worker.ts';
 import { programLimits } from './program-limits.ts';
 import { runProgram } from './run-program.ts';
 import { createSandboxPool } from './sandbox-pool.ts';
+import { isAnyGpuBusy } from './sessions/gpu-work.ts';
 
 /**
  * Runs commands and native programs, each attempt as a tree of processes in the operating system's sandbox (docs/reference/sandbox.md). The

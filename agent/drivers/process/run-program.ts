@@ -1,10 +1,6 @@
 import { unlinkSync } from 'node:fs';
 import { devNull } from 'node:os';
 
-import { writesFingerprint } from './sessions/file-writes.ts';
-import { watchInstalls } from './sessions/install-hints.ts';
-import { MemoryGuard } from './memory-guard.ts';
-import { watchIdle } from './sessions/watch-idle.ts';
 import { createProxy } from '#agent/network/proxy.ts';
 import { type CommandEnd, HOME_PATH, type Observed } from '#agent/sandbox/process-tree.ts';
 import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-report.ts';
@@ -23,17 +19,21 @@ import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
 import { type Cause, exitFailure, failureFor, reportFailure, startFailure } from './failure-reasons.ts';
 import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
+import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
+import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 import { createProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
 import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
+import { writesFingerprint } from './sessions/file-writes.ts';
+import { watchInstalls } from './sessions/install-hints.ts';
+import { watchIdle } from './sessions/watch-idle.ts';
 import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
 import { findUncollected } from './uncollected-files.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
 import { deliverRecord } from './watch-record.ts';
-import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /** Errors that no program can cause at will. */
 const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);

@@ -1,10 +1,10 @@
-import type { MemoryGuard } from './memory-guard.ts';
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { GROUP_KILL, GROWTH_BYTES_PER_MS } from '#agent/telemetry/group-kill.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { DriverHost } from '../driver.ts';
 import type { Cause } from './failure-reasons.ts';
+import type { MemoryGuard } from './memory-guard.ts';
 import { OOM_SAMPLE_MS, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import type { ProgramOutput } from './program-output.ts';

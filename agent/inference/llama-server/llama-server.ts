@@ -4,9 +4,9 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { controlNamesOf } from '#agent/inference/chat/control-names.ts';
 import { ExitCause, isCrash } from '#agent/inference/engine-crash.ts';
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
-import { controlNamesOf } from '#agent/inference/chat/control-names.ts';
 import { readModelPurpose, readModelTokens } from '#agent/inference/gguf-header.ts';
 import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { LoadOptions } from '#agent/inference/host-protocol.ts';
@@ -14,7 +14,7 @@ import { readLines } from '#agent/inference/llama-cpp/forked-host.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
 import { maxBytes } from '#agent/inference/model-process.ts';
 import { biasProblem } from '#agent/inference/token-sampler.ts';
-import { threadShare } from '../thread-share.ts';
+import { allocatedCores } from '#agent/telemetry/allocation.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { checkpointLimitsOf, CHECKPOINTS, estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
@@ -24,12 +24,12 @@ import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
-import { allocatedCores } from '#agent/telemetry/allocation.ts';
 
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
-import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { tolerateSilence } from '../http-engine/long-silence.ts';
+import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { computeByHttp } from '../http-engine/served-tasks.ts';
+import { threadShare } from '../thread-share.ts';
 import { freePort } from './free-port.ts';
 import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
 import { completeByLlama, traitsOf } from './llama-completion.ts';

@@ -1,7 +1,8 @@
-import type { PreparedSession } from '../../driver.ts';
-import { repeat, type Repeating } from '../repeat.ts';
 import { roughDuration } from '#contract/data/duration-text.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
+
+import type { PreparedSession } from '../../driver.ts';
+import { repeat, type Repeating } from '../repeat.ts';
 
 /** An interactive session that uses this many cores counts as computing. An idle JupyterLab uses less (decision 0105). */
 const BUSY_CORES = 0.05;

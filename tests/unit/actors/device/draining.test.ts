@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
-import { bufferSession } from '#actors/device/buffered-link.ts';
+import { bufferLink } from '#actors/device/buffered-link.ts';
 import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import { LEVEL } from '#contract/level.ts';
 import type { LinkSession } from '#runtime/link/server-link.ts';
@@ -45,7 +45,7 @@ it('a new session reports the remaining grace period of a drain', async () => {
         rest() {},
         close() {},
       };
-      refs.devices.opened({ session: bufferSession(link), hello });
+      refs.devices.opened({ session: bufferLink(link), hello });
       await host.advance(10);
       return sent.find(({ type }) => type === 'drain');
     };

@@ -7,18 +7,18 @@ import { stateOf } from '#agent/control/agent-status.ts';
 import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
 import { LimitsWatch } from '#agent/control/limits-watch.ts';
 import { askAgent, openRequests, takeRequests } from '#agent/control/requests.ts';
-import type { RunningShard, SessionActivity } from '#agent/link/link.protocol.ts';
+import type { RunningShard, LinkActivity } from '#agent/link/link.protocol.ts';
 import { openStateFolder } from '#agent/state/state-folder.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const AWAY: Vitals = { ...UNKNOWN_VITALS, power: 'mains', owner: 'away' };
-const IDLE: SessionActivity = { isConnected: true, isDraining: false, isTooHot: false, vitals: AWAY, shards: [], hasVotes: false };
+const IDLE: LinkActivity = { isConnected: true, isDraining: false, isTooHot: false, vitals: AWAY, shards: [], hasVotes: false };
 const shard = (suspended: boolean): RunningShard[] => [{ suspended } as RunningShard];
 
 it('calls a machine available only if it would take work and has none', () => {
-  const state = (activity: Partial<SessionActivity>, vitals: Partial<Vitals> = {}, busy = false): string =>
+  const state = (activity: Partial<LinkActivity>, vitals: Partial<Vitals> = {}, busy = false): string =>
     stateOf({ ...IDLE, ...activity, vitals: { ...AWAY, ...vitals } }, [{ model: 'm', memoryBytes: 1, busy, requests: 0, tenants: [] }])
       .state;
   expect(state({})).toBe('available');

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import { LAST_CHECKPOINT_MS } from '#agent/link/preemption.ts';
-import type { SessionRef } from '#agent/link/link.protocol.ts';
+import type { LinkRef } from '#agent/link/link.protocol.ts';
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 
@@ -14,7 +14,7 @@ const MAILBOX = 65_536;
 
 const stop = (seq: number): ToAgent => ({ type: 'stop', partition: 3, fence: fence(seq), reason: 'cancelled' });
 
-const running = async (session: SessionRef): Promise<number> => (await session.report(undefined, { timeoutMs: 5_000 })).running;
+const running = async (session: LinkRef): Promise<number> => (await session.report(undefined, { timeoutMs: 5_000 })).running;
 
 /** Runs an action that waits for a slow disk, and checks that heartbeats continue meanwhile. */
 async function beatBeside(
@@ -77,7 +77,7 @@ const released = (reported: readonly FromAgent[]): number[] => reported.flatMap(
 describe('a drain', () => {
   const drain = (graceSeconds: number): ToAgent => ({ type: 'drain', on: true, graceSeconds });
   const undrain: ToAgent = { type: 'drain', on: false };
-  const checkpoint = (seq: number): Parameters<SessionRef['checkpoint']>[0] => {
+  const checkpoint = (seq: number): Parameters<LinkRef['checkpoint']>[0] => {
     return { type: 'checkpoint', fence: fence(seq), event: 'stored', checkpoint: { sha256: 'c'.repeat(64), size: 1 }, steps: 1 };
   };
 

@@ -7,9 +7,9 @@ import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import { openEpochs } from '#agent/link/epochs.ts';
 import { openJournal, type Journal } from '#agent/link/journal.ts';
-import type { LinkEvents, SessionArgs } from '#agent/link/link-args.ts';
-import { sessionActor } from '#agent/link/link.actor.ts';
-import type { SessionRef } from '#agent/link/link.protocol.ts';
+import type { LinkEvents, LinkArgs } from '#agent/link/link-args.ts';
+import { linkActor } from '#agent/link/link.actor.ts';
+import type { LinkRef } from '#agent/link/link.protocol.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { AgentHello, FromAgent, AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
@@ -22,11 +22,11 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-/** The session actor with a link whose other end is the test, and attempts that only report their start. */
+/** The LinkActor with a link whose other end is the test, and attempts that only report their start. */
 export interface Scene {
   /** Its state. */
   readonly folder: string;
-  readonly session: SessionRef;
+  readonly session: LinkRef;
   readonly events: LinkEvents;
   /** What it would send if it connected now. */
   readonly hello: () => AgentHello;
@@ -89,7 +89,7 @@ export async function openScene({
   removed = Promise.resolve(),
   more,
 }: {
-  more?: Partial<SessionArgs>;
+  more?: Partial<LinkArgs>;
   state?: string;
   maxVotes?: number;
   disk?: (journal: Journal) => Journal;
@@ -111,8 +111,8 @@ export async function openScene({
   const system = createSystem({ name: 'agent', host });
   onTestFinished(() => system.shutdown());
   const session = system.spawn({
-    id: 'session',
-    actor: sessionActor,
+    id: 'link',
+    actor: linkActor,
     restart: 'permanent',
     args: {
       capabilities: {
@@ -185,7 +185,7 @@ export async function openScene({
         },
       }),
       // The test doubles use none of it.
-      modelArgs: {} as SessionArgs['modelArgs'],
+      modelArgs: {} as LinkArgs['modelArgs'],
       openLink(events: LinkEvents, hello: () => AgentHello) {
         link = { events, hello };
         const send = (message: FromAgent): 'accepted' | 'full' => {
