@@ -101,11 +101,11 @@ export const ResultsPage = z.strictObject({
 });
 export type ResultsPage = z.infer<typeof ResultsPage>;
 
-/** A lower limit for `outputBase64`. It is in the URL, where coordinators up to version 0.4.0 ignore it. */
+/** A lower limit for `outputBase64`. */
 export const InlineQuery = z.object({ inlineBytes: z.coerce.number().int().min(0).max(MAX_INLINE_OUTPUT_BYTES).optional() });
 export type InlineQuery = z.infer<typeof InlineQuery>;
 
-/** With a cursor, an append also waits briefly for results. It is in the URL, where coordinators of version 0.1.0 ignore it. */
+/** With a cursor, an append also waits briefly for results. */
 export const AppendQuery = InlineQuery.extend({ cursor: z.string().optional() });
 export const AppendAnswer = Appended.extend({ page: ResultsPage.optional() });
 

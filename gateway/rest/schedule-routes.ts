@@ -23,8 +23,7 @@ const SHOWN_RUNS = 20;
 function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
   const jobs = listed.map(listedSummary);
   const decidingJob = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
-  // Clients of version 0.1.0 do not know the status `suspended`.
-  return decidingJob ? jobStatus({ ...decidingJob, interruptions: undefined }) : null;
+  return decidingJob ? jobStatus(decidingJob) : null;
 }
 
 export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, randomId }: GatewayArgs): void {

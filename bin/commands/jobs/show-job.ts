@@ -6,7 +6,6 @@ import type { JobDescription } from '#contract/api/job-description.ts';
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { commandText } from '#contract/jobs/command-text.ts';
-import { GridError } from '#runtime/errors.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { callsText, jobFacts } from '#sdk/client/job-facts.ts';
@@ -38,9 +37,7 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   const job = await client.job(id);
   // The description needs the object store, and the state does not.
   const description = await client.describeJob(id).catch((error: unknown) => {
-    // A coordinator up to data format 2 does not have the route.
-    if (!(error instanceof GridError && error.code === 'NOT_FOUND'))
-      note(`the job's command and inputs cannot be shown: ${error instanceof Error ? error.message : String(error)}`);
+    note(`the job's command and inputs cannot be shown: ${error instanceof Error ? error.message : String(error)}`);
     return null;
   });
   if (asJson) return printJson({ ...job, ...(description && { command: description.command, description }) });

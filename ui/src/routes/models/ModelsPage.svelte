@@ -2,7 +2,7 @@
   import { kindOf } from '#contract/inference/model-kind.ts';
   import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 
-  import { useMay, useRouter, useSession } from '../../app/context.ts';
+  import { useMay, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
@@ -23,7 +23,6 @@
   import UploadForm from './UploadForm.svelte';
 
   const session = useSession();
-  const router = useRouter();
   const may = useMay();
   const query = useQuery({ find: param.text(), pull: param.flag(), upload: param.flag() });
   const POLL_MS = 2_000;
