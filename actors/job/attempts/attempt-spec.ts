@@ -149,7 +149,6 @@ export interface CommandTools {
   /** Objects that many shards use, by digest: the module, bundles and packs. */
   readonly shared: ExpiringCache<Body>;
   readonly addressParts: (bundle: Bundle, device: string) => Promise<Omit<ProcessSpec['bundles'][number], 'readOnly'>>;
-  readonly addressArchive: (archive: ObjectRef, device: string) => Promise<Body>;
   /** By the digest of the listed object. */
   readonly lists: ExpiringCache<ListedObject | null>;
   /** The shard's row, if the job has a table. */
@@ -208,7 +207,6 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(bundle.parts === undefined ? { body: await address(bundle.object) } : await tools.addressParts(bundle, lease.device)),
     readOnly: bundle.readOnly === true,
   });
-  const addressing = { address, addressBundle, addressArchive: (archive: ObjectRef) => tools.addressArchive(archive, lease.device) };
   const deviceSpec = spec.environmentForms === undefined ? spec : { ...spec, builtEnvironment: await tools.environmentFor?.(lease.device) };
   // A merge shard has no values of its own.
   const template = isMerge ? { ...deviceSpec, shards: { count: index } } : deviceSpec;
@@ -226,7 +224,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     inputDigest: digest,
     limits: spec.limits,
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
-    ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, addressing, job.tenant) }),
+    ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, { address, addressBundle }, job.tenant) }),
     ...(isWatched(job) && { watch: true }),
     ...(spec.exactCores && { exactCores: true }),
     ...(hasRandomIds(spec) && { randomIds: true }),

@@ -22,9 +22,9 @@ import { restrictUrls } from './restrict-urls.ts';
 /** Each pair of a device and a bundle has its own list. */
 const MAX_CACHED_LISTS = 65_536;
 
-type DeviceAddresser = Pick<CommandTools, 'addressParts' | 'addressArchive'>;
+type DeviceAddresser = Pick<CommandTools, 'addressParts'>;
 
-/** Tells a device where to get a tree's parts and an environment's archive. `services.objects` signs the URLs. */
+/** Tells a device where to get a tree's parts. `services.objects` signs the URLs. */
 export function createDeviceAddresser(services: JobServices, clock: Clock, job: () => JobRow): DeviceAddresser {
   const { objects } = services;
   const cachedList = createExpiringCache<PartList>(() => clock.now());
@@ -56,7 +56,6 @@ export function createDeviceAddresser(services: JobServices, clock: Clock, job: 
     async addressParts(bundle, device) {
       return { body: bundle.object, partList: await cachedBody(`${bundle.object.sha256} ${device}`, () => storeList(bundle, device)) };
     },
-    addressArchive: (archive) => cachedBody(archive.sha256, () => addressedBody(archive, objects)),
   };
 }
 

@@ -17,7 +17,6 @@ export type Address = (object: ObjectRef) => Promise<Body>;
 
 interface Addressing {
   readonly address: Address;
-  readonly addressArchive: Address;
   readonly addressBundle: (bundle: Bundle) => Promise<ProcessSpec['bundles'][number]>;
 }
 
@@ -40,7 +39,7 @@ export async function processSpecOf(
   spec: JobSpec,
   index: number,
   row: TableRow | null,
-  { address, addressArchive, addressBundle }: Addressing,
+  { address, addressBundle }: Addressing,
   tenant: string,
 ): Promise<ProcessSpec> {
   const { shards, builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
@@ -61,7 +60,7 @@ export async function processSpecOf(
     env,
     bundles: await Promise.all(bundlesOf(spec).map(addressBundle)),
     ...(times && { fileTimes: { body: await address(times), ...listed } }),
-    ...(built && { environment: { id: built.id, archive: await addressArchive(built.archive), tenant } }),
+    ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),
     ...(spec.publish && { session: { idleSeconds: spec.idleStopSeconds ?? DEFAULT_IDLE_SECONDS } }),
