@@ -15,6 +15,7 @@ import { readCounter } from '#tests/support/counter-entity.ts';
 import { BENCH_PARTITIONS } from './failover/bench-partitions.ts';
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import type { Order, Report } from './failover/cluster-process.ts';
+import { ENTITY_SCHEMA } from './failover/entity-store.ts';
 
 const ENTITIES = Array.from({ length: 200 }, (_, n) => `entity-${n}`);
 const PROCESS = path.join(import.meta.dirname, 'failover', 'cluster-process.ts');
@@ -134,7 +135,7 @@ export const failover: Benchmark = {
     await migrate(orm);
     await orm.close();
     const sql = await connectSql(server.url, 10_000);
-    await sql.query(AUDIT);
+    await sql.query(ENTITY_SCHEMA + AUDIT);
     const nodes = new Set<Node>();
     let started = 0;
     const figures: Record<string, number> = {};

@@ -84,6 +84,7 @@ import { UnreliableResults } from './migrations/2027-01-05-unreliable-results.ts
 import { CompleteRows } from './migrations/2027-01-05-complete-rows.ts';
 import * as history from './migrations/2027-01-04-history-indexes.ts';
 import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
+import { UnusedTables } from './migrations/2027-01-05-unused-tables.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -179,4 +180,5 @@ export const migrations = [
   { name: '2027-01-05-warning-records', class: WarningRecords },
   { name: '2027-01-05-unreliable-results', class: UnreliableResults },
   { name: '2027-01-05-complete-rows', class: CompleteRows },
+  { name: '2027-01-05-unused-tables', class: UnusedTables },
 ];

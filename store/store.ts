@@ -28,7 +28,6 @@ import type { ObjectMethods } from './objects.ts';
 import type { DeviceKeyMethods } from './device-keys.ts';
 import type { ObjectInventoryMethods } from './object-inventory.ts';
 import type { ChunkListMethods } from './chunk-lists.ts';
-import type { CopyUseMethods } from './legacy/copy-uses.ts';
 import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkMethods } from './open-work.ts';
 import type { PoolMethods } from './pools.ts';
@@ -86,7 +85,6 @@ export interface Store
     AppendMethods,
     AttemptReportMethods,
     ChunkListMethods,
-    CopyUseMethods,
     DeploymentMethods,
     EnvironmentMethods,
     ErasureMethods,

@@ -13,7 +13,6 @@ import { createCluster } from '#runtime/cluster/cluster.ts';
 import { hostEntities } from '#runtime/cluster/entities.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
 import { CLUSTER_TIMEOUT_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
-import { createPostgresEntityStore } from '#runtime/cluster/postgres/entity-store.ts';
 import { sliceHost } from '#runtime/cluster/slices.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { realHost } from '#runtime/host.ts';
@@ -23,6 +22,7 @@ import { createLog } from '#runtime/observe/log.ts';
 import { counterActor, type Counted, CounterProtocol, readCounter, ReportProtocol } from '#tests/support/counter-entity.ts';
 
 import { BENCH_PARTITIONS } from './bench-partitions.ts';
+import { createPostgresEntityStore } from './entity-store.ts';
 
 export type Order = { readonly order: 'load'; readonly ids: readonly string[] } | { readonly order: 'owned' } | { readonly order: 'times' };
 

@@ -1,16 +1,5 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-/** Unused. The table stays so that existing databases and exports match the schema. */
-export const Coordinator = defineEntity({
-  name: 'Coordinator',
-  tableName: 'coordinators',
-  properties: {
-    id: p.text().primary(),
-    /** Database clock, ms since 1970. */
-    tookPartitionsAt: p.bigint('number'),
-  },
-});
-
 /** The ownership of 1/256 of all jobs. Every fenced write locks this row and compares only its epoch. */
 export const Partition = defineEntity({
   name: 'Partition',
@@ -42,36 +31,6 @@ export const ClusterNode = defineEntity({
     reach: p.json().nullable(),
   },
   checks: [{ name: 'cluster_nodes_status_check', expression: "status in ('up', 'draining', 'gone')" }],
-});
-
-/** The saved state of cluster entities. An epoch guards the claim, and a version guards each write. */
-export const ClusterEntity = defineEntity({
-  name: 'ClusterEntity',
-  tableName: 'cluster_entities',
-  properties: {
-    kind: p.text().primary(),
-    id: p.text().primary(),
-    partition: p.smallint(),
-    epoch: p.bigint('number'),
-    version: p.bigint('number'),
-    state: p.blob().nullable(),
-  },
-});
-
-/** Durable timers of cluster entities. */
-export const ClusterTimer = defineEntity({
-  name: 'ClusterTimer',
-  tableName: 'cluster_timers',
-  properties: {
-    kind: p.text().primary(),
-    id: p.text().primary(),
-    timer: p.text().primary(),
-    partition: p.smallint(),
-    version: p.bigint('number'),
-    dueAt: p.datetime(),
-    payload: p.blob(),
-  },
-  indexes: [{ name: 'cluster_timers_due', properties: ['partition', 'dueAt'] }],
 });
 
 /** Seeds that all coordinators of this grid share. */

@@ -69,21 +69,6 @@ export const ChunkListEntity = defineEntity({
   ],
 });
 
-/** The latest use of a copy in a format of version 0.3.0. `holder` is the id of a job, or empty for a client. */
-export const CopyUse = defineEntity({
-  name: 'CopyUse',
-  tableName: 'copy_uses',
-  properties: {
-    sha256: p.text().primary(),
-    tenant: p.text().primary(),
-    original: p.text().primary(),
-    holder: p.text().primary(),
-    size: p.bigint('number'),
-    usedAt: p.bigint('number'),
-  },
-  indexes: [{ name: 'copy_uses_original', properties: ['tenant', 'original'] }],
-});
-
 /** The single row that schedules the sweep of unused objects: when it is due, and which coordinator holds it until when. */
 export const Sweep = defineEntity({
   name: 'Sweep',

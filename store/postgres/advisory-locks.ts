@@ -6,5 +6,4 @@ export const ADVISORY_LOCKS = {
   storage: 24_082,
   storageTotals: 24_083,
   backup: 24_100,
-  copies: 24_110,
 } as const;

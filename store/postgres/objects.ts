@@ -154,7 +154,6 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
           unlisted as (delete from chunk_lists l using deleted where l.sha256 = deleted.sha256 returning list),
           lists as (select sha256 from objects where sha256 in (select list from unlisted except table deleted) for no key update skip locked),
           released as (update objects o set is_held = false from lists where o.sha256 = lists.sha256),
-          unused as (delete from copy_uses c using deleted where c.sha256 = deleted.sha256),
           disowned as (delete from object_owners o using deleted where o.sha256 = deleted.sha256 returning o.*)
           ${addToTotals(sql`select tenant, counted_as, -size from disowned where counted_as is not null`)}
         `.execute(tx);

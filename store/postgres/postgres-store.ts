@@ -30,7 +30,6 @@ import { machineFaultMethods } from './jobs/machine-faults.ts';
 import { historyOf } from './jobs/history.ts';
 import { objectInventoryMethods } from './object-inventory.ts';
 import { chunkListMethods } from './chunk-lists.ts';
-import { copyUseMethods } from './copy-uses.ts';
 import { noticeMethods } from './notices.ts';
 import { objectMethods } from './objects.ts';
 import { noteDecided } from './shards/note-decided.ts';
@@ -127,7 +126,6 @@ export function createPostgresStore(orm: MikroORM): Store {
 
     ...objectMethods(db),
     ...chunkListMethods(db),
-    ...copyUseMethods(db),
     ...objectInventoryMethods(db),
     ...checkpointMethods(db),
     ...attemptReportMethods(db),

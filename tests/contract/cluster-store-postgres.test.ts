@@ -4,15 +4,13 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { NodeIncarnation } from '#runtime/cluster/cluster-store.ts';
 import { startLease } from '#runtime/cluster/lease.ts';
 import { connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
-import { createPostgresEntityStore } from '#runtime/cluster/postgres/entity-store.ts';
-import { createPostgresTimerStore } from '#runtime/cluster/postgres/timer-store.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
 import { realHost } from '#runtime/host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { startProxy } from '#tests/support/proxy.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
-import { clusterStoreContract, entityStoreContract, type OpenedCluster } from './cluster-store.contract.ts';
+import { clusterStoreContract, type OpenedNodes } from './cluster-store.contract.ts';
 import { type Databases, openDatabases } from './store-databases.ts';
 
 let databases: Databases;
@@ -31,18 +29,15 @@ async function connectAs(node: string, db: Kysely<unknown>): Promise<SqlClient> 
   return connection;
 }
 
-async function open(): Promise<OpenedCluster & { db: Kysely<unknown> }> {
+async function open(): Promise<OpenedNodes & { db: Kysely<unknown> }> {
   const { orm, close } = await databases.reused();
   const db = orm.em.fork().getKysely<unknown>();
   return {
     db,
     store: createPostgresClusterStore(db),
-    entities: createPostgresEntityStore(db),
-    timers: createPostgresTimerStore(db),
     // The server's clock cannot be set, so the stored deadlines are moved instead.
     async pass(ms) {
       await sql`update cluster_nodes set lease_until = lease_until - ${ms}::int * interval '1 ms'`.execute(db);
-      await sql`update cluster_timers set due_at = due_at - ${ms}::int * interval '1 ms'`.execute(db);
     },
     close,
   };
@@ -50,11 +45,10 @@ async function open(): Promise<OpenedCluster & { db: Kysely<unknown> }> {
 
 describe('the PostgreSQL cluster store', () => {
   clusterStoreContract(open);
-  entityStoreContract(open);
 
   it.each([
-    ['is declared dead', async ({ store }: OpenedCluster, incarnation: NodeIncarnation) => void (await store.expire(incarnation))],
-    ['let its lease expire', ({ pass }: OpenedCluster) => pass(10_000)],
+    ['is declared dead', async ({ store }: OpenedNodes, incarnation: NodeIncarnation) => void (await store.expire(incarnation))],
+    ['let its lease expire', ({ pass }: OpenedNodes) => pass(10_000)],
   ])('terminates the transactions of a node that %s, so that they do not lock its partitions for ever', async (_how, die) => {
     const opened = await open();
     const { db, store, close } = opened;

@@ -91,7 +91,6 @@ export async function exported(withObjects = true) {
   const small = objects.keep(Buffer.from('small'));
   await runner.store.recordObjects([large, small, { sha256: 'f'.repeat(64), size: 9 }], 5);
   await runner.store.saveChunkList({ owner: 'acme', object: large, list: small }, [1, 2 ** 47], 5);
-  await runner.store.recordCopyUse({ tenant: 'acme', original: 'parts', holder: '', copy: large, usedAt: 5 }, 0);
   const file = path.join(await temporaryFolder('dump'), 'grid.export');
   const report = await exportGrid({ orm, objects, file, key: KEY, withObjects, at: 99, ...calm });
   // An import differs from its source in this alone.

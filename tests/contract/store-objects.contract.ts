@@ -69,37 +69,6 @@ export function storeObjectsContract(open: OpenStore): void {
       expect(await swept(scene)).toEqual([c.list.sha256]);
     });
 
-    it('that are copies have the latest use of each holder, until it is old or the copy is swept', async () => {
-      const scene = await Scene.open(open);
-      const { store } = scene;
-      const use = (original, holder, usedAt, tenant = 'ours') => ({ tenant, original, holder, usedAt, copy: object(original, 2 ** 33) });
-      await store.recordObjects([object('a')], NOW);
-      await store.recordObjects([object('b')], 1);
-      const uses = [use('b', 'x', 4), use('a', '', 3), use('a', 'x', 2)];
-      for (const row of [use('a', 'x', 1), ...uses, use('a', '', 1), use('a', 'y', 5, 'theirs'), use('unrecorded', 'x', 6)])
-        await store.recordCopyUse(row, 0);
-      expect(await store.copyUses('ours')).toEqual(uses);
-      expect(await store.copyUses('ours', 'a')).toEqual(uses.slice(1));
-      expect((await store.copyTenants(hash('a'))).toSorted()).toEqual(['ours', 'theirs']);
-      await store.recordCopyUse(use('a', 'z', 7), 3);
-      expect(await swept(scene)).toEqual([hash('b')]);
-      expect(await store.copyUses('ours')).toEqual([use('a', 'z', 7), use('a', '', 3)]);
-    });
-
-    it('that are copies are admitted one at a time, up to a limit for each tenant', async () => {
-      const { store } = await Scene.open(open);
-      const names = ['a', 'b', 'c', 'd'];
-      const admit = (original, tenant = 'ours', ignored = []) =>
-        store.recordCopyUse({ tenant, original, holder: 'x', usedAt: 1, copy: object(original, 2 ** 33) }, 0, { bytes: 2 ** 34, ignored });
-      for (const name of names) await store.recordObjects([object(name)], NOW);
-      const answers = await Promise.all(names.map((name) => admit(name)));
-      const admitted = names.filter((_, at) => answers[at]);
-      expect(admitted).toHaveLength(2);
-      expect((await store.copyUses('ours')).map(({ original }) => original).sort()).toEqual(admitted);
-      expect([await admit(admitted[0]), await admit('a', 'theirs')]).toEqual([true, true]);
-      expect(await admit(names[answers.indexOf(false)], 'ours', [hash(admitted[0])])).toBe(true);
-    });
-
     it('are swept after they were unused for long', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

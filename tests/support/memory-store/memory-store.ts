@@ -27,7 +27,6 @@ import { jobMethods } from './jobs.ts';
 import { modelMethods } from './models.ts';
 import { objectInventoryMethods } from './object-inventory.ts';
 import { chunkListMethods } from './chunk-lists.ts';
-import { copyUseMethods } from './copy-uses.ts';
 import { objectMethods } from './objects.ts';
 import { openWorkMethods } from './open-work.ts';
 import { recordMethods } from './records.ts';
@@ -114,7 +113,6 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...machineFaultMethods(connection, tables),
         ...objectMethods(connection, tables),
         ...chunkListMethods(connection, tables),
-        ...copyUseMethods(connection, tables),
         ...objectInventoryMethods(connection, tables),
         ...checkpointMethods(connection, tables),
         ...attemptReportMethods(connection, tables),

@@ -157,7 +157,6 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
           tx.remove(tables.objects, sha256);
           tx.remove(tables.objectOwners, sha256);
           tx.remove(tables.chunkLists, sha256);
-          tx.remove(tables.copyUses, sha256);
           for (const [key, read] of tables.bucketReads) if (read.object === sha256) tx.remove(tables.bucketReads, key);
         }
         return gone;

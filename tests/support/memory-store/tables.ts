@@ -11,7 +11,6 @@ import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NewNode, NodeIncarnation, NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import type { ChunkListRow } from '#store/chunk-lists.ts';
-import type { CopyUseRow } from '#store/legacy/copy-uses.ts';
 import type { SignInCodeRow } from '#store/access-log.ts';
 import type { MemoryDeployment } from '#store/rules/memory-deployments.ts';
 import type { BucketRead, BucketWrite } from '#store/buckets.ts';
@@ -168,7 +167,6 @@ export interface Tables {
   readonly objectOwners: Map<string, ReadonlySet<string>>;
   /** By object, and then by owner. */
   readonly chunkLists: Map<string, ReadonlyMap<string, ChunkListRow & { readonly samples: readonly number[]; readonly at: number }>>;
-  readonly copyUses: Map<string, readonly CopyUseRow[]>;
   readonly sweep: { dueAt: number; holder: string | null; heldUntil: number; status: SweepStatus; fullCheckAt: number; clock: ClockRecord };
   /** By job, shard and device. Null: dropped. */
   readonly checkpoints: Map<string, CheckpointRow | null>;
@@ -258,7 +256,6 @@ export function emptyTables(): Tables {
     objects: new Map(),
     objectOwners: new Map(),
     chunkLists: new Map(),
-    copyUses: new Map(),
     sweep: {
       dueAt: 0,
       holder: null,

@@ -1,11 +1,21 @@
 import { sql, type Kysely } from 'kysely';
 
-import type { EntityStore } from '../cluster-store.ts';
+import type { EntityStore } from '#runtime/cluster/cluster-store.ts';
 
-/**
- * Entities in `cluster_entities`. The epoch is in the row, so fencing a write adds only a condition. The server plans the write once per
- * connection; see `cluster_write` in the migrations.
- */
+/** The table of the benchmark's counters. The write is a function, so that the server plans it once per connection. */
+export const ENTITY_SCHEMA = `
+  create table cluster_entities (
+    kind text not null, id text not null, partition smallint not null, epoch bigint not null, version bigint not null, state bytea,
+    primary key (kind, id)
+  ) with (fillfactor = 70);
+  create function cluster_write(of_kind text, of_id text, at_epoch bigint, at_version bigint, new_state bytea) returns boolean
+  language plpgsql as $$ begin
+    update cluster_entities set version = version + 1, state = new_state
+      where kind = of_kind and id = of_id and epoch = at_epoch and version = at_version;
+    return found;
+  end $$;`;
+
+/** Entities in `cluster_entities`. The epoch is in the row, so fencing a write adds only a condition. */
 export function createPostgresEntityStore(db: Kysely<unknown>): EntityStore {
   return {
     async claim({ kind, id, partition }, epoch) {
