@@ -10,7 +10,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
-import type { PoolReport, QueueReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
+import type { HostingReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, type Replica, type UsualMs } from './model-pool.state.ts';
 import type { PoolSituation } from './no-replica.ts';
 
@@ -151,7 +151,7 @@ export class ModelHosts {
   }
 
   /** The part of a pool's report that does not depend on its replicas. */
-  get report(): Omit<PoolReport, 'replicas' | keyof QueueReport> {
+  get report(): Omit<HostingReport, 'replicas'> {
     const { model, stored, settings } = this;
     const fitting = stored === null ? [] : this.#fitting;
     return {

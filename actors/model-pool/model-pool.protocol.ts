@@ -156,8 +156,7 @@ export interface Acquirer {
   readonly priority?: number | undefined;
 }
 
-/** What a pool knows of its requests. */
-export interface QueueReport {
+export interface PoolReport extends HostingReport {
   /** Acquirers in the queues, and the recent measurements. */
   readonly queued: number;
   readonly speeds: readonly DeviceSample[];
@@ -167,7 +166,8 @@ export interface QueueReport {
   readonly overflow: readonly Pick<Unserved, 'scope' | 'waiting'>[];
 }
 
-export interface PoolReport extends QueueReport {
+/** The part of a pool's report that does not depend on its requests. */
+export interface HostingReport {
   readonly model: ModelRow;
   readonly stored: StoredModelRow | null;
   /** The names of connected devices with enough memory. Only for stored models, whose memory is known. */

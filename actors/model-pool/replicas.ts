@@ -10,15 +10,7 @@ import type { GridError } from '#runtime/errors.ts';
 import { ReplicaArrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
 import type { ModelHosts } from './model-hosts.ts';
-import type {
-  Acquirer,
-  ModelPoolProtocol,
-  ModelPoolRef,
-  PoolReport,
-  QueueReport,
-  ReplicaReport,
-  ServingDevice,
-} from './model-pool.protocol.ts';
+import type { Acquirer, ModelPoolProtocol, ModelPoolRef, HostingReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';
 import { awaitedOf, type ReplicaEntry, isLoadRunning, isLoadPending, isWanted, markFailed, newEntry } from './replica-entry.ts';
@@ -416,7 +408,7 @@ export class Replicas {
   }
 
   /** @param waiting acquirers in the pool's queues */
-  report(waiting: number, split: readonly ReplicaReport[]): Omit<PoolReport, keyof QueueReport> {
+  report(waiting: number, split: readonly ReplicaReport[]): HostingReport {
     const { model, stored, report } = this.#hosts;
     const whole = [...this.#whole.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
     const slots = new Map(this.assignable.map(({ device, capacity }) => [device, capacity]));

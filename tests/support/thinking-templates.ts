@@ -47,27 +47,6 @@ export const DEEPSEEK_R1 = `{{- bos_token }}
 {%- endfor %}
 {%- if add_generation_prompt %}{{- '<｜Assistant｜><think>\\n' }}{%- endif %}`;
 
-/** Reasoning is off unless the variable `thinking` is set. The prompt then ends with the closing mark. */
-export const DEEPSEEK_V3_1 = `{%- if not thinking is defined %}{%- set thinking = false %}{%- endif %}
-{{- bos_token }}
-{%- for message in messages %}
-  {%- if message.role == 'user' %}{{- '<｜User｜>' + message.content }}
-  {%- elif message.role == 'assistant' %}{{- '<｜Assistant｜></think>' + message.content + '<｜end▁of▁sentence｜>' }}{%- endif %}
-{%- endfor %}
-{%- if add_generation_prompt %}{{- '<｜Assistant｜>' }}{%- if thinking %}{{- '<think>' }}{%- else %}{{- '</think>' }}{%- endif %}{%- endif %}`;
-
-/** Reasoning is turned off by `/nothink` in the user's turn and an empty reasoning block. */
-export const GLM_4_5 = `[gMASK]<sop>
-{%- for message in messages %}
-  {%- if message.role == 'user' %}{{- '<|user|>\\n' + message.content }}
-    {%- if enable_thinking is defined and not enable_thinking and not message.content.endswith('/nothink') %}{{- '/nothink' }}{%- endif %}
-  {%- elif message.role == 'assistant' %}{{- '<|assistant|>\\n<think></think>\\n' + message.content }}
-  {%- else %}{{- '<|system|>\\n' + message.content }}{%- endif %}
-{%- endfor %}
-{%- if add_generation_prompt %}{{- '<|assistant|>' }}
-  {%- if enable_thinking is defined and not enable_thinking %}{{- '\\n<think></think>' }}{%- endif %}
-{%- endif %}`;
-
 /** It has its own marks, which a system prompt tells the model to use. Turns must alternate. */
 export const MAGISTRAL = `{{- bos_token }}
 {%- set system = 'First draft your thoughts: [THINK]Your thoughts[/THINK]Your answer.' %}

@@ -13,7 +13,6 @@ import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { type HubDouble, startHubDouble } from '#tests/support/hub-double.ts';
 import { hubFolder, hubModel } from '#tests/support/hub-models.ts';
 import { MINILM, onnxGraph, onnxRepository } from '#tests/support/onnx-models.ts';
-import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { call, newKey } from '../gateway/visitors.ts';
 import { modelOnTrial } from '../inference/model-on-trial.ts';

@@ -5,10 +5,8 @@ import { callPatterns, parameterTags } from '#agent/inference/chat/call-patterns
 import { outputOf } from '#agent/inference/chat/output-grammar.ts';
 import { OutputReader } from '#agent/inference/chat/output-reader.ts';
 import { parseExactJson } from '#contract/inference/exact-json.ts';
-import type { ToolUse } from '#contract/inference/generation.ts';
 import { ExactNumber } from '#contract/json-value.ts';
 import { ToolCallReader } from '#contract/inference/tool-call-reader.ts';
-import { SAMPLE_TOOLS } from '#tests/support/family-samples.ts';
 import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 type Entries = readonly (readonly [key: string, value: unknown])[];
