@@ -172,13 +172,11 @@ scenario('a job that reused nothing says why', async (grid, stage) => {
   expect(await why('1', { ...edited, env: { A: '1' } })).toMatch(/, the variables changed$/);
 });
 
-type Scene = Awaited<ReturnType<typeof sceneOf>>;
-
 scenario('takes no result of a job that is marked as unreliable, with the cache or in a retry', async (grid) => {
   grid.broken.add('2');
   const { id } = await grid.run('1-2');
   grid.broken.clear();
-  const { findJob } = grid.store;
+  const findJob = grid.store.findJob.bind(grid.store);
   vi.spyOn(grid.store, 'findJob').mockImplementation(async (job) => {
     const row = await findJob(job);
     return row && { ...row, isUnreliable: true };
