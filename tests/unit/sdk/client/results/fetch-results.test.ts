@@ -34,6 +34,7 @@ async function gridWith(broken: Readonly<Record<string, Reply>> = {}, job = pict
   ]);
   const { url } = await scriptedHttp({
     [of]: json(job.summary),
+    [`${of}/record`]: json({ observations: [], unwatched: 0 }),
     [`${of}/updates`]: json({ job: job.summary, sealed: job.summary.state === 'done' }),
     [`${of}/shards?from=0`]: json(
       Array.from(job.states, (state, shard) => ({
