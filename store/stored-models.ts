@@ -32,11 +32,8 @@ export interface StoredModelRow {
   readonly rangeTable?: string | undefined;
   /** The results of the model's test run. Only `updateStoredModel` sets them, and storing the model again removes them. */
   readonly trial?: ModelTrial | undefined;
-  /**
-   * The context length, as given or chosen at the pull. Null in rows of the release of data format 1: 4,096, or the trained length if
-   * shorter.
-   */
-  readonly contextSize: number | null;
+  /** The context length, as given or chosen at the pull. */
+  readonly contextSize: number;
   /** Where the model came from, for display. */
   readonly source: string;
   readonly createdAt: number;

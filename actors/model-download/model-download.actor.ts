@@ -120,8 +120,8 @@ export const modelDownloadActor = defineActor({
       const known = wanted.asProjector === true ? undefined : await registry.find(name);
       if (known !== undefined && !isWanted(known, wanted, base)) throw nameTaken(name);
       if (known !== undefined) await registry.limit(wanted);
-      if (known !== undefined && (wanted.contextSize ?? known.contextSize) !== known.contextSize)
-        await registry.register({ ...known, contextSize: wanted.contextSize ?? null });
+      if (known !== undefined && wanted.contextSize !== undefined && wanted.contextSize !== known.contextSize)
+        await registry.register({ ...known, contextSize: wanted.contextSize });
       const id = randomId();
       const size = known?.size ?? null;
       const state = known === undefined ? 'downloading' : 'done';

@@ -5,7 +5,6 @@ import type { Services } from '#actors/services.ts';
 import { chunkCount, HASH_BYTES } from '#actors/services/models/chunk-hashes.ts';
 import { recentMachines } from '#actors/services/models/engine-support.ts';
 import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from '#actors/services/models/inspect-object.ts';
-import { contextOf } from '#actors/services/models/model-need.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { keepBytes, wantObject } from '#actors/services/storage/want-object.ts';
@@ -219,7 +218,7 @@ export class ModelRegistry {
   }
 
   /**
-   * Clients up to data format 3 upload a large file in parts. This joins them, and deletes them once the whole file is stored. After a
+   * A client may upload a large file in parts. This joins them, and deletes them once the whole file is stored. After a
    * failure, the sweep deletes them.
    */
   async addParts(
@@ -291,7 +290,7 @@ export class ModelRegistry {
 
   /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */
   async #defaultContext({ name, trustedOnly, pools = [] }: AddModel, files: ModelParts, base: StoredModelRow | null): Promise<number> {
-    if (base !== null) return contextOf(base);
+    if (base !== null) return base.contextSize;
     const { header, sha256 } = files;
     const [machines, served] = await Promise.all([this.#models().machines(undefined, ASK), this.#models().find(name, ASK)]);
     const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;

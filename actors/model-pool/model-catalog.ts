@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
-import { contextOf } from '#actors/services/models/model-need.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import type { ServerTraits } from '#contract/inference/model-server.ts';
@@ -147,8 +146,7 @@ export class ModelCatalog {
   }
 
   stored(row: StoredModelRow): void {
-    const { name, size, createdAt } = row;
-    const contextSize = contextOf(row);
+    const { name, size, contextSize, createdAt } = row;
     const sha256 = modelIdentityOf(row.sha256, row.adapter, sha256Of);
     const entry = this.#entryOf({ name, sha256, size, contextSize }, row);
     entry.stored = row;

@@ -32,7 +32,7 @@ export const StoredModel = defineEntity({
     rangeTable: p.text().nullable(),
     /** The results of the model's test run on a device. */
     trial: p.json().nullable(),
-    contextSize: p.integer().nullable(),
+    contextSize: p.integer(),
     source: p.text(),
     createdAt: p.bigint('number'),
   },

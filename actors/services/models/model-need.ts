@@ -67,19 +67,12 @@ export function needOf(
   };
 }
 
-/** The context of a model that the release of data format 1 stored without one; a model that was trained on fewer tokens gets fewer. */
-const FORMAT_1_CONTEXT = 4_096;
-
-export function contextOf({ contextSize, header }: StoredModelRow): number {
-  return contextSize ?? Math.min(FORMAT_1_CONTEXT, header.contextLength ?? FORMAT_1_CONTEXT);
-}
-
 /** The least memory with which each stored model loads, in MiB by name. */
 export function storedModelNeeds(models: readonly StoredModelRow[], settings: readonly ModelSettingsRow[]): ReadonlyMap<string, number> {
   return new Map(
     models.map((row) => {
       const own = settings.find(({ name }) => name === row.name)?.settings;
-      const need = needOf({ size: row.size, contextSize: contextOf(row) }, row, undefined, { ...DEFAULT_SETTINGS, ...own });
+      const need = needOf(row, row, undefined, { ...DEFAULT_SETTINGS, ...own });
       return [row.name, Math.ceil(minBytesOf(need) / MIB)];
     }),
   );
