@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { Sha256 } from '#contract/primitives.ts';
 import { hashStream } from '#runtime/objects/stream-hash.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
-import { download as downloadSpan, type RangeRequest, withRetries } from '#runtime/net/resumable.ts';
+import { download as downloadSpan, type RangeRequest, retryRequest } from '#runtime/net/resumable.ts';
 
 import { get, type HttpSession, retryPolicy } from './http-requests.ts';
 
@@ -43,7 +43,7 @@ class CannotResume extends GridError {}
 
 /** Asks for a file's size and identity. @throws GridError MODEL_FAILED */
 export function probe(session: HttpSession, url: string): Promise<Remote> {
-  return withRetries(retryPolicy(session), async ({ signal }) => {
+  return retryRequest(retryPolicy(session), async ({ signal }) => {
     const { response, sha256 } = await get(session, url, { range: 'bytes=0-0' }, signal);
     await response.body?.cancel();
     const size = Number(/\/(\d+)$/.exec(response.headers.get('content-range') ?? '')?.[1] ?? response.headers.get('content-length'));

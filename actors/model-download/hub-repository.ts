@@ -7,7 +7,7 @@ import { isWeightFile } from '#contract/inference/safetensors-folder.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type Try, withRetries } from '#runtime/net/resumable.ts';
+import { retryRequest, type Try } from '#runtime/net/resumable.ts';
 
 import type { Remote } from './download.ts';
 import { get, type HttpSession, retryPolicy } from './http-requests.ts';
@@ -93,7 +93,7 @@ async function listFiles(session: HttpSession, { hubUrl, repository, revision }:
       throw new GridError('BAD_REQUEST', `${repository} has too many files to list`, { fix: `give hf:${repository}/FILE.gguf` });
     }
     const pageUrl: string = url;
-    const page: Page = await withRetries(retryPolicy(session), (attempt) => readPage(session, pageUrl, attempt)).catch(asBadSource);
+    const page: Page = await retryRequest(retryPolicy(session), (attempt) => readPage(session, pageUrl, attempt)).catch(asBadSource);
     files.push(...page.files);
     url = page.next;
   }

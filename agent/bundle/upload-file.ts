@@ -13,9 +13,10 @@ import { createSha256 } from '#runtime/files/file-platform.ts';
 import { fileChunks } from '#runtime/files/file-set-disk.ts';
 import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { nodeRequest, type NodeRequestInit } from '#runtime/net/node-request.ts';
-import { Try, withRetries } from '#runtime/net/resumable.ts';
+import { retryRequest, Try } from '#runtime/net/resumable.ts';
 import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 import { hashFile } from './fetch-object.ts';
 import { DamagedFileError } from './file-snapshot.ts';
@@ -72,16 +73,13 @@ export function uploadFile(file: string | ByteFile, put: SignedRequest, transfer
 /** Like `uploadFile`, for a result that has waited on the disk. @throws DamagedFileError if the file no longer has the signed bytes */
 export async function uploadOutput(file: string, output: ObjectRef, put: SignedRequest, transfer: Transfer): Promise<void> {
   if ((await stat(file).catch(nullIfMissing))?.size !== output.size) throw new DamagedFileError(file);
-  for (let tries = 1; ; tries++) {
-    try {
-      return await uploadFile(file, put, transfer);
-    } catch (error) {
-      if (transfer.signal.aborted || error instanceof OutageError || error instanceof AddressError) throw error;
-      const found = await describeUpload(file, transfer).catch(nullIfMissing);
-      if (found?.sha256 !== output.sha256) throw new DamagedFileError(file);
-      if (!(error instanceof MismatchError) || tries === MISMATCH_TRIES) throw error;
-    }
+  async function recover(error: unknown, failures: number): Promise<void> {
+    if (transfer.signal.aborted || error instanceof OutageError || error instanceof AddressError) throw error;
+    const found = await describeUpload(file, transfer).catch(nullIfMissing);
+    if (found?.sha256 !== output.sha256) throw new DamagedFileError(file);
+    if (!(error instanceof MismatchError) || failures === MISMATCH_TRIES) throw error;
   }
+  return withRetries(() => uploadFile(file, put, transfer), recover);
 }
 
 /** An output that waits in the journal. */
@@ -124,7 +122,7 @@ async function whileAllowed(transfer: Transfer, run: (transfer: Transfer) => Pro
 }
 
 function sendWhole(put: SignedRequest, open: () => RequestBody, transfer: Transfer): Promise<void> {
-  return withRetries(retryPolicy(transfer), async (currentTry) => void (await send({ ...put, body: open() }, transfer, currentTry)));
+  return retryRequest(retryPolicy(transfer), async (currentTry) => void (await send({ ...put, body: open() }, transfer, currentTry)));
 }
 
 /** Sends one request, and returns the text of its response. */

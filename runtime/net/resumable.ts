@@ -1,4 +1,5 @@
 import type { Cancellable } from '#runtime/actor/host.ts';
+import { withRetries } from '#runtime/with-retries.ts';
 
 import { BLOCK_BYTES } from './deflate-blocks.ts';
 import type { LinkSpeed } from './link-speed.ts';
@@ -50,16 +51,15 @@ export class Try {
 }
 
 /** Repeats `work` from its start until it succeeds. @throws what `policy.recover` throws, or the reason of the policy's signal */
-export async function withRetries<T>(policy: RetryPolicy, work: (currentTry: Try) => Promise<T>): Promise<T> {
-  for (let failures = 1; ; failures += 1) {
+export function retryRequest<T>(policy: RetryPolicy, work: (currentTry: Try) => Promise<T>): Promise<T> {
+  function tryOnce(): Promise<T> {
     const currentTry = new Try(policy);
-    try {
-      return await work(currentTry).finally(() => currentTry.end());
-    } catch (error) {
-      policy.signal.throwIfAborted();
-      await policy.recover(error, failures);
-    }
+    return work(currentTry).finally(() => currentTry.end());
   }
+  return withRetries(tryOnce, (error, failures) => {
+    policy.signal.throwIfAborted();
+    return policy.recover(error, failures);
+  });
 }
 
 /** The bytes from `start` up to, but not including, `end`. */
@@ -79,7 +79,7 @@ export type RangeRequest = (range: string, signal: AbortSignal, from: number, he
  * handles a chunk.
  *
  * @param link the link to a coordinator, which compresses if that is slow
- * @throws as `withRetries`
+ * @throws as `retryRequest`
  */
 export async function* download(
   policy: RetryPolicy,
