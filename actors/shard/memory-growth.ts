@@ -3,7 +3,8 @@ import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { adaptsMemory, grownLimit, limitBefore, revisedLimit } from '#actors/services/scheduling/memory.ts';
-import { mibWords } from '#contract/agent/machine-limits.ts';
+import { sizeText } from '#contract/data/size-text.ts';
+import { MIB } from '#contract/primitives.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { type GrownShard, RECLAIMED } from '#store/history.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
@@ -31,8 +32,8 @@ const isFullHeap = ({ failure }: Reported): boolean => failure !== undefined && 
 
 function shortageOf(exceeded: number, reported: Reported = {}): Pick<AttemptEnd, 'reason' | 'failure'> {
   const message = isFullHeap(reported)
-    ? `the program’s heap was full with a memory limit of ${mibWords(exceeded)}, and no connected machine may give it much more: raise its own heap size if it sets one, or split the work into more shards`
-    : `the program needs more than ${mibWords(exceeded)} of memory, and no connected machine may give it much more: split the work into more shards, or add a larger machine`;
+    ? `the program’s heap was full with a memory limit of ${sizeText(exceeded * MIB)}, and no connected machine may give it much more: raise its own heap size if it sets one, or split the work into more shards`
+    : `the program needs more than ${sizeText(exceeded * MIB)} of memory, and no connected machine may give it much more: split the work into more shards, or add a larger machine`;
   // Without `limit`, clients do not suggest a retry with a limit that would wait for ever.
   const failure = { ...reported.failure, cause: 'limit', limit: undefined, message } as const;
   return { reason: headlineOf(failure) + quoteNote(failure), failure };
@@ -94,10 +95,10 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args:
           const { reason, failure } = shortageOf(exceeded, reported);
           return end(attempt, 'failed', reason, { ...reported, failure });
         }
-        const reason = `it needed more than ${mibWords(exceeded)} of memory, and is repeated with ${mibWords(nextLimitMiB)}`;
+        const reason = `it needed more than ${sizeText(exceeded * MIB)} of memory, and is repeated with ${sizeText(nextLimitMiB * MIB)}`;
         highestLimitMiB = Math.max(highestLimitMiB, nextLimitMiB);
         const needed = `${grown.add(attempt.index).size === 1 ? 'a shard' : `${grown.size} shards`} needed more than 2 GiB of memory`;
-        owner.grew(`${needed} and started again with up to ${mibWords(highestLimitMiB)}; a given memory limit avoids the repetition`);
+        owner.grew(`${needed} and started again with up to ${sizeText(highestLimitMiB * MIB)}; a given memory limit avoids the repetition`);
         end(attempt, 'released', reason, { ...reported, nextLimitMiB });
         context.pipe(services.commitQueue.answered(), scheduleCheck);
       });

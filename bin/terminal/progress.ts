@@ -1,3 +1,4 @@
+import { roughDuration } from '#contract/data/duration-text.ts';
 import type { FollowListener } from '#sdk/client/follow.ts';
 
 import { onOneLine, shown } from './print.ts';
@@ -97,7 +98,7 @@ export async function withHeartbeat<T>(
     const seconds = Math.floor((performance.now() - line.since) / 1000);
     if (seconds < interval) return line.isShown ? progress.update(line.text) : undefined;
     const rounded = stream.isTTY ? seconds : seconds - (seconds % interval);
-    const duration = seconds < LONG_WAIT_SECONDS ? ` (${rounded} s)` : ` (${Math.floor(seconds / 60)} min)`;
+    const duration = ` (${roughDuration(seconds < LONG_WAIT_SECONDS ? rounded : seconds - (seconds % 60))})`;
     progress.update((stream.isTTY ? line.text.slice(0, (stream.columns || 80) - 1 - duration.length) : line.text) + duration);
   }
   const timer = setInterval(show, 250);

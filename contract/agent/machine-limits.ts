@@ -194,10 +194,6 @@ export function limitsNothing(limits: MachineLimits): boolean {
   return limitWords(limits).length === 0;
 }
 
-export function mibWords(mib: number): string {
-  return mib < 1024 ? `${mib} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`;
-}
-
 /** Completes "the limits of". */
 export function whoseLimits({ pool, admin }: LimitSet): string {
   return pool === undefined ? (admin === true ? 'its admin' : 'its user') : `pool ${pool}`;

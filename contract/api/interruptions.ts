@@ -3,8 +3,6 @@ import type { AttemptMarks, JobInterruptions, JobSummary } from './live.ts';
 
 /** The words for suspensions, copies, restarts and the time left, which all clients and notices share. */
 
-export { roughDuration };
-
 const countText = (n: number, one: string, several = `${one}s`): string | false => n > 0 && `${n} ${n === 1 ? one : several}`;
 const joined = (parts: readonly (string | false | undefined)[]): string | null => parts.filter(Boolean).join(', ') || null;
 

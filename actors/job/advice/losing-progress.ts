@@ -1,4 +1,4 @@
-import { roughDuration } from '#contract/api/interruptions.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 

@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { ActorDetail, ActorNode, ActorTree } from '#contract/api/actor-summary.ts';
+import { roughDuration } from '#contract/data/duration-text.ts';
 
 import { printColumns } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
@@ -13,7 +14,7 @@ function* walk(actor: ActorNode): Generator<ActorNode> {
 }
 
 function seconds(ms: number | undefined): string | null {
-  return ms === undefined ? null : `${(ms / 1000).toFixed(1)} s`;
+  return ms === undefined ? null : roughDuration(ms / 1_000);
 }
 
 function printTree({ tree, accounting, deadLetters }: ActorTree): void {

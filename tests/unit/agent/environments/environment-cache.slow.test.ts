@@ -191,7 +191,7 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     await scene.use(first, async (root) => {
       expect(await failure(large)).toEqual({
         reason:
-          "the environment needs 5 MiB, and this machine's cache has 4 MiB: give the agent more with --environments-disk, or use a smaller environment",
+          "the environment needs 4.03 MiB, and this machine's cache has 3.5 MiB: give the agent more with --environments-disk, or use a smaller environment",
         fault: 'machine',
       });
       expect(await failure(second)).toEqual({

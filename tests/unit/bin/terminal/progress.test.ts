@@ -65,7 +65,7 @@ describe('progress with a heartbeat', () => {
         vi.advanceTimersByTime(1_000);
       }
     });
-    expect(lines).toEqual(['preparing (4 s)\n', 'looking up\n', 'looking up (4 s)\n', 'looking up (8 s)\n']);
+    expect(lines).toEqual(['preparing (4s)\n', 'looking up\n', 'looking up (4s)\n', 'looking up (8s)\n']);
   });
 
   it('without a terminal repeats a line at the interval that its caller chose', async () => {
@@ -73,7 +73,7 @@ describe('progress with a heartbeat', () => {
       progress.update('building', true, 30);
       vi.advanceTimersByTime(59_000);
     });
-    expect(lines).toEqual(['building\n', 'building (30 s)\n']);
+    expect(lines).toEqual(['building\n', 'building (30s)\n']);
   });
 
   it('repeats a line once a minute after five minutes, and never one that is not timed', async () => {
@@ -83,7 +83,7 @@ describe('progress with a heartbeat', () => {
       progress.update('running', false);
       vi.advanceTimersByTime(60_000);
     });
-    expect(lines.slice(-4)).toEqual(['building (296 s)\n', 'building (5 min)\n', 'building (6 min)\n', 'running\n']);
+    expect(lines.slice(-4)).toEqual(['building (4m 56s)\n', 'building (5m)\n', 'building (6m)\n', 'running\n']);
   });
 
   it('on a terminal keeps the duration visible at the end of a long line', async () => {
@@ -91,7 +91,7 @@ describe('progress with a heartbeat', () => {
       progress.update('x'.repeat(200));
       vi.advanceTimersByTime(5_000);
     });
-    expect(lines.slice(1)).toEqual([...[4, 5].map((seconds) => `\r\u001b[2K${'x'.repeat(73)} (${seconds} s)`), '\n']);
+    expect(lines.slice(1)).toEqual([...[4, 5].map((seconds) => `\r\u001b[2K${'x'.repeat(74)} (${seconds}s)`), '\n']);
   });
 
   it('says nothing about a short wait, or after the line was cleared', async () => {

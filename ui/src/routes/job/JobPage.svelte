@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy, tick, untrack } from 'svelte';
 
-  import { roughDuration } from '#contract/api/interruptions.ts';
+  import { roughDuration } from '#contract/data/duration-text.ts';
   import { connectArguments } from '#contract/exec/connect-arguments.ts';
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
   import { shortId } from '#contract/jobs/short-id.ts';
