@@ -20,7 +20,7 @@ export function explainingRefusals(generate: Generate, demand: PoolDemand, store
 
   async function read(pool: ModelPoolRef, scope: RequestScope): Promise<string> {
     const [report, rules] = await Promise.all([pool.report(undefined, ASK), store.poolRules()]);
-    const unserved = report.unserved?.filter((one) => JSON.stringify(one.scope) === JSON.stringify(scope)) ?? [];
+    const unserved = report.unserved.filter((one) => JSON.stringify(one.scope) === JSON.stringify(scope));
     const [work] = await waitingRequests(store, { ...report, unserved, overflow: [] });
     if (work === undefined || rules.admitted.size === 0) return '';
     const wait = await demand.explain({ status: 'unplaceable', reason: 'pool', text: '' }, work, rules, await store.listDevices());

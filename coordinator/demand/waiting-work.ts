@@ -54,7 +54,7 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
 
 /** Requests that were refused lately count too, because their clients will try again, until a replica for them is ready or loading. */
 export async function waitingRequests(store: Store, report: PoolReport): Promise<WaitingItem[]> {
-  const { unserved = [], overflow = [], settings, stored, minBytes, replicas } = report;
+  const { unserved, overflow, settings, stored, minBytes, replicas } = report;
   if (stored === null || unserved.length + overflow.length === 0) return [];
   const live = replicas.filter(({ state, reason }) => state !== 'offered' && reason === undefined).map(({ device }) => device);
   const [hosts, rules] = await Promise.all([store.listDevices(live), store.poolRules()]);
