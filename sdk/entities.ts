@@ -91,7 +91,10 @@ export async function startEntities<P extends Protocol, State>(
   if (!(idleMs > 0 && Number.isFinite(idleMs))) throw new RangeError(`idleMs must be a finite number above 0, not ${idleMs}`);
   const kind = actor.protocol.name;
   const memory = createMemoryCluster(host.clock, 1);
-  const node = await memory.store.join({ id: kind, address: kind, host: kind, publicKey: '', weight: 1 }, Number.POSITIVE_INFINITY);
+  const node = await memory.store.join(
+    { id: kind, address: kind, host: kind, publicKey: '', weight: 1, reach: { rank: 1, peers: [] } },
+    Number.POSITIVE_INFINITY,
+  );
   const epochs = await memory.store.takeOver(node, [0]);
   const entities = hostEntities({
     system,

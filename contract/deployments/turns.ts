@@ -138,7 +138,7 @@ export interface Trial {
 
 export interface Batch {
   readonly steps: readonly Step[];
-  /** Only without steps. The workers of clients up to data format 3 ignore it. */
+  /** Only without steps. The worker of a deployment that was stored up to data format 3 ignores it. */
   readonly trial?: Trial;
   /** The time limit of a turn. */
   readonly turnMs: number;

@@ -70,7 +70,7 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
       images.map((image) => toHex(tools.sha256(image))).join() === signed.join(),
       'the images are the ones that were signed',
       `the images are not the ones that were signed: the request had ${signed.length}, and their order counts. ` +
-        'An agent of version 0.1.0 signs the converted copy of a rotated, transparent, GIF or WebP image; update such an agent',
+        'An agent of version 0.1.0 signed the converted copy of a rotated, transparent, GIF or WebP image',
     );
   }
   const { audit } = manifest;

@@ -14,10 +14,7 @@ export interface ClusterStore {
   join(node: NewNode, ttlMs: number): Promise<Joined>;
   /** Extends the lease. False means that another node has ended this incarnation, which must no longer use anything that it owns. */
   renew(member: NodeIncarnation, ttlMs: number): Promise<boolean>;
-  /**
-   * Replaces the node's record of its links. Without a rank it is draining, so that nodes up to data format 3 also take its partitions;
-   * with one it is up.
-   */
+  /** Replaces the node's record of its links. Without a rank it is draining, and with one it is up. */
   report(member: NodeIncarnation, reach: Reach): Promise<void>;
   /** Marks the node as draining: it gets no further partitions and hands over those that it has. */
   drain(member: NodeIncarnation): Promise<void>;
@@ -71,8 +68,8 @@ export interface NewNode {
   readonly publicKey: string;
   /** The node's share of the partitions, relative to the other nodes. */
   readonly weight: number;
-  /** Absent for a node up to data format 3, which records nothing. It sets the status as in `report`. */
-  readonly reach?: Reach;
+  /** It sets the status as in `report`. */
+  readonly reach: Reach;
 }
 
 /** Why a node cannot reach another. `identity`: the server at that address has another key. */
@@ -94,7 +91,7 @@ export interface Reach {
   readonly storage?: 'ok' | 'down' | 'recovering' | undefined;
 }
 
-export const statusWith = (reach: Reach | undefined): NodeRow['status'] => (reach?.rank === null ? 'draining' : 'up');
+export const statusWith = (reach: Reach): NodeRow['status'] => (reach.rank === null ? 'draining' : 'up');
 
 export interface NodeRow extends NewNode, NodeIncarnation {
   readonly status: 'up' | 'draining';

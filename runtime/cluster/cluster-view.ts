@@ -149,11 +149,11 @@ export class ClusterView implements NodeObserver {
     // A node that is no longer listed finds that out from its lease, and takes nothing until then.
     if (!this.#isListed(current)) return;
     this.#reportOutdated(partitions);
-    const { rows, candidates } = await this.servingStatus.settle(current, nodes);
+    const rows = await this.servingStatus.settle(current, nodes);
     if (this.#membership.incarnation !== current) return;
     this.#nodes = this.#nodes.map((one) => rows.find(({ id }) => id === one.id) ?? one);
     this.servingStatus.review(this.#nodes);
-    await this.ownership.reconcile(current, candidates, partitions, this.epochs);
+    await this.ownership.reconcile(current, rows, partitions, this.epochs);
     this.#hasLastPollCompleted = true;
   }
 

@@ -7,17 +7,17 @@ import type { LinkFailure, NodeRow, PeerReach } from './cluster-store.ts';
 
 export type ReachRow = Pick<NodeRow, 'id' | 'incarnation' | 'address' | 'status' | 'reach'>;
 
-export const isStandby = ({ reach }: ReachRow): boolean => reach?.rank === null;
+export const isStandby = ({ reach }: ReachRow): boolean => reach.rank === null;
 /** Only serving nodes have a rank. The node that has served longest has the lowest. */
-const hasRank = ({ reach }: ReachRow): boolean => typeof reach?.rank === 'number';
-export const hasNoContact = ({ reach }: ReachRow): boolean => reach?.contact === 'none';
+const hasRank = ({ reach }: ReachRow): boolean => reach.rank !== null;
+export const hasNoContact = ({ reach }: ReachRow): boolean => reach.contact === 'none';
 /** A serving node whose storage is recovering continues to serve, but a node on standby does not start to. */
 export const lacksStorage = (node: ReachRow): boolean =>
-  node.reach?.storage === 'down' || (node.reach?.storage === 'recovering' && isStandby(node));
+  node.reach.storage === 'down' || (node.reach.storage === 'recovering' && isStandby(node));
 
 /** What `from` has recorded about its link to this incarnation of `to`; undefined while it does not know. */
 export function linkOf(from: ReachRow, to: ReachRow): PeerReach | undefined {
-  return from.reach?.peers.find(({ id, incarnation }) => id === to.id && incarnation === to.incarnation);
+  return from.reach.peers.find(({ id, incarnation }) => id === to.id && incarnation === to.incarnation);
 }
 
 /** Whether one of the two has recorded that it cannot reach the other. */
@@ -25,10 +25,10 @@ export function haveFailedLink(a: ReachRow, b: ReachRow): boolean {
   return Boolean(linkOf(a, b)?.failure ?? linkOf(b, a)?.failure);
 }
 
-/** Nodes that already serve continue until a failure is recorded. Any other pair needs a working link from each node that records. */
+/** Nodes that already serve continue until a failure is recorded. Any other pair needs a working link in both directions. */
 function canServeTogether(a: ReachRow, b: ReachRow): boolean {
   if (hasRank(a) && hasRank(b)) return !haveFailedLink(a, b);
-  return (a.reach === undefined || linkOf(a, b)?.failure === null) && (b.reach === undefined || linkOf(b, a)?.failure === null);
+  return linkOf(a, b)?.failure === null && linkOf(b, a)?.failure === null;
 }
 
 /** The largest set in which all can serve together. Among equals, it is the one with the earliest nodes of the list. */
@@ -43,14 +43,14 @@ function largestGroup([first, ...rest]: readonly ReachRow[]): ReachRow[] {
 
 /**
  * Chooses the largest group of serving nodes that can reach each other. In a tie, the group with the longest-serving node wins.
- * Releases up to data format 3, which record no links, and then nodes on standby join only if they can serve with every node chosen so far.
+ * Nodes on standby join only if they can serve with every node chosen so far.
  */
 function establishedSide(nodes: readonly ReachRow[]): ReachRow[] {
   const ordered = nodes.toSorted(
-    (a, b) => (a.reach?.rank ?? 0) - (b.reach?.rank ?? 0) || Number(hasNoContact(a)) - Number(hasNoContact(b)) || (a.id < b.id ? -1 : 1),
+    (a, b) => (a.reach.rank ?? 0) - (b.reach.rank ?? 0) || Number(hasNoContact(a)) - Number(hasNoContact(b)) || (a.id < b.id ? -1 : 1),
   );
   const side: ReachRow[] = [];
-  for (const tier of [ordered.filter(hasRank), ordered.filter(({ reach }) => reach === undefined), ordered.filter(isStandby)])
+  for (const tier of [ordered.filter(hasRank), ordered.filter(isStandby)])
     side.push(...largestGroup(tier.filter((node) => side.every((chosen) => canServeTogether(node, chosen)))));
   return side;
 }
@@ -63,11 +63,11 @@ export function servingSide(all: readonly ReachRow[]): Set<string> {
   const nodes = all.filter((node) => node.status === 'up' || isStandby(node));
   // One failed check makes a node's storage unknown. That must not bring back a node that is known to lack it.
   const hasReplacement = (node: ReachRow): boolean =>
-    nodes.some(({ reach }) => reach?.storage === 'ok' || (isStandby(node) && !reach?.storage));
+    nodes.some(({ reach }) => reach.storage === 'ok' || (isStandby(node) && !reach.storage));
   const side = establishedSide(nodes.filter((node) => !lacksStorage(node) || !hasReplacement(node)));
   const others = nodes.filter((node) => !side.includes(node));
   const isContactedButCutOff = (node: ReachRow): boolean =>
-    node.reach?.contact === 'recent' && side.every((chosen) => linkOf(node, chosen)?.failure);
+    node.reach.contact === 'recent' && side.every((chosen) => linkOf(node, chosen)?.failure);
   return side.every(hasNoContact) && others.some(isContactedButCutOff) ? servingSide(others) : new Set(side.map(({ id }) => id));
 }
 

@@ -47,11 +47,8 @@ export class ServingStatus {
     this.storage = new StorageHealth(options.host.clock);
   }
 
-  /**
-   * Records this node's links and whether it serves. Returns the rows after that, and as `candidates` the rows by which partitions are
-   * assigned. In those, a node up to data format 3 outside the serving side is draining, because it cannot go on standby itself.
-   */
-  async settle(me: NodeIncarnation, nodes: readonly NodeRow[]): Promise<{ rows: NodeRow[]; candidates: NodeRow[] }> {
+  /** Records this node's links and whether it serves. Returns the rows after that. */
+  async settle(me: NodeIncarnation, nodes: readonly NodeRow[]): Promise<NodeRow[]> {
     const { host, store } = this.#options;
     const links = this.#messaging.peers;
     const ownRow = nodes.find(({ id }) => id === me.id);
@@ -69,15 +66,14 @@ export class ServingStatus {
     };
     const side = servingSide(rowsWith({ rank: stored?.rank ?? null, peers, ...health }));
     // A rank orders the serving nodes by when they began to serve. Null means standby.
-    const nextRank = 1 + Math.max(0, ...others.map(({ reach }) => reach?.rank ?? 0));
+    const nextRank = 1 + Math.max(0, ...others.map(({ reach }) => reach.rank ?? 0));
     const reach = { rank: side.has(me.id) ? (stored?.rank ?? nextRank) : null, peers, ...health };
     if (comparisonKeyOf(reach) !== comparisonKeyOf(stored)) {
       await store.report(me, reach);
       // `look` asks the other nodes to poll the database.
       links.sendAll({ type: 'look' });
     }
-    const rows = rowsWith(reach);
-    return { rows, candidates: rows.map((row) => (row.reach !== undefined || side.has(row.id) ? row : { ...row, status: 'draining' })) };
+    return rowsWith(reach);
   }
 
   /** Call it when the rows, the lease or a link have changed. */

@@ -27,7 +27,7 @@ export const ClusterNode = defineEntity({
     weight: p.double(),
     status: p.text(),
     leaseUntil: p.datetime(),
-    /** Which other coordinators it reaches, and whether it serves. Null for a coordinator up to data format 3. */
+    /** Which other coordinators it reaches, and whether it serves. Null in rows that data formats 1 to 3 have left. */
     reach: p.json().nullable(),
   },
   checks: [{ name: 'cluster_nodes_status_check', expression: "status in ('up', 'draining', 'gone')" }],

@@ -53,7 +53,7 @@ describe('the PostgreSQL cluster store', () => {
     const opened = await open();
     const { db, store, close } = opened;
     onTestFinished(close);
-    const node = { id: 'frozen', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1 };
+    const node = { id: 'frozen', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1, reach: { rank: 1, peers: [] } };
     const frozen = await store.join(node, 10_000);
     const survivor = await store.join({ ...node, id: 'survivor', address: 'http://b' }, 60_000);
     await store.takeOver(frozen, [1]);
@@ -68,7 +68,7 @@ describe('the PostgreSQL cluster store', () => {
   it('keeps the connections of a new incarnation when the previous one is declared dead late', async () => {
     const { db, store, close } = await open();
     onTestFinished(close);
-    const node = { id: 'again', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1 };
+    const node = { id: 'again', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1, reach: { rank: 1, peers: [] } };
     const first = await store.join(node, 60_000);
     expect(await store.expire(first)).toBe(true);
     const connection = await connectAs('again', db);
@@ -81,7 +81,7 @@ describe('the PostgreSQL cluster store', () => {
   it('locks the replaced incarnations in the global order at a join, to avoid a deadlock', async () => {
     const { db, store, close } = await open();
     onTestFinished(close);
-    const node = { address: 'http://x', host: 'h', publicKey: '00'.repeat(32), weight: 1 };
+    const node = { address: 'http://x', host: 'h', publicKey: '00'.repeat(32), weight: 1, reach: { rank: 1, peers: [] } };
     // Insert them in reverse order.
     for (const id of ['c', 'b']) await store.join({ ...node, id, address: id }, 60_000);
     await sql`update cluster_nodes set address = 'http://x'`.execute(db);
@@ -119,7 +119,10 @@ describe('the PostgreSQL cluster store', () => {
     const store = createPostgresClusterStore(orm.em.fork().getKysely<unknown>());
     const host = realHost();
     const since = host.clock.now();
-    const incarnation = await store.join({ id: 'a', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1 }, 60_000);
+    const incarnation = await store.join(
+      { id: 'a', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1, reach: { rank: 1, peers: [] } },
+      60_000,
+    );
     const lease = startLease({
       host,
       since,

@@ -21,6 +21,7 @@ const node = (id: string, changes: Partial<NewNode> = {}): NewNode => ({
   host: 'machine',
   publicKey: '00'.repeat(32),
   weight: 1,
+  reach: { rank: 1, peers: [] },
   ...changes,
 });
 
@@ -60,18 +61,18 @@ export function clusterStoreContract(open: () => Promise<OpenedNodes>): void {
       const a = await store.join(node('a', { reach: standby }), TTL);
       await store.join(node('b'), TTL);
       const recorded = async (): Promise<unknown> => (await store.nodes()).map(({ status, reach }) => [status, reach]);
-      const released = ['up', undefined];
-      expect(await recorded()).toEqual([['draining', standby], released]);
+      const other = ['up', node('b').reach];
+      expect(await recorded()).toEqual([['draining', standby], other]);
       await store.report(a, serving);
-      expect(await recorded()).toEqual([['up', serving], released]);
+      expect(await recorded()).toEqual([['up', serving], other]);
       await store.report(a, standby);
-      expect(await recorded()).toEqual([['draining', standby], released]);
+      expect(await recorded()).toEqual([['draining', standby], other]);
       await store.expire(a);
       await store.report(a, serving);
-      expect(await recorded()).toEqual([released]);
+      expect(await recorded()).toEqual([other]);
       await store.join(node('a'), TTL);
       await store.report(a, serving);
-      expect(await recorded()).toEqual([released, released]);
+      expect(await recorded()).toEqual([other, other]);
     });
 
     it('can be expired unless they have renewed their lease meanwhile', async () => {

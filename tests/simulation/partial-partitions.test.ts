@@ -142,15 +142,4 @@ describe('a cluster', () => {
       expect(standbys).toBe(0);
     });
   });
-
-  it('gives no partition to a released node that it cannot reach', async () => {
-    await play(['a'], async (world, host) => {
-      const { store } = world.database;
-      const released = await store.join({ id: 'old', address: 'nowhere', host: 'other', publicKey: '00'.repeat(32), weight: 1 }, 6_000);
-      for (let second = 0; second < 20; second++) {
-        await host.advance(1_000);
-        expect([await store.renew(released, 6_000), shares(world)]).toEqual([true, { a: WORLD_PARTITIONS }]);
-      }
-    });
-  });
 });

@@ -18,7 +18,7 @@ export interface StoreWithCluster {
  * the cluster, so that the next call can take the partitions again. Its epochs stay valid until then.
  */
 export async function takePartitions(cluster: ClusterStore, id: string, minEpoch = 0): Promise<ReadonlyMap<number, number>> {
-  const member = await cluster.join({ id, address: id, host: id, publicKey: '', weight: 1 }, LEASE_MS);
+  const member = await cluster.join({ id, address: id, host: id, publicKey: '', weight: 1, reach: { rank: 1, peers: [] } }, LEASE_MS);
   const epochs = await cluster.takeOver(member, ALL_PARTITIONS, new Map(ALL_PARTITIONS.map((partition) => [partition, minEpoch])));
   await cluster.leave(member);
   return epochs;

@@ -44,7 +44,7 @@ export function asSubmitted({ builtEnvironment, environmentBuild: _build, enviro
   };
 }
 
-/** A client up to version 0.3.0 sends only the `object` of a bundle that it keeps. */
+/** A request may name only the `object` of a bundle that it keeps. */
 function withKnownParts(bundle: Bundle, { bundles = [] }: JobSpec): Bundle {
   const parts = bundles.find(({ object }) => object.sha256 === bundle.object.sha256)?.parts;
   return parts === undefined ? bundle : { parts, ...bundle };

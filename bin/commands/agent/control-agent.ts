@@ -21,7 +21,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 import { findLocalAgent, type LocalAgent, type LocalOptions, notRunning, resumeCommand } from './find-local-agent.ts';
 import { changeOf } from '../setting-options.ts';
 
-const NO_REPLY = 'the agent does not answer: it is starting, frozen or of an older version, or its disk is full';
+const NO_REPLY = 'the agent does not answer: it is starting or frozen, or its disk is full';
 
 /** Undefined if the agent does not run or does not answer. */
 async function ask<Reply extends object>({ folder, isRunning }: LocalAgent, verb: Verb): Promise<Reply | undefined> {

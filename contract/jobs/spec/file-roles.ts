@@ -9,7 +9,7 @@ export const OUTSIDE = '../';
 
 /**
  * What the client made of a command's files, by their paths in the working directory. The coordinator only stores this. With it, the web
- * UI can repeat the job with other files. Clients up to version 0.3.0 do not send it.
+ * UI can repeat the job with other files. A spec may lack it.
  */
 export const FileRoles = z.strictObject({
   /** The patterns of the files that get a shard each. One that ends in `/` matches folders. */

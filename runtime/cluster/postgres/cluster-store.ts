@@ -1,6 +1,6 @@
 import { sql, type Kysely } from 'kysely';
 
-import { type ClusterStore, type NodeRow, type PartitionRow, type Reach, statusWith } from '../cluster-store.ts';
+import { type ClusterStore, type NodeRow, type PartitionRow, statusWith } from '../cluster-store.ts';
 
 /** The name that a node's connections carry, so that the survivors can end them. PostgreSQL keeps 63 bytes of it. */
 export function connectionName(nodeId: string): string {
@@ -37,7 +37,7 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
         const { rows } = await sql<{ incarnation: number; othersLapsed: boolean }>`
           insert into cluster_nodes as n (id, incarnation, address, host, public_key, weight, status, reach, lease_until)
           values (${id}, 1, ${address}, ${host}, ${publicKey}, ${weight}, ${statusWith(reach)},
-            ${reach === undefined ? null : JSON.stringify(reach)}::jsonb, clock_timestamp() + ${ttlMs}::int * interval '1 ms')
+            ${JSON.stringify(reach)}::jsonb, clock_timestamp() + ${ttlMs}::int * interval '1 ms')
           on conflict (id) do update set incarnation = n.incarnation + 1, address = excluded.address, host = excluded.host,
             public_key = excluded.public_key, weight = excluded.weight, status = excluded.status, reach = excluded.reach,
             lease_until = excluded.lease_until
@@ -83,11 +83,11 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
       return numAffectedRows === 1n;
     },
     async nodes() {
-      const { rows } = await sql<Omit<NodeRow, 'publicKey' | 'reach'> & { public_key: string; reach: Reach | null }>`
-        select id, incarnation, address, host, public_key, weight, status, reach, lease_until::text as renewal
-        from cluster_nodes where status <> 'gone' and lease_until > clock_timestamp() order by id
+      const { rows } = await sql<NodeRow>`
+        select id, incarnation, address, host, public_key as "publicKey", weight, status, reach, lease_until::text as renewal
+        from cluster_nodes where status <> 'gone' and reach is not null and lease_until > clock_timestamp() order by id
       `.execute(db);
-      return rows.map(({ public_key: publicKey, reach, ...row }) => ({ ...row, publicKey, ...(reach && { reach }) }));
+      return rows;
     },
     async partitions() {
       const { rows } = await sql<{ id: number; epoch: number; coordinator: string | null; incarnation: number | null }>`

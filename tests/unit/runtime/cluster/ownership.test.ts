@@ -5,7 +5,7 @@ import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
 import { createOwnership } from '#runtime/cluster/ownership.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
-const NODE = { address: 'http://a', host: 'machine', publicKey: '00'.repeat(32), weight: 1 };
+const NODE = { address: 'http://a', host: 'machine', publicKey: '00'.repeat(32), weight: 1, reach: { rank: 1, peers: [] } };
 
 async function open() {
   const host = virtualHost(1);

@@ -4,13 +4,12 @@ import { describe, expect, it } from 'vitest';
 import { type LinkFailure, type Reach, statusWith } from '#runtime/cluster/cluster-store.ts';
 import { haveFailedLink, failuresOf, isStandby, type ReachRow, servingSide } from '#runtime/cluster/serving-side.ts';
 
-type Role = number | 'standby' | 'released';
+type Role = number | 'standby';
 
 /** `links` has the links that do not work, as in `{ ab: 'name' }` for the one from a to b. */
 function rowsOf(roles: Record<string, Role>, links: Record<string, LinkFailure | 'unknown' | null> = {}): ReachRow[] {
   return Object.entries(roles).map(([id, role]) => {
     const row = { id, incarnation: 1, address: `https://${id}` };
-    if (role === 'released') return { ...row, status: 'up' };
     const peers = Object.keys(roles).flatMap((to) => {
       const failure = links[id + to] ?? null;
       return to === id || failure === 'unknown' ? [] : [{ id: to, incarnation: 1, failure }];
@@ -22,16 +21,16 @@ function rowsOf(roles: Record<string, Role>, links: Record<string, LinkFailure |
 
 type Own = Record<string, Pick<Reach, 'contact' | 'storage'>>;
 const withOwn = (rows: readonly ReachRow[], own: Own): ReachRow[] =>
-  rows.map((row) => (row.reach ? { ...row, reach: { ...row.reach, ...own[row.id] } } : row));
+  rows.map((row) => ({ ...row, reach: { ...row.reach, ...own[row.id] } }));
 
 const sideOf = (rows: readonly ReachRow[]): string => [...servingSide(rows)].sort().join('');
-const ranked = (rows: readonly ReachRow[]): ReachRow[] => rows.filter(({ reach }) => typeof reach?.rank === 'number');
+const ranked = (rows: readonly ReachRow[]): ReachRow[] => rows.filter(({ reach }) => typeof reach.rank === 'number');
 
 const IDS = ['a', 'b', 'c', 'd', 'e', 'f'];
 const anyLink = fc.constantFrom(null, null, null, null, 'connection', 'unknown');
 const anyRows = fc
   .tuple(
-    fc.array(fc.constantFrom<Role>(1, 2, 3, 4, 'standby', 'standby', 'released'), { minLength: 1, maxLength: IDS.length }),
+    fc.array(fc.constantFrom<Role>(1, 2, 3, 4, 'standby', 'standby'), { minLength: 1, maxLength: IDS.length }),
     fc.record(Object.fromEntries(IDS.flatMap((from) => IDS.map((to) => [from + to, anyLink])))),
   )
   .map(([roles, links]) => rowsOf(Object.fromEntries(roles.map((role, n) => [IDS[n], role])), links));
@@ -53,8 +52,6 @@ describe('the serving side', () => {
     ['the larger group', { a: 1, b: 2, c: 3 }, { ab: 'connection', ac: 'connection' }, 'bc'],
     ['not two that have just started', { a: 'standby', b: 'standby', c: 7 }, { ca: 'name', cb: 'name' }, 'c'],
     ['not one whose links are unchecked', { a: 'standby', b: 1 }, { ba: 'unknown' }, 'b'],
-    ['not a released one that is out of reach', { a: 'released', b: 1 }, { ba: 'connection' }, 'b'],
-    ['not one that has just started beside a released one', { a: 'standby', b: 'released' }, { ab: 'name' }, 'b'],
     ['one, if none serves yet', { a: 'standby', b: 'standby' }, { ab: 'unknown', ba: 'unknown' }, 'a'],
   ])('is %s', (_what, roles, links, side) => expect(sideOf(rowsOf(roles, links))).toBe(side));
 
@@ -88,7 +85,7 @@ describe('the serving side', () => {
       expect(sideOf(rows.toReversed())).toBe(sideOf(rows));
     }));
 
-  it('keeps as many serving nodes as possible, and the same ones without the released nodes and those on standby', () =>
+  it('keeps as many serving nodes as possible, and the same ones without those on standby', () =>
     holds((rows) => {
       const serving = ranked(rows);
       const subsets = Array.from({ length: 2 ** serving.length }, (_, bits) => serving.filter((_row, n) => bits & (1 << n)));
@@ -104,15 +101,15 @@ describe('the serving side', () => {
     holds((first) => {
       let rows = first;
       for (const { id } of [...first, ...first, ...first]) {
-        const nextRank = 1 + Math.max(0, ...rows.map(({ reach }) => reach?.rank ?? 0));
+        const nextRank = 1 + Math.max(0, ...rows.map(({ reach }) => reach.rank ?? 0));
         const serves = servingSide(rows).has(id);
         rows = rows.map((row) => {
-          if (row.id !== id || row.reach === undefined) return row;
+          if (row.id !== id) return row;
           const reach = { ...row.reach, rank: serves ? (row.reach.rank ?? nextRank) : null };
           return { ...row, reach, status: statusWith(reach) };
         });
       }
-      expect(rows.filter((row) => row.reach !== undefined && isStandby(row) === servingSide(rows).has(row.id))).toEqual([]);
+      expect(rows.filter((row) => isStandby(row) === servingSide(rows).has(row.id))).toEqual([]);
     }));
 });
 
