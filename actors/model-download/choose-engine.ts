@@ -16,7 +16,7 @@ import { noModel } from './quantizations.ts';
 
 /** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0103). */
 
-export interface ChoiceInputs extends Pick<PullModel, 'contextSize'> {
+export interface ChoiceInputs extends Pick<PullModel, 'sha256' | 'contextSize'> {
   readonly machines: () => Promise<readonly ServingMachine[]>;
   readonly onWarning?: (warning: string) => void;
 }
@@ -79,7 +79,7 @@ export async function withEngine<T>(
   }
   if (obstacle !== null) return onLlamaCpp(obstacle);
   const machines = await wanted.machines();
-  const preference = whyPreferLlamaCpp(machines);
+  const preference = whyPreferLlamaCpp(wanted, machines);
   /** A cancellation or a failed download must not decide the engine. */
   function rethrowUnless(error: unknown, ...codes: ErrorCode[]): GridError {
     if (!session.signal.aborted && error instanceof GridError && codes.includes(error.code)) return error;
@@ -114,7 +114,9 @@ function whyNotOnnx({ engine, files, quantize }: SafetensorsRepository): string 
   return quantize === undefined ? null : `${quantize} is a type of llama.cpp`;
 }
 
-function whyPreferLlamaCpp(machines: readonly ServingMachine[]): string | null {
+function whyPreferLlamaCpp({ sha256 }: ChoiceInputs, machines: readonly ServingMachine[]): string | null {
+  // A hash names one file, so the choice must not depend on the machines.
+  if (sha256 !== undefined) return '--sha256 is given without --engine';
   if (machines.length === 0) return 'no machine that serves models is connected';
   if (machines.some(({ gpuBytes, hasModelGpu }) => gpuBytes > 0 || hasModelGpu === true)) return 'the grid has GPUs';
   return machines.every(({ runsOnnx }) => runsOnnx) ? null : 'the platform of a machine lacks ONNX Runtime';

@@ -98,7 +98,12 @@ async function fetchConverted(
   }
   try {
     const onWarning = (reason: string): void => update({ reason });
-    return await withEngine(session, { ...repository, contextSize, machines: registry.expectedMachines, onWarning }, workspace, convert);
+    return await withEngine(
+      session,
+      { ...repository, sha256, contextSize, machines: registry.expectedMachines, onWarning },
+      workspace,
+      convert,
+    );
   } finally {
     // A retry uses only the downloads.
     await removeTree(workspace.workFolder);

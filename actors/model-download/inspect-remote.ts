@@ -22,7 +22,7 @@ const TIMEOUT_SECONDS = 45;
 export async function inspectRemoteModel(
   session: HttpSession,
   source: ModelSource,
-  { withProjector = true, engine, contextSize, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
+  { withProjector = true, engine, contextSize, sha256, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
   workspace: Omit<ConversionWorkspace, 'onStep'>,
 ): Promise<Omit<RemoteModel, 'missingDiskBytes'>> {
   const late = new AbortController();
@@ -33,10 +33,12 @@ export async function inspectRemoteModel(
     const found = await resolveSource(timed, source, { engine });
     if ('files' in found) {
       const onStep = (next: string): void => void (step = next);
-      const chosen = await withEngine(timed, { ...found, contextSize, machines }, { ...workspace, onStep }, async (model, engineNote) => ({
-        ...model,
-        engineNote,
-      }));
+      const chosen = await withEngine(
+        timed,
+        { ...found, contextSize, sha256, machines },
+        { ...workspace, onStep },
+        async (model, engineNote) => ({ ...model, engineNote }),
+      );
       const { header, projector, size, workBytes, engineNote } = chosen;
       return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes, engineNote };
     }

@@ -23,6 +23,7 @@ export const PreviewModel = PullModel.pick({
   withProjector: true,
   quantize: true,
   engine: true,
+  sha256: true,
 });
 export type PreviewModel = z.infer<typeof PreviewModel>;
 

@@ -89,8 +89,8 @@ async function preview(source: string, options: PullOptions): Promise<void> {
         'give an hf: source or an http(s) address, without --base and --projector',
     });
   }
-  const { quantize, engine } = options;
-  const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize, engine };
+  const { quantize, engine, sha256 } = options;
+  const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize, engine, sha256 };
   const found = await withHeartbeat(`reading the header of ${source}`, () => clientOf(options).previewModel(wanted));
   const named = { ...found, name: options.name ?? found.name };
   printResult(options, named, printPreview);

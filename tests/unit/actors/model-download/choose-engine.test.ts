@@ -91,7 +91,7 @@ it.each([
   [/llama.cpp, because no machine/, { machines: [] }],
   [/llama.cpp, because a machine lacks the memory/, { machines: [{ ...DESK, memoryBytes: 2 ** 26 }] }],
   [/llama.cpp, because Q8_0/, { quantize: 'Q8_0' }],
-  [/runs on ONNX/, { sha256: '0'.repeat(64) }],
+  [/llama.cpp, because --sha256/, { sha256: '0'.repeat(64) }],
   [/llama.cpp, because the pull asks/, { engine: 'llama.cpp' }],
   [/llama.cpp, because .* separate file/, { files: { 'onnx/model.onnx_data': 0 } }],
   [/llama.cpp, because .* lower case/, { files: { 'tokenizer_config.json': { do_lower_case: false } } }],
