@@ -5,8 +5,8 @@ import { text as readText } from 'node:stream/consumers';
 import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
-import { flagsOf, translateDirectives } from '#sdk/client/pack/slurm-directives.ts';
-import { slurmSettings, slurmVariablesIn } from '#sdk/client/pack/slurm-variables.ts';
+import { flagsOf, translateDirectives } from '#sdk/client/pack/slurm/directives.ts';
+import { slurmSettings, slurmVariablesIn } from '#sdk/client/pack/slurm/variables.ts';
 import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
 /** Recognises the files that are mistaken for job files, and gives the command that runs each. */

@@ -70,7 +70,7 @@ const LIMITS = {
   'socket.io message': MAX_JSON_BYTES,
   'request body without a valid key': MAX_UNAUTHENTICATED_BYTES,
   'object: a module, an input or an output': OBJECT_LIMIT,
-  'object for an older agent, checkpoint, message of a persistent worker, or output for a merge': SINGLE_UPLOAD_LIMIT,
+  'checkpoint, message of a persistent worker, or output for a merge': SINGLE_UPLOAD_LIMIT,
   'WebAssembly module': MAX_MODULE_BYTES,
   'native program': MAX_PROGRAM_BYTES,
   'GPU kernel': MAX_KERNEL_BYTES,

@@ -67,7 +67,10 @@ export class HistoryRunner {
 
   /** Starts an incarnation whose lease outlasts the history. The previous incarnation's partitions become free. */
   async join(id: string): Promise<void> {
-    const incarnation = await this.cluster.join({ id, address: id, host: id, publicKey: `key of ${id}`, weight: 1 }, LATER);
+    const incarnation = await this.cluster.join(
+      { id, address: id, host: id, publicKey: `key of ${id}`, weight: 1, reach: { rank: 1, peers: [] } },
+      LATER,
+    );
     this.incarnations = new Map([...this.incarnations, [id, incarnation]]);
   }
 

@@ -58,8 +58,8 @@ describe('a job without a given memory limit', () => {
   it('repeats a shard with more among queued ones, and returns all reservations', async () => {
     const grid = await gridOf((shard) => (shard === 20 ? 5000 : 10));
     const machine = await grid.machine(12, 2);
-    const warning = expect.stringContaining('a shard needed more than 2 GiB of memory and started again with up to 8 GiB');
-    expect(await grid.outcome(await grid.run(60, {}, 100))).toMatchObject({ state: 'done', warning });
+    const text = expect.stringContaining('a shard needed more than 2 GiB of memory and started again with up to 8 GiB');
+    expect(await grid.outcome(await grid.run(60, {}, 100))).toMatchObject({ state: 'done', warnings: [{ text }] });
     expect(limits(machine).filter((mib) => mib !== 2048)).toEqual([4096, 8192]);
   });
 

@@ -10,8 +10,7 @@ export function updateAdvice({
   pendingRelease,
 }: Pick<DeviceSummary, 'release' | 'releaseKey' | 'pendingRelease'>): string {
   if (pendingRelease !== undefined) return 'switch the machine on, and it installs the stored update';
-  if (releaseKey !== undefined)
-    return 'run `corpgrid release create agent.release --key-dir DIR`, and then `corpgrid update agent.release`';
+  if (releaseKey !== undefined) return 'run `corpgrid release create FILE --key-dir DIR`, and then `corpgrid update FILE`';
   if (release !== undefined) return 'run a new join line on the machine; `corpgrid tokens create` prints one';
   return 'install the coordinator’s version on the machine (`sudo apt install ./corpgrid-agent_*.deb`, the MSI, the image or the npm package), and restart its agent';
 }

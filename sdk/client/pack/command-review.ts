@@ -17,7 +17,7 @@ import { pathBelow, placeOf } from './find-inputs.ts';
 import { outerPathOf } from './pack-bundles.ts';
 import type { Packing } from './packing.ts';
 import { shellDifferences } from './shell-differences.ts';
-import { directiveWarnings, variableWarnings } from './slurm-warnings.ts';
+import { directiveWarnings, variableWarnings } from './slurm/warnings.ts';
 import { systemWarnings } from './system-warnings.ts';
 import { gridWarnings } from './value-doubts.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';

@@ -42,7 +42,6 @@ export const COMPARED: readonly Compared[] = [
   ['actors/job/sources/receive-sources.ts', 'LARGE_OUTPUT_BYTES', 'a step’s output is a bundle as it is', 'sizes', 256 * KIB],
   ['actors/job/sources/source-shards.ts', 'PACK_BYTES', 'the folders for a step’s shards fill several packs', 'total', 256 * KIB],
   ['sdk/client/pack/scan/scan-group.ts', 'MIN_FILES', 'the client caches the hashes of a folder', 'counts', 8],
-  ['contract/jobs/process-fields.ts', 'SHORT_COMMAND_ARGUMENTS', 'a command needs a newer agent', 'counts', 8],
   ['contract/api/shard-reports.ts', 'MAX_SHARD_REPORTS', 'the client reads results in pages', 'counts', 8],
   ['actors/job/sources/source-files.ts', 'WINDOW', 'a step’s outputs are read in pages', 'counts', 8],
   ['actors/job/evidence/read-evidence.ts', 'WINDOW', 'receipts are read in pages', 'rows', 8],

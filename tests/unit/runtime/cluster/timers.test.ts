@@ -11,7 +11,10 @@ const POLL_MS = 100;
 it('hundreds of failing timers wait for the next poll, and do not block later ones', async () => {
   const host = virtualHost(1);
   const { store, timers: real } = createMemoryCluster(host.clock, 1);
-  const epochs = await store.takeOver(await store.join({ id: 'a', address: 'a', host: 'a', publicKey: '', weight: 1 }, 60_000), [0]);
+  const epochs = await store.takeOver(
+    await store.join({ id: 'a', address: 'a', host: 'a', publicKey: '', weight: 1, reach: { rank: 1, peers: [] } }, 60_000),
+    [0],
+  );
   for (let n = 0; n <= 300; n++) {
     const entity = { kind: 'counter', id: n === 300 ? 'sound' : `broken-${n}`, partition: 0 };
     await real.set({ entity, timer: 'due', inMs: n, payload: new Uint8Array() }, epochs.get(0) ?? 0);

@@ -1,9 +1,9 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { RUN_LIMITS } from '#contract/jobs/process-fields.ts';
 
-import { type FlagLabels, flagValues } from '../run-flags/flag-labels.ts';
-import { flagsOf, translateDirectives } from './slurm-directives.ts';
-import { slurmSettings, slurmVariablesIn } from './slurm-variables.ts';
+import { type FlagLabels, flagValues } from '../../run-flags/flag-labels.ts';
+import { flagsOf, translateDirectives } from './directives.ts';
+import { slurmSettings, slurmVariablesIn } from './variables.ts';
 
 /** Warns of what a script expects from Slurm and the job does not give it. */
 
