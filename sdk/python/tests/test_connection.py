@@ -31,6 +31,7 @@ class Server(ThreadingHTTPServer):
         self.fault: str | None = None
         self.requests: list[tuple[str, int]] = []
         self.clients: list[tuple[str | None, str | None]] = []
+        self.proxy_login: str | None = None
         self.ranges: list[str | None] = []
         self.waiting, self.hung_up = threading.Event(), threading.Event()
 
@@ -48,6 +49,7 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
         self.server.requests.append((self.path, self.client_address[1]))
         self.server.clients.append((self.headers["x-corpgrid-level"], self.headers["user-agent"]))
+        self.server.proxy_login = self.headers["proxy-authorization"]
         is_first = [path for path, _ in self.server.requests].count(self.path) == 1
         self.close_connection = self.path in ("/last", "/broken", "/silent")
         if self.server.fault in ("standby", "database"):
@@ -151,12 +153,20 @@ def test_a_problem_is_a_typed_error_that_survives_pickling(grid: Connection) -> 
     assert (type(copy), copy.code, copy.path, str(copy)) == (BusyError, "BUSY", "shards", "too many\nFix: wait")
 
 
-def test_only_the_coordinator_is_told_the_level(server: Server, grid: Connection) -> None:
-    sha256 = hashlib.sha256(b"{}").hexdigest()
+def test_requests_and_transfers_state_the_level(server: Server, grid: Connection) -> None:
     grid.request("POST", "/echo")
-    grid.download(sha256, {"url": f"{server.url}/echo?token=t", "headers": {}})
-    grid.download(sha256, {"url": f"http://localhost:{server.server_port}/echo?signature=s", "headers": {}})
-    assert server.clients == [(str(LEVEL), f"corpgrid-python/{VERSION}")] * 2 + [(None, None)]
+    grid.download(hashlib.sha256(b"{}").hexdigest(), "/echo")
+    assert server.clients == [(str(LEVEL), f"corpgrid-python/{VERSION}")] * 2
+
+
+def test_a_proxy_gets_the_whole_url_and_its_password(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("http_proxy", server.url.replace("//", "//ann:secret@"))
+    url = f"http://127.0.0.2:{server.server_port}"
+    with Connection(url, "cg_test", "none") as grid:
+        assert grid.request("POST", "/echo", 1) == 1
+    assert (server.requests[0][0], server.proxy_login) == (f"{url}/echo", "Basic YW5uOnNlY3JldA==")
 
 
 def test_an_outdated_client_does_not_retry(server: Server, grid: Connection) -> None:
@@ -260,13 +270,11 @@ def test_a_download_is_verified(grid: Connection) -> None:
         grid.download("0" * 64, "/echo")
 
 
-@pytest.mark.parametrize("is_signed", [False, True])
 @pytest.mark.parametrize(("fault", "last"), [(None, "bytes=200000-"), ("no ranges", "bytes=100000-")])
-def test_an_interrupted_download_continues(server: Server, grid: Connection, is_signed: bool, fault: str | None, last: str) -> None:
+def test_an_interrupted_download_continues(server: Server, grid: Connection, fault: str | None, last: str) -> None:
     grid.request("GET", "/echo")
     server.fault = fault
-    source = {"url": f"{server.url}/object?token=t", "headers": {}} if is_signed else "/object"
-    assert grid.download(hashlib.sha256(OBJECT).hexdigest(), source) == OBJECT
+    assert grid.download(hashlib.sha256(OBJECT).hexdigest(), "/object") == OBJECT
     assert server.ranges == [None, "bytes=100000-", last]
     assert grid.request("POST", "/echo", 1) == 1
 

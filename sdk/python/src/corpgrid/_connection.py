@@ -16,11 +16,10 @@ from collections.abc import Callable, Mapping, Sequence
 from http.client import HTTPException, HTTPResponse, IncompleteRead
 from io import BytesIO
 from typing import IO, Any, NamedTuple, TypeVar
-from urllib.parse import urlsplit
 
 from ._blocks import ACCEPTS_BLOCKS, ENCODING_HEADER, IS_IN_BLOCKS, LinkSpeed, copy_blocks, to_blocks
 from ._chunks import ChunkedUpload, Content, Part, changed, size_of
-from ._credentials import find_credentials, origin_of
+from ._credentials import find_credentials
 from ._errors import BusyError, ForbiddenError, GridError, TooLargeError, UnreachableError, error_of_problem, grid_error
 from ._failover import STANDBY_HEADER, Coordinators, interrupt
 from ._object_batch import MAX_BATCH_BYTES, cut_into_batches, join_batch
@@ -196,10 +195,10 @@ class Connection:
         self._uplink.record(len(body), time.perf_counter() - started)
         return answer
 
-    def download(self, sha256: str, source: str | Mapping[str, Any], max_size: int = 0) -> bytes:
-        """Returns the object with this hash, from a route such as /api/jobs/ID/shards/N/output or from a signed request of the grid."""
+    def download(self, sha256: str, route: str, max_size: int = 0) -> bytes:
+        """Returns the object with this hash, from a route such as /api/jobs/ID/shards/N/output."""
         received = BytesIO()
-        self.download_into(received, source, max_size)
+        self.download_into(received, route, max_size)
         data = received.getvalue()
         if hashlib.sha256(data).hexdigest() != sha256:
             fix = "an admin can find damaged objects with `corpgrid objects verify`"
@@ -210,17 +209,13 @@ class Connection:
         """At least the first `size` bytes of an output, or all if it has fewer."""
         return self._send("GET", route, {**self._authorization, "range": f"bytes=0-{size - 1}"}, None, TRANSFER_TIMEOUT_SECONDS)
 
-    def download_into(self, received: IO[bytes], source: str | Mapping[str, Any], max_size: int = 0) -> None:
+    def download_into(self, received: IO[bytes], route: str, max_size: int = 0) -> None:
         """After an interruption it requests only the missing bytes. With `max_size`, they may cross a slow link compressed."""
-        if isinstance(source, str):
-            source = {"url": source, "headers": self._authorization}
-        url, headers = source["url"], source["headers"]
-        if self._downlink.is_slow_for(max_size):
-            headers = {**headers, **ACCEPTS_BLOCKS}
+        headers = {**self._authorization, **(ACCEPTS_BLOCKS if self._downlink.is_slow_for(max_size) else {})}
         while True:
             before = received.tell()
             try:
-                self.retrying(lambda: self._send("GET", url, headers, None, TRANSFER_TIMEOUT_SECONDS, _Download(received, max_size)))
+                self.retrying(lambda: self._send("GET", route, headers, None, TRANSFER_TIMEOUT_SECONDS, _Download(received, max_size)))
                 return
             except UnreachableError:
                 # A download that advances may outlast the limit for one outage.
@@ -262,13 +257,10 @@ class Connection:
         timeout: float,
         received: _Download | None = None,
     ) -> bytes:
-        """`target` is a path of the grid, or a whole signed URL. A GET may fail over, and any request that no coordinator has acted on.
+        """A GET may fail over, and any request that no coordinator has acted on.
 
         `received` keeps the start of an interrupted response, which the next request continues.
         """
-        if not target.startswith("/"):
-            origin, parts = origin_of(target), urlsplit(target)
-            return self._exchange(origin, self._take(origin), method, f"{parts.path}?{parts.query}", headers, body, timeout, received)
         self._leave_parent()
         coordinators, is_repeatable = self._coordinators, method == "GET"
         untried = list(coordinators.urls)
@@ -306,8 +298,7 @@ class Connection:
         timeout: float,
         received: _Download | None,
     ) -> bytes:
-        if origin in self._credentials.urls:
-            headers = {**headers, **CLIENT_HEADERS}
+        headers = {**headers, **CLIENT_HEADERS}
         if received is not None and received.file.tell():
             headers = {**headers, "range": f"bytes={received.file.tell()}-"}
         is_reusable = False
@@ -340,10 +331,7 @@ class Connection:
         if status == 413:
             fix = "ask an admin to raise the proxy's limit for request bodies; for nginx, set `client_max_body_size 0`"
             return grid_error("TOO_LARGE", f"a proxy in front of {origin} limits the size of request bodies (HTTP 413)", fix=fix)
-        if origin in self._credentials.urls:
-            return grid_error("UNREACHABLE", f"the server at {origin} is not a grid (HTTP {status})", path="url", fix="check the address")
-        message = f"the object store at {origin} refused the transfer (HTTP {status})"
-        return grid_error("UNREACHABLE" if status >= 500 else "BAD_REQUEST", message, fix="an admin can test it with `corpgrid doctor`")
+        return grid_error("UNREACHABLE", f"the server at {origin} is not a grid (HTTP {status})", path="url", fix="check the address")
 
     def _take(self, origin: str) -> Channel:
         self._leave_parent()
@@ -368,15 +356,11 @@ class Connection:
         return None
 
     def _open(self, origin: str) -> Channel:
-        is_grid = origin in self._credentials.urls
         try:
-            return open_channel(origin, self._credentials.pins if is_grid else ())
+            return open_channel(origin, self._credentials.pins)
         except (OSError, HTTPException) as error:
             proxy = proxy_for(origin)
             via = f" (through the proxy {proxy.hostname}; a host listed in NO_PROXY is reached directly)" if proxy else ""
-            if not is_grid:
-                fix = "clients must be able to reach the grid's S3_ENDPOINT"
-                raise grid_error("UNREACHABLE", f"the object store at {origin} does not answer{via}: {error}", fix=fix) from None
             fix = "check the address, including http or https, and that `corpgrid up` or `npm start` runs there"
             message = f"no grid answers at {' or '.join(self._credentials.urls)}{via}: {error}"
             raise grid_error("UNREACHABLE", message, path="url", fix=fix) from None

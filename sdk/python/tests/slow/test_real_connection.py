@@ -124,7 +124,7 @@ def copy_on_grid(grid: Connection, *appends: list[bytes]) -> None:
     assert [job.output(result) for result in job.with_outputs(results)] == [data for inputs in appends for data in inputs]
 
 
-@pytest.mark.parametrize(("unknown", "counts"), [("none", [1, 0, 1, 0]), ("missing", [0, 3, 1, 0]), ("output-batch", [1, 0, 1, 3])])
+@pytest.mark.parametrize(("unknown", "counts"), [("none", [1, 0, 1, 0]), ("output-batch", [1, 0, 1, 3])])
 def test_small_objects_share_requests_where_they_can(
     grid: Connection, monkeypatch: pytest.MonkeyPatch, unknown: str, counts: list[int]
 ) -> None:
