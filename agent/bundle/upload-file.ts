@@ -73,11 +73,11 @@ export function uploadFile(file: string | ByteFile, put: SignedRequest, transfer
 /** Like `uploadFile`, for a result that has waited on the disk. @throws DamagedFileError if the file no longer has the signed bytes */
 export async function uploadOutput(file: string, output: ObjectRef, put: SignedRequest, transfer: Transfer): Promise<void> {
   if ((await stat(file).catch(nullIfMissing))?.size !== output.size) throw new DamagedFileError(file);
-  async function recover(error: unknown, failures: number): Promise<void> {
-    if (transfer.signal.aborted || error instanceof OutageError || error instanceof AddressError) throw error;
+  async function recover(failure: unknown, failures: number): Promise<void> {
+    if (transfer.signal.aborted || failure instanceof OutageError || failure instanceof AddressError) throw failure;
     const found = await describeUpload(file, transfer).catch(nullIfMissing);
     if (found?.sha256 !== output.sha256) throw new DamagedFileError(file);
-    if (!(error instanceof MismatchError) || failures === MISMATCH_TRIES) throw error;
+    if (!(failure instanceof MismatchError) || failures === MISMATCH_TRIES) throw failure;
   }
   return withRetries(() => uploadFile(file, put, transfer), recover);
 }

@@ -6,7 +6,6 @@ import { speedOf } from '#actors/model-pool/recent-speeds.ts';
 import { previewSplit } from '#actors/model-pool/split/preview-split.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
-import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { type ModelReport, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -35,7 +34,7 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
 
   serve('GET /api/models/:name/fit', async ({ params, query, by }) => {
     const pool = await poolOf(params.name, by);
-    const { model, stored, settings = DEFAULT_SETTINGS } = await pool.report(undefined, SLOW_ASK);
+    const { model, stored, settings } = await pool.report(undefined, SLOW_ASK);
     if (stored === null) {
       throw new GridError('CONFLICT', `agents offer ${model.name} themselves, so the grid has no header to estimate its memory from`, {
         fix: 'add the file to the grid with `corpgrid models pull`',
@@ -84,7 +83,7 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
     const split = count === 1 ? undefined : count;
     if (split !== undefined && device !== undefined)
       throw new GridError('BAD_REQUEST', 'device and split cannot be combined', { path: 'device', fix: 'give either a device or a split' });
-    const { model, stored, settings = DEFAULT_SETTINGS } = await (await poolOf(name)).report(undefined, SLOW_ASK);
+    const { model, stored, settings } = await (await poolOf(name)).report(undefined, SLOW_ASK);
     if (settings.split === split) return;
     if (split !== undefined) {
       const refuse = (why: string, fix: string): GridError =>
@@ -110,7 +109,7 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
     const found = reports.some(({ model }) => model.size === UPSTREAM_SIZE) ? await models.names(undefined, SLOW_ASK) : [];
     const relayed = new Map(found.flatMap((one) => (one.model.size === UPSTREAM_SIZE ? [[one.model.name, one]] : [])));
     return reports.map((report) => {
-      const { model, stored, settings = DEFAULT_SETTINGS } = report;
+      const { model, stored, settings } = report;
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
       const known = relayed.get(model.name);
       const fixedName = known?.model.sha256 === model.sha256 ? known.fixedName : undefined;
@@ -143,7 +142,7 @@ function serverOf({ server }: PoolReport, by: Principal | undefined): Pick<Model
 }
 
 /** The requests that lack a machine. Only admins see those of other tenants, because the reason names the tenant's device pools. */
-function waitingOf({ unserved = [] }: PoolReport, by: Principal | undefined): Pick<ModelReport, 'waiting'> {
+function waitingOf({ unserved }: PoolReport, by: Principal | undefined): Pick<ModelReport, 'waiting'> {
   const own = unserved.filter(
     ({ scope, waiting }) => waiting > 0 && (by === undefined || by.role === 'admin' || scope.tenant === by.tenant),
   );
@@ -156,10 +155,10 @@ function modelReport({
   fitsOn,
   fitsGpusOf,
   needsBytes,
-  minBytes = needsBytes,
-  settings = DEFAULT_SETTINGS,
-  queued = 0,
-  speeds = [],
+  minBytes,
+  settings,
+  queued,
+  speeds,
   replicas,
   trial,
 }: PoolReport): ModelReport {

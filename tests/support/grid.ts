@@ -284,7 +284,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         program,
       } = {},
     ) {
-      token ??= ((await plain.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
+      token ??= (await plain.post<{ token: string }>('/api/tokens', { name: 'test machines', uses: 100 })).token;
       const args = [
         'agent',
         ...(hasUser ? [] : ['--while-in-use']),

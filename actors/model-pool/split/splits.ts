@@ -280,7 +280,7 @@ export class Splits {
       return null;
     this.#refusal += holdersText(hosts.flatMap(({ holders }) => holders));
     // Placement makes room on the machines of one plan, and a later attempt finds that memory.
-    const groupsWithoutShards = waits ? groupsWith(({ withoutShards = [] }) => withoutShards) : [];
+    const groupsWithoutShards = waits ? groupsWith(({ withoutShards }) => withoutShards) : [];
     const [awaited] = groupsWithoutShards.flatMap((machines) => planNew(pool.need, machines) ?? []);
     for (const { device, memoryBytes: bytes } of awaited?.stages ?? [])
       hosts.find((host) => host.device === device)?.ref.awaitStage({ model: pool.model.name, bytes });

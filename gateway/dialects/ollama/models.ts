@@ -79,7 +79,7 @@ export async function loadedList(context: InferenceContext, by: Principal): Prom
       digest: found.model.sha256,
       details: detailsOf(header),
       // The latest time, if no further request comes.
-      expires_at: new Date(now + (found.settings?.keepLoaded === true ? FOREVER_MS : IDLE_MS)).toISOString(),
+      expires_at: new Date(now + (found.settings.keepLoaded ? FOREVER_MS : IDLE_MS)).toISOString(),
       size_vram: ready.reduce((sum, { memoryBytes, engine }) => sum + (engine === null ? 0 : memoryBytes), 0),
       context_length: knownContext(found),
     };

@@ -10,7 +10,7 @@ export function openWorkMethods(connection: Connection, tables: Tables): OpenWor
         [...tables.jobs.values()]
           .filter(({ row }) => !FINAL.has(row.state) && partitions.includes(row.partition))
           .sort(bySubmission)
-          .map(({ row: { id, partition, state, priority = 0 } }) => ({ id, partition, state, priority })),
+          .map(({ row: { id, partition, state, priority } }) => ({ id, partition, state, priority })),
       ),
     leasedAttempts: (devices) =>
       connection.read('leasedAttempts', () => {

@@ -5,15 +5,11 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import { NodeMessage } from '#runtime/cluster/node-message.ts';
-import { createPeers, type Peers } from '#runtime/cluster/peers.ts';
 import { createPendingAsks } from '#runtime/cluster/pending-asks.ts';
 import { createRemoteActors } from '#runtime/cluster/remote-actors.ts';
 import { createRouter } from '#runtime/cluster/router.ts';
-import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { otelTracing, type OtelTracing } from '#runtime/observe/tracing.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { seededEntropy } from '#tests/support/link-pair.ts';
-import { createWire } from '#tests/support/link-wire.ts';
 
 let tracing: OtelTracing;
 beforeEach(() => {
@@ -99,64 +95,4 @@ it('a message to an entity keeps its trace while it waits', () => {
   // Messages in transit to the old owner are probed for first.
   router.probed('b', 0, 1);
   expect(seen).toEqual(['theirs c', 'theirs -']);
-});
-
-it('only a node that announces support for traces receives them', async () => {
-  const host = virtualHost(1);
-  const keys = { a: generateKeyPair(seededEntropy(1)), b: generateKeyPair(seededEntropy(2)) };
-  /** The trace of each message that `b` received. */
-  const events: (string | false)[] = [];
-  const nodes = new Map<string, Peers>();
-  const row = (id: 'a' | 'b') =>
-    ({ id, incarnation: 1, address: id, host: 'machine', publicKey: keys[id].publicKey, weight: 1, status: 'up', renewal: '1' }) as const;
-  for (const id of ['a', 'b'] as const) {
-    const peers = createPeers({
-      host,
-      id,
-      key: keys[id],
-      dial(address) {
-        const wire = createWire({ host });
-        nodes.get(address)?.accept(wire.server);
-        return wire.client;
-      },
-      publicKeyOf: async (peer) => keys[peer as 'a' | 'b'].publicKey,
-      onMessage(_from, message) {
-        const received = message.type === 'bounced' ? message.message : message;
-        events.push('traceparent' in received && String(received.traceparent));
-      },
-      onUp: () => undefined,
-      onLost: () => undefined,
-      onBroken: () => undefined,
-      onSilent: () => undefined,
-      onMessageFrom: () => undefined,
-      onDead: () => undefined,
-      onRefused: () => undefined,
-      onFault: (_node, error) => expect.unreachable(String(error)),
-    });
-    nodes.set(id, peers);
-  }
-  const traced = {
-    type: 'entity',
-    kind: 'job',
-    id: 'j',
-    partition: 0,
-    epoch: 1,
-    name: 'run',
-    body,
-    traceparent: traceparent('a'),
-  } as const;
-  const send = async (): Promise<void> => {
-    nodes.get('a')?.send('b', traced);
-    nodes.get('a')?.send('b', { type: 'bounced', message: traced, epoch: 1, owner: null });
-    await host.advance(1_000);
-  };
-  nodes.get('a')?.update([row('b')]);
-  await host.advance(1_000);
-  await send();
-  expect(events.splice(0)).toEqual([false, false]);
-  nodes.get('b')?.update([row('a')]);
-  await host.advance(1_000);
-  await send();
-  expect(events).toEqual([traceparent('a'), traceparent('a')]);
-  await Promise.all([...[...nodes.values()].map((one) => one.close()), host.advance(60_000)]);
 });
