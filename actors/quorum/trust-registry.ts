@@ -234,10 +234,13 @@ class Page implements AppTrust {
   }
 
   #takesShards(member: RosterDevice): boolean {
-    const { state, capabilities, trusted, pools = [] } = member;
+    const { state, trusted, pools = [] } = member;
+    // What an outdated agent can do is unknown until its update.
+    const capabilities = isOutdated(member.capabilities) ? null : member.capabilities;
     const { kernelLanguages, systems, environments = [], access, scope } = this.#needs;
     if (scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope)) return false;
-    if (scope !== undefined && ownSandboxBar(capabilities?.ownSandbox, { pools, rules: this.#roster.rules }, scope) !== null) return false;
+    if (scope !== undefined && ownSandboxBar(member.capabilities?.ownSandbox, { pools, rules: this.#roster.rules }, scope) !== null)
+      return false;
     if (capabilities !== null && access !== undefined && accessBlock(access, capabilities.access, trusted) !== null) return false;
     if (capabilities !== null && systems?.some((os) => os === capabilities.os) === false) return false;
     if (capabilities !== null && environments.length > 0 && !environments.some((each) => canMount(capabilities, each))) return false;

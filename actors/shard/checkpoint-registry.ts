@@ -138,7 +138,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
 
   function handleEvent(event: CheckpointEvent, at: number): Promise<string | null> {
     const { message } = event;
-    if (saveWorkspace !== undefined) return saveWorkspace(event, at);
+    if (saveWorkspace !== undefined && message.parts !== undefined) return saveWorkspace(event, at);
     if (message.event === 'offered') return handleOffer(event, message, at);
     return message.event === 'stored' ? handleUpload(event, message, at) : dropUnusable(event, message);
   }

@@ -67,7 +67,8 @@ async function changeOfCode(inference: InferenceHost): Promise<string | undefine
   let text = '';
   const request = { prompt: 'a', resume: { tokens, textLength: 0 }, sampling: samplingOf(tokens.length) };
   const { outcome } = await run(inference, request, { tokens: (_from, _ids, more) => void (text += more) });
-  return outcome !== 'length' || text === CODE
+  // A SentencePiece tokenizer puts a space before the text.
+  return outcome !== 'length' || text === CODE || text === ` ${CODE}`
     ? undefined
     : `but its tokenizer changes code: ${JSON.stringify(CODE)} becomes ${JSON.stringify(text.slice(0, 200))}`;
 }

@@ -115,7 +115,7 @@ export class DeviceInference {
   announce(): void {
     const { context, args, status } = this.#parts;
     const { kinds, sequences = 1, site, features } = args.hello.capabilities;
-    if (!kinds.includes('inference')) return;
+    if (!kinds.includes('inference') || status.isOutdated) return;
     const { row, condition } = status;
     args.models().serving({
       device: row.id,

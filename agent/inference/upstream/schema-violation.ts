@@ -2,6 +2,7 @@ import { runInNewContext } from 'node:vm';
 
 import { type Schema, validate } from '@cfworker/json-schema';
 
+import { formatPattern } from '#contract/inference/grammar/formats.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
@@ -20,7 +21,7 @@ export function schemaViolation(json: string, schemaJson: string): string | unde
 }
 
 function violationOf(value: unknown, schemaJson: string): string | undefined {
-  const schema = JSON.parse(schemaJson, (key, given: unknown) => (isIgnored(key, given) ? undefined : given)) as Schema;
+  const schema = withoutIgnored(JSON.parse(schemaJson)) as Schema;
   // The two drafts write tuples differently.
   const defaultDraft = schemaJson.includes('"prefixItems"') ? '2020-12' : '2019-09';
   const { errors } = validate(value, schema, { defaultDraft, regExp });
@@ -28,8 +29,22 @@ function violationOf(value: unknown, schemaJson: string): string | undefined {
   return error && `'${error.keyword}' at ${error.instanceLocation}`;
 }
 
-/** The grammar accepts what a validator does not: any mix of drafts, repeated ids, and references to other documents. */
+/** Keywords whose values are data, and those whose values map any names to schemas. */
+const DATA = new Set(['const', 'enum', 'dependentRequired']);
+const NAMED = new Set(['properties', 'patternProperties', 'dependentSchemas', '$defs', 'definitions']);
+
+function withoutIgnored(schema: unknown, hasNames = false): unknown {
+  if (typeof schema !== 'object' || schema === null) return schema;
+  if (Array.isArray(schema)) return schema.map((each) => withoutIgnored(each));
+  const kept = Object.entries(schema).filter(([key, given]) => hasNames || !isIgnored(key, given));
+  return Object.fromEntries(
+    kept.map(([key, given]) => [key, !hasNames && DATA.has(key) ? given : withoutIgnored(given, !hasNames && NAMED.has(key))]),
+  );
+}
+
+/** The grammar accepts what a validator does not: any mix of drafts, repeated ids, references to other documents, and other formats. */
 function isIgnored(keyword: string, given: unknown): boolean {
+  if (keyword === 'format') return formatPattern(given) === undefined;
   if (typeof given === 'boolean') return ['required', 'exclusiveMinimum', 'exclusiveMaximum'].includes(keyword);
   return typeof given === 'string' && (keyword === '$schema' || keyword === '$id' || (keyword === '$ref' && !/^#(\/|$)/.test(given)));
 }

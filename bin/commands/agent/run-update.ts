@@ -81,6 +81,8 @@ async function follow(client: GridClient, started: DeviceSummary, release: strin
     const hint = update?.reason === undefined ? '' : `; \`corpgrid drain ${device.id}\` moves its work, until \`undrain\``;
     if (update !== undefined && update.state !== 'failed' && step !== shown) note(`${device.name}: ${(shown = step)}${hint}`);
     if (performance.now() - lastProgressAt > (timeoutSeconds + RESTART_SECONDS) * 1_000) {
+      if (update?.state === 'restarting' && isConnected(device))
+        return ['skipped', 'its agent still holds the files of a session, and restarts within 30 minutes'];
       return [
         'failed',
         isConnected(device) ? 'the update was interrupted, and the old release is running' : 'the device has not reconnected',

@@ -104,6 +104,7 @@ it('the trial reports a tokenizer that changes code', async () => {
   }
   const sound = smallVocabulary('llama-bpe');
   expect(await answerOf(sound)).toEqual({ check: 'answer', works: true });
+  expect(await answerOf(smallVocabulary('llama'))).toEqual({ check: 'answer', works: true });
   const withoutTab = { ...sound, tokens: sound.tokens.map((piece) => (piece === 'ĉ' ? 'tab' : piece)) };
   expect(await answerOf(withoutTab)).toMatchObject({ works: true, detail: expect.stringContaining('its tokenizer changes code') });
 });

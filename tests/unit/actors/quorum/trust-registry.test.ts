@@ -67,3 +67,13 @@ it('forgets retired voters, whose source still has only one vote, and reads one 
   await page.recall([{ device: '7' }]);
   expect(page.memberOf('7')).toMatchObject({ principal });
 });
+
+it('does not let a trusted device decide alone because an outdated agent lists no commands', async () => {
+  const capabilities = { os: 'linux', kinds: ['wasm'], slots: 1, gpus: [], level: LEVEL - 1 };
+  const devices = [machine('ours', true), { ...machine('desk', false), capabilities } as unknown as DeviceRow];
+  const state = createTrustRegistry(
+    { listDevices: () => Promise.resolve(devices), poolRules: () => Promise.resolve(NO_RULES), reputations: () => Promise.resolve([]) },
+    { now: () => 0, wall: () => 0 },
+  );
+  expect((await state.page('sh', 'process')).hasDeviceBesides([{ device: 'ours', principal: 'ours' }])).toBe(true);
+});

@@ -153,6 +153,10 @@ it.each([
   [{ $schema: 'http://json-schema.org/draft-06/schema#', type: 'string' }, 'a', 1],
   [{ properties: { a: { $id: 'same', required: true }, b: { $id: 'same', type: 'null' } } }, { a: {} }, { b: 1 }],
   [{ properties: { a: { $ref: 'other.json' }, $id: { type: 'null' } } }, { a: 1 }, { $id: 1 }],
+  [{ const: { required: true } }, { required: true }, {}],
+  [{ enum: [{ $id: 'a' }] }, { $id: 'a' }, {}],
+  [{ properties: { required: true, format: {} }, additionalProperties: false }, { required: 1, format: 2 }, { other: 1 }],
+  [{ type: 'string', format: 'regex' }, '(', 1],
   [{ pattern: '^(a+)+$' }, 'a', `${'a'.repeat(60)}b`],
 ])('the schema %j is checked', (schema, valid, invalid) => {
   const violations = [valid, invalid].map((value) => schemaViolation(JSON.stringify(value), JSON.stringify(schema)));
