@@ -7,6 +7,7 @@ import { io, type Socket } from 'socket.io-client';
 
 import { startAgent } from '#agent/agent.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
+import { GenerationRequest } from '#contract/inference/generation.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
@@ -162,7 +163,8 @@ systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
 function complete(asked: Asked, device: string): void {
   const { message } = asked;
   if (message.type === 'compute') return asked.end({ outcome: 'failed', code: 'UNSUPPORTED', reason: 'a scripted engine' });
-  const { type: _type, generation, model: _model, note: _note, receipt: _receipt, ...request } = message;
+  const { generation } = message;
+  const request = GenerationRequest.strip().parse(message);
   const key = { sign: (bytes: Uint8Array) => Buffer.from(asked.sign(bytes), 'hex') };
   const signer = createAnswerSigner({ device, key }, { generation, model: MODEL_HASH, request });
   asked.tokens(['secret']);

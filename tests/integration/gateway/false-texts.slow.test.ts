@@ -5,6 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { type AuditedModel, withModel } from '#bench/audit/audited-model.ts';
+import { GenerationRequest } from '#contract/inference/generation.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Asked, startScriptedAgent } from '#tests/support/scripted-agent.ts';
@@ -37,7 +38,8 @@ const BEHAVIOURS: readonly (readonly [Behaviour, refusal: string | null])[] = [
 async function answerSo(behaviour: Behaviour, asked: Asked, engine: AuditedModel, device: string): Promise<void> {
   const { message } = asked;
   if (message.type === 'compute') return asked.end({ outcome: 'failed', code: 'UNSUPPORTED', reason: 'no', completionTokens: 0 });
-  const { type: _type, generation, model: _model, note: _note, receipt: _receipt, ...request } = message;
+  const { generation } = message;
+  const request = GenerationRequest.strip().parse(message);
   const { seen, receipt } = await engine.answer({ ...request, sampling: { ...request.sampling, maxTokens: behaviour.tokens } });
   const { text = seen.text } = behaviour;
   asked.tokens([], { tokens: [...seen.tokens], text });

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
+import { GenerationRequest } from '#contract/inference/generation.ts';
 import { AnswerReceipt, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
@@ -147,7 +148,8 @@ describe('completion receipts, with every completion audited', () => {
       const { message } = asked;
       // It does not audit, so that it cannot accuse an honest device.
       if (message.type === 'compute') return asked.end({ outcome: 'failed', code: 'UNSUPPORTED', reason: 'no', completionTokens: 0 });
-      const { type: _type, generation, model: _model, note: _note, receipt: _receipt, ...request } = message;
+      const { generation } = message;
+      const request = GenerationRequest.strip().parse(message);
       const key = { sign: (bytes: Uint8Array) => Buffer.from(asked.sign(bytes), 'hex') };
       const signer = createAnswerSigner({ device: device(), key }, { generation, model: app, request });
       const words = Array.from({ length: 12 }, (_, i) => ` w${i}`);
