@@ -1,16 +1,19 @@
 import { CommanderError } from 'commander';
 
 import { pathFix } from '#bin/advice/foreign-paths.ts';
-import { messageOf } from '#runtime/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import { useProxy } from '#runtime/net/proxy.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import { EXIT, exitCodeOf, printError } from './print.ts';
 
+/** Fields that name files. Their errors have no cause if a pattern matches nothing, or the name is not that of a file. */
+const FILE_FIELDS: ReadonlySet<string | undefined> = new Set(['shards.each', 'shards.files.include', 'file', 'source', 'module']);
+
 function isAboutMissingFile(error: unknown): error is Error {
-  return (
-    exitCodeOf(error) === EXIT.usage && /does not exist|cannot be read$|cannot read|no (such )?(file|folder)|ENOENT/.test(messageOf(error))
-  );
+  if (!(error instanceof Error) || exitCodeOf(error) !== EXIT.usage) return false;
+  if (Refusal.is(error) && FILE_FIELDS.has(error.path)) return true;
+  return [error, error.cause].some((each) => (each as NodeJS.ErrnoException | undefined)?.code === 'ENOENT');
 }
 
 /** Runs a command line, prints its failure and sets the exit code. */

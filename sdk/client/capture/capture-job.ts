@@ -14,7 +14,7 @@ import type { Captured, Capturing, Repair } from '../pack/environment/packed-env
 import { pathBelow } from '../pack/find-inputs.ts';
 import { packTimes } from '../pack/pack-times.ts';
 import type { CaptureHost, Packing, TrialResult } from '../pack/packing.ts';
-import { type FoundFile, isFolder } from '../pack/walk-files.ts';
+import { type FoundFile, isFolder, REASONS } from '../pack/walk-files.ts';
 import { type CaptureList, readCaptureList, writeCaptureList } from './capture-list.ts';
 import { shortPath, summaryOf } from './capture-summary.ts';
 import { type CaptureBase, CapturedFiles, sentPaths } from './captured-files.ts';
@@ -38,6 +38,8 @@ const TRIAL_SECONDS = 60;
 const REPAIR_TIME_FACTOR = 3;
 const CUT_REPAIR_SECONDS = 600;
 const SECRET = 'looks secret; --input FILE sends it';
+/** The default working directory leaves files out for these reasons, but the capture sends what is used of them. */
+const SENT_IF_USED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.ignored, REASONS.outerLink]);
 
 interface Base extends CaptureBase {
   /** The file or folder of each shard, if they have any. */
@@ -125,8 +127,7 @@ class JobCapture implements Capturing {
   async complete(given: JobSpec, shardFiles: readonly FoundFile[]): Promise<Captured> {
     const packing = this.#packing;
     const { capture, variables } = this.#settings;
-    // The default working directory has left these out, but the capture sends what is used of them.
-    const stillOut = packing.leftOut.filter(({ reason }) => !/hidden|ignored|symbolic link that/.test(reason));
+    const stillOut = packing.leftOut.filter(({ reason }) => !SENT_IF_USED.has(reason));
     const outFolders = await ownResults(packing.options.outFolders ?? []);
     const base: Base = {
       packing,
@@ -136,7 +137,7 @@ class JobCapture implements Capturing {
       secrets: this.#secrets,
       disk: new UserDisk(capture.workdir, capture.home, outFolders),
       ...sentPaths(packing, shardFiles, capture.workdir),
-      unsendable: stillOut.flatMap((entry) => (entry.reason.includes('webhook') ? path.join(capture.workdir, entry.path) : [])),
+      unsendable: stillOut.flatMap((entry) => (entry.reason === REASONS.webhook ? path.join(capture.workdir, entry.path) : [])),
       shardFiles,
     };
     base.disk.treatAsInputs([

@@ -30,6 +30,9 @@ export interface Search {
 
 export const REASONS = {
   hidden: 'is hidden',
+  ignored: 'is ignored by git',
+  webhook: 'has the URL of a webhook',
+  outerLink: 'is a symbolic link that leads out of the folder',
   letterCase: 'matches the pattern only in another letter case',
   folder: 'is a folder',
   link: 'is a symbolic link',

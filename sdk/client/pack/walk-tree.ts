@@ -67,7 +67,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
   function filterReason(location: string, entry: FolderEntry, ignored: GitIgnore): string | null {
     if (entry.name.startsWith('.')) return REASONS.hidden;
     if (packing.options.outFolders?.includes(location) === true) return entry.isDirectory() ? REASONS.results : REASONS.written;
-    return ignored.ignores(location, entry.isDirectory()) ? 'is ignored by git' : null;
+    return ignored.ignores(location, entry.isDirectory()) ? REASONS.ignored : null;
   }
 
   async function takeFolder(name: string, location: string, ignored: GitIgnore | null): Promise<null> {
@@ -93,7 +93,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
     }
     if (isLink && rules.followsOuterLinks === true) packing.outerLinks.push(prefix + name);
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
-    if (file === null) return isLink ? 'is a symbolic link that leads out of the folder' : REASONS.special;
+    if (file === null) return isLink ? REASONS.outerLink : REASONS.special;
     if (rules.withholds?.(location) === true) return null;
     tree.files.push(file);
     keepTime(file.path, file.modifiedMs);
@@ -121,7 +121,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
         const problem = pathProblem(prefix + name);
         reason =
           (ignored && filterReason(location, entry, ignored)) ??
-          (isFiltered && !entry.isSymbolicLink() && (await hasWebhook(packing, location)) ? 'has the URL of a webhook' : null) ??
+          (isFiltered && !entry.isSymbolicLink() && (await hasWebhook(packing, location)) ? REASONS.webhook : null) ??
           (problem && `cannot be sent: ${problem}`) ??
           (entry.isDirectory() ? await takeFolder(name, location, ignored) : takeFile(name, location, entry));
       } catch (error) {
