@@ -16,9 +16,7 @@ import type { Team } from './week-team.ts';
 
 export interface Week {
   readonly office: Office;
-  /** This tenant upgrades its clients with the coordinators. */
   readonly design: Team;
-  /** This tenant keeps its old clients. */
   readonly research: Team;
   readonly compare: Compare;
 }

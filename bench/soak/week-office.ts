@@ -47,14 +47,13 @@ export interface Office {
   query<Row extends object>(statement: string): Promise<readonly Row[]>;
   coordinators(): GridProcess[];
   /** The steps of docs/operate/upgrades.md. */
-  upgradeCoordinators(): Promise<void>;
-  upgradeAgents(): Promise<void>;
+  upgrade(): Promise<void>;
   /** Restarts a coordinator with daily backups, and waits for the first. */
   startBackups(): Promise<void>;
   /** Kills the coordinators, discards their database and files, and follows docs/operate/backup.md. They stay stopped. */
   loseAndRestore(): Promise<void>;
   startCoordinators(): Promise<void>;
-  /** Waits until the temporary agents of the pool `spare` have retired. Its autoscaler runs from the coordinators' upgrade on. */
+  /** Waits until the temporary agents of the pool `spare` have retired. Its autoscaler runs from the upgrade on. */
   untilRetired(): Promise<void>;
 }
 
@@ -183,19 +182,17 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
     coordinators: () => [grid.coordinator, second],
     query: (statement) => query(environment.DATABASE_URL, statement),
     startCoordinators,
-    async upgradeCoordinators() {
+    async upgrade() {
       await admin(`corpgrid db export grid.export --data '${disks.data}'`);
       await Promise.all([grid.coordinator.stop(), second.stop()]);
       program = programs.new;
       await startCoordinators();
-      startAutoscaler();
-    },
-    async upgradeAgents() {
       const versions = async () => (await grid.client.devices()).map(({ agentVersion }) => agentVersion);
       assert(!(await versions()).includes(version()), `the last release already has the version ${version()}`);
       await startAgents();
       assert.match(await admin('corpgrid release create agent.release --key-dir release; corpgrid update agent.release'), /1 updated/);
       await until('all agents have the new version', async () => (await versions()).every((found) => found === version()));
+      startAutoscaler();
     },
     async startBackups() {
       await second.stop();

@@ -19,9 +19,9 @@ import type { Compare } from './week-person.ts';
 import { registerServer, useServer } from './week-server.ts';
 import { Team } from './week-team.ts';
 
-/** The days of the events. The upgrades and the restore happen while long commands run, and the day of the restore is the last. */
-const FULL = { coordinators: 3, agents: 4, faults: 5, restore: 8 };
-const QUICK = { coordinators: 1, agents: 2, faults: 2, restore: 3 };
+/** The days of the events. The upgrade and the restore happen while long commands run, and the day of the restore is the last. */
+const FULL = { upgrade: 3, features: 4, faults: 5, restore: 8 };
+const QUICK = { upgrade: 1, features: 2, faults: 2, restore: 3 };
 type Calendar = typeof FULL;
 type Projects = Readonly<Record<'edited' | 'captured', (day: number) => Promise<void>>>;
 const AGENTS_DISKS = 'agents’ disks';
@@ -67,7 +67,7 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
   while (figures.days < calendar.restore && figures.resultsWrong === 0) {
     const day = ++figures.days;
     const memory = await Promise.race([runDay(week, projects, day, calendar), overdue(`day ${day}`), interrupted]);
-    if (day >= calendar.agents)
+    if (day >= calendar.features)
       await Promise.race([useNewFeatures(week, projects, day, calendar), overdue(`the new features of day ${day}`), interrupted]);
     for (const team of [design, research]) await team.checkUsage();
     sizes.set(day, { ...memory, ...(await measureDisksMiB(office)) });
@@ -115,11 +115,10 @@ async function runDay(week: Week, projects: Projects, day: number, calendar: Cal
   const jobs = await Promise.all(teams.flatMap((team) => team.submitLongCommands(day)));
   // Placement may keep a job's last shards from the slow machine.
   await until('the grid is full', async () => (await office.withFreeSlots()).every((name) => name === 'slow'));
-  if (day === calendar.coordinators) {
-    await Promise.all([office.upgradeCoordinators(), ...teams.map((team) => team.callEntities())]);
-    await design.installClients(office.programs.new);
+  if (day === calendar.upgrade) {
+    await Promise.all([office.upgrade(), ...teams.map((team) => team.callEntities())]);
+    await Promise.all(teams.map((team) => team.installClients(office.programs.new)));
   }
-  if (day === calendar.agents) await office.upgradeAgents();
   if (day === calendar.restore) await restoreBackup(week, jobs);
   const memory = await meanMemoryDuring(office, async () => {
     await Promise.all([
@@ -130,12 +129,12 @@ async function runDay(week: Week, projects: Projects, day: number, calendar: Cal
     await Promise.all([
       projects.edited(day),
       ...teams.flatMap((team) => [team.runNightly(day), team.checkVisibility(jobs)]),
-      ...(day >= calendar.coordinators ? teams.map((team) => team.useSparePool()) : []),
+      ...(day >= calendar.upgrade ? teams.map((team) => team.useSparePool()) : []),
     ]);
     await office.untilRetired();
   });
   const events = [
-    ...(day === calendar.agents ? [bringProgram, makeRoomBesideNotebook] : []),
+    ...(day === calendar.features ? [bringProgram, makeRoomBesideNotebook] : []),
     ...(day === calendar.faults ? [breakMachine, damageCache, fillDisks] : []),
   ];
   for (const event of events) {
@@ -145,7 +144,7 @@ async function runDay(week: Week, projects: Projects, day: number, calendar: Cal
   return memory;
 }
 
-/** The work that needs upgraded agents. */
+/** The work that the first days' release cannot do. */
 async function useNewFeatures(
   { office, design, research, compare }: Week,
   projects: Projects,
@@ -153,7 +152,7 @@ async function useNewFeatures(
   calendar: Calendar,
 ): Promise<void> {
   const [clerk, , analyst] = design.people;
-  if (day === calendar.agents) await Promise.all([sortDocuments(clerk, compare), registerServer(office)]);
+  if (day === calendar.features) await Promise.all([sortDocuments(clerk, compare), registerServer(office)]);
   await Promise.all([projects.captured(day), useServer(office, [design, research], day), continueNotebook(analyst, compare, day)]);
   if (day === calendar.restore) await applyNotebook(analyst, compare);
 }

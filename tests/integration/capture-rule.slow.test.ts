@@ -1,14 +1,12 @@
 import path from 'node:path';
 
 import fc from 'fast-check';
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
 import { capturedHome } from '#tests/support/captured-home.ts';
-import { type TreeFiles, writeTree } from '#tests/support/environments.ts';
+import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
-import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** Generated home folders and programs, each run here and with `--capture`, while the disk changes between the runs. */
 
@@ -105,7 +103,7 @@ type Scenario = typeof scenario extends fc.Arbitrary<infer Value> ? Value : neve
 const OF_WRITES = /the command (wrote|deleted)/;
 
 /** Yields each run beside its local control. */
-async function* runsOf({ start, shards, changes }: Scenario, grid: Grid, programs?: string) {
+async function* runsOf({ start, shards, changes }: Scenario, grid: Grid) {
   const program = (steps: readonly string[]): string => steps.map((each) => `{ ${each}; } 2>/dev/null; echo "$?"\n`).join('');
   const files: TreeFiles = {
     // The CLI refuses a command that reads most of a home folder.
@@ -113,7 +111,7 @@ async function* runsOf({ start, shards, changes }: Scenario, grid: Grid, program
     'project/.gitignore': 'build/\n*.py\n',
     ...Object.fromEntries(shards.map((steps, n) => [`project/${n}.sh`, program(steps)])),
   };
-  const { shell } = await capturedHome(files, grid, programs);
+  const { shell } = await capturedHome(files, grid);
   for (const edits of [start, ...changes]) {
     await shell(`set +e; cd; ${edits.join('\n')}`);
     const each = 'cd ~/project; sh $n.sh; cd /; rm -rf ~; cp -a $HOME.kept ~';
@@ -137,17 +135,4 @@ it('every captured run prints what the local run prints, without a warning', LON
       expect({ code, stdout, warnings }, stderr).toEqual({ code: 0, stdout: local, warnings: [] });
   });
   await fc.assert(property, { numRuns: HOMES, endOnFailure: true });
-});
-
-it('the same cases find a wrong result without a warning in version 0.4.0', LONG, async () => {
-  const program = installRelease('a21b99013');
-  const released = await startGrid({ program });
-  onTestFinished(() => released.end());
-  await untilPresent(released, [(await released.startAgent('desk', { program, slots: 2 })).device]);
-  const programs = await temporaryFolder('programs');
-  writeTree(programs, { corpgrid: `#!/bin/sh\nexec ${process.execPath} ${program} "$@"\n` });
-  for (const generated of fc.sample(scenario, { numRuns: 20, seed: 1 }))
-    for await (const { code, stdout, warnings, local } of runsOf(generated, released, programs))
-      if (code === 0 && warnings.length === 0 && stdout !== local) return expect(stdout).not.toBe(local);
-  expect.unreachable('version 0.4.0 has kept the rule');
 });

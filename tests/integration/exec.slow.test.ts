@@ -14,14 +14,12 @@ import { endWithoutLeak, startAgents, untilPresent } from '#tests/faults/grid-un
 import { runInside, startWaitingJob, untilStarted } from '#tests/support/entered-jobs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { ordinaryUser } from '#tests/support/ordinary-user.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const CLI = `${process.execPath} ${CORPGRID}`;
-const RELEASE = '889ad600';
 const environmentOf = (url: string, key: string) => ({
   ...process.env,
   CORPGRID_CREDENTIALS: 'none',
@@ -167,7 +165,7 @@ describe('exec on a grid', () => {
     await expect(job.exec()).rejects.toMatchObject({ code: 'CONFLICT', message: 'exec needs a running job, but the job is done' });
     const folder = await temporaryFolder('results');
     await job.download(folder);
-    expect(await runCorpgrid(['verify', folder, '--grid-key', grid.gridKey], {}, folder, installRelease(RELEASE))).toMatchObject({
+    expect(await runCorpgrid(['verify', folder, '--grid-key', grid.gridKey], {}, folder)).toMatchObject({
       code: 0,
     });
     expect(await (await waitingJob({ cache: true, name: 'cached' })).status()).toMatchObject({ state: 'running', reused: 0 });

@@ -46,7 +46,7 @@ it('serves the downloads of a pool from S3, and refuses them to a device that ha
   const target = new URL((await redirected()).headers.get('location') ?? '');
   expect([url.origin, target.origin, target.searchParams.get('X-Amz-Expires')]).toEqual([grid.url, s3.settings.endpoint, '300']);
   const bytes = Buffer.from(await (await fetch(target)).arrayBuffer());
-  // An agent of an earlier release does not ask for a redirect.
+  // A client that does not ask for a redirect gets the bytes.
   const relayed = await fetch(url, { headers: { range: 'bytes=4-' }, redirect: 'manual' });
   expect([bytes.length, relayed.status, Buffer.from(await relayed.arrayBuffer())]).toEqual([size, 206, bytes.subarray(4)]);
   expect((await fetch(url.href.replace(/&for=[^&]*/, ''))).status).toBe(404);

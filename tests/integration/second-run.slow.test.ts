@@ -11,8 +11,6 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { changingTree, describeFolder, describeScript } from '#tests/support/changing-tree.ts';
 import { submitCommand } from '#tests/support/environment-jobs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { installRelease } from '#tests/support/release.ts';
-import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -140,16 +138,14 @@ it('another tenant uploads all of an equal tree, and the name of a tree gives no
   await copy.compare(copy.change());
 });
 
-it.for(['this release', '0.3.0'])('a retry by the CLI of %s replaces one tree and keeps another', LONG, async (release) => {
+it('a retry replaces one tree and keeps another', LONG, async () => {
   const [{ folder, root, corpgrid, change }, outer] = [await project(8), await project(9)];
   const input = path.join(outer.root, 'd1');
   const script = `test -e tree/fixed && (cd tree; ${describeScript()}; cd ../d1; ${describeScript()}) > seen`;
   expect((await corpgrid('run', '--input', input, '--output', 'seen', '--', 'sh', '-c', script)).code).not.toBe(0);
   for (let step = 0; step < 8; step++) change();
   writeFileSync(path.join(root, 'fixed'), '');
-  const args = ['retry', (await newest()).id, '--update', '--out', 'results'];
-  const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
-  const { code, stderr } = await (release === '0.3.0' ? runCorpgrid(args, env, folder, installRelease('87641a5f')) : corpgrid(...args));
+  const { code, stderr } = await corpgrid('retry', (await newest()).id, '--update', '--out', 'results');
   expect(code, stderr).toBe(0);
   expect(readFileSync(path.join(folder, 'results/seen'), 'utf8')).toBe(describeFolder(root) + describeFolder(input));
 });

@@ -9,12 +9,12 @@ import { type TreeFiles, writeTree } from './environments.ts';
 import type { Grid } from './grid.ts';
 import { temporaryFolder } from './temporary-folder.ts';
 
-/** A shell in ~/project of a new home folder with these files. `corpgrid` is the CLI in `programs`, and uses this grid. */
-export async function capturedHome(files: TreeFiles, grid: Grid, programs = `${ROOT}/bin`) {
+/** A shell in ~/project of a new home folder with these files. Its `corpgrid` uses this grid. */
+export async function capturedHome(files: TreeFiles, grid: Grid) {
   const folder = await temporaryFolder('home');
   const HOME = `${folder}/ana`;
   writeTree(HOME, { project: null, ...files });
-  const PATH = `${programs}:${path.dirname(process.execPath)}:/usr/bin:/bin`;
+  const PATH = `${ROOT}/bin:${path.dirname(process.execPath)}:/usr/bin:/bin`;
   const env = { HOME, PATH, LANG: 'C.UTF-8', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, CORPGRID_CACHE_DIR: `${folder}/cache` };
   async function shell(script: string) {
     const child = spawn('bash', ['-ec', script], { cwd: `${HOME}/project`, env, stdio: ['ignore', 'pipe', 'pipe'] });

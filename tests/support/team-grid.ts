@@ -13,7 +13,6 @@ export interface Server {
   readonly slots: number;
   readonly gpus?: number;
   readonly memoryMiB?: number;
-  readonly level?: number;
   /** The settings of its pool, which admits only the default tenant. */
   readonly pool?: object;
   readonly answer?: OfficeMachine['answer'];
@@ -24,7 +23,7 @@ export async function team(...servers: Server[]) {
   const office = await officeGrid(1, HOUR);
   await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, allowHosts: [HOST] }, 0);
   const agents: SimulatedAgent[] = [];
-  for (const { slots, gpus = 0, memoryMiB, level, pool, answer } of servers) {
+  for (const { slots, gpus = 0, memoryMiB, pool, answer } of servers) {
     if (pool !== undefined) {
       await office.store.createPool('own', ['default'], 0);
       await office.store.changePoolSettings('own', pool);
@@ -38,7 +37,6 @@ export async function team(...servers: Server[]) {
       gpus: Array.from({ length: gpus }, () => ({ name: 'card', backend: 'cuda', memoryBytes: 2 ** 34 })),
       access: { hosts: [HOST], folders: [], encryptionKey: office.key.publicKey },
       ...(memoryMiB !== undefined && { memoryBytes: memoryMiB * 2 ** 20 }),
-      ...(level !== undefined && { level }),
     };
     agents.push(
       await office.add({

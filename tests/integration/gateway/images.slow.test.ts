@@ -12,7 +12,6 @@ import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { writeTinyProjector } from '#tests/support/gguf/tiny-projector.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { dataUrl, png } from '#tests/support/png.ts';
 
 import { call, newKey } from './visitors.ts';
@@ -24,17 +23,17 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
   let grid: Grid;
   let openai: OpenAI;
   let key = '';
-  const devices = { builtIn: '', server: '' };
   const file = (name: string): string => path.join(grid.folder, name);
 
   beforeAll(async () => {
     grid = await startGrid();
     writeTinyLlama(file('tiny.gguf'));
     writeTinyProjector(file('eyes.gguf'));
-    // An agent of this release cannot install a llama-server.
-    const program = installRelease('ea80240e');
-    devices.builtIn = (await grid.startAgent('built-in', { slots: 0, sequences: 1, threads: 1, program })).device;
-    await untilPresent(grid, [devices.builtIn]);
+    mkdirSync(file('own'));
+    writeTinyLlama(file('own/local.gguf'), { seed: 2 });
+    writeTinyProjector(file('own/mmproj-F16.gguf'), { seed: 2 });
+    const options = { slots: 0, sequences: 2, threads: 1, models: [file('own')], more: ['--llama-server', LLAMA_SERVER ?? ''] };
+    await untilPresent(grid, [(await grid.startAgent('server', options)).device]);
     ({ key } = await newKey(grid, 'viewers'));
     openai = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: key, maxRetries: 0 });
   });
@@ -45,34 +44,25 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
     const messages = [{ role: 'user' as const, content: [...parts, { type: 'text' as const, text: String(text) }] }];
     const request = { model: String(model), messages, max_tokens: 12, temperature: 0, ...more };
     const { data, response } = await openai.chat.completions.create(request).withResponse();
-    const [receipt, device, ignored] = ['receipt', 'device', 'ignored'].map((name) => response.headers.get(`x-corpgrid-${name}`));
-    return { text: data.choices[0]?.message.content ?? '', promptTokens: data.usage?.prompt_tokens ?? 0, receipt, device, ignored };
+    const [receipt, ignored] = ['receipt', 'ignored'].map((name) => response.headers.get(`x-corpgrid-${name}`));
+    return { text: data.choices[0]?.message.content ?? '', promptTokens: data.usage?.prompt_tokens ?? 0, receipt, ignored };
   }
 
   async function receiptOf({ receipt }: { receipt: string | null | undefined }): Promise<AnswerReceipt> {
     return AnswerReceipt.parse((await call(grid.url, 'GET', `/api/receipts/${receipt}`, { key })).body);
   }
 
-  it('become notes while the model has no projector, and are refused with the fix while no engine can load it', async () => {
+  it('become notes while the model has no projector, which a second pull adds', async () => {
     const plain = JSON.parse((await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--json')).stdout) as ModelReport;
-    expect(await ask(RED)).toMatchObject({ device: devices.builtIn, ignored: 'messages[].content[].type=image_url' });
+    expect(await ask(RED)).toMatchObject({ ignored: 'messages[].content[].type=image_url' });
     const pulled = await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--projector', file('eyes.gguf'), '--json');
     const report = JSON.parse(pulled.stdout) as ModelReport;
     expect(report).toMatchObject({ sha256: plain.sha256, projector: { sha256: sha256Hex(readFileSync(file('eyes.gguf'))) } });
     expect(report.needsBytes).toBeGreaterThan((plain.needsBytes ?? 0) + (report.projector?.size ?? 0));
-    await expect(ask(RED)).rejects.toMatchObject({ status: 503, message: expect.stringContaining('--llama-server') });
-    expect(await ask(null)).toMatchObject({ device: devices.builtIn });
   });
 
-  it('load the model on a llama-server although another replica is idle, and change the completion', async () => {
-    mkdirSync(file('own'));
-    writeTinyLlama(file('own/local.gguf'), { seed: 2 });
-    writeTinyProjector(file('own/mmproj-F16.gguf'), { seed: 2 });
-    const options = { slots: 0, sequences: 2, threads: 1, models: [file('own')], more: ['--llama-server', LLAMA_SERVER ?? ''] };
-    devices.server = (await grid.startAgent('server', options)).device;
-    await untilPresent(grid, [devices.server]);
+  it('load the model on a llama-server, and change the completion', async () => {
     const red = await ask(RED);
-    expect(red.device).toBe(devices.server);
     expect((await ask(BLUE)).text).not.toBe(red.text);
     expect((await ask(RED)).text).toBe(red.text);
     const content = [
