@@ -41,8 +41,8 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
       : `runs ${constraints.os?.join(' or ')}`,
   arch: ({ constraints }) => `has an ${constraints.arch?.join(' or ')} processor`,
   environment: ({ environments: [environment] }) =>
-    `has an agent that is new enough for environments${environment?.layout === 'root' ? ', and can mount an image (upgrade the agent, and run `corpgrid doctor` there)' : ''}`,
-  access: () => 'has a current agent on Linux, which a network, shared folders and secrets need',
+    `can mount ${environment?.layout === 'root' ? 'an image' : 'an environment'} (run \`corpgrid doctor\` on the machines)`,
+  access: () => 'can give jobs a network, shared folders or secrets, which needs Linux',
   hosts: ({ access }) => `allows ${access?.hosts.slice(0, 3).join(' and ')} (corpgrid agent --allow-host)`,
   mount: ({ access }) => `shares ${access?.mounts.slice(0, 3).join(' and ')} with the tenant ${access?.tenant} (corpgrid agent --share)`,
   secrets: () => 'is trusted, which secrets need (corpgrid devices set DEVICE --trusted on)',

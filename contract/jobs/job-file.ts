@@ -180,7 +180,7 @@ const Work = {
   copies: z.boolean().optional(),
   watch: z
     .literal([true, false, 'on', 'off'], 'expected true, false, on or off')
-    // Version 0.2.0 refuses a spec with this field, so the default is left out.
+    // A spec has this field only to turn the default off.
     .transform((value) => (value === false || value === 'off' ? false : undefined))
     .optional(),
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),

@@ -57,7 +57,7 @@ async function readArchive(services: BuildServices, build: JobRow, at: number): 
   try {
     const { id, platform, layout } = await readManifest(storedArchive(objects, archive));
     if (platform === build.spec.build?.platform) return { type: 'ready', built: { id, archive, platform, layout }, builder: vote.device };
-    return { type: 'failed', reason: `the builder delivered an environment for ${platform}; upgrade its agent` };
+    return { type: 'failed', reason: `the builder delivered an environment for ${platform}, which was not requested` };
   } catch (error) {
     if (error instanceof EnvironmentError) return { type: 'failed', reason: `the builder delivered an invalid archive: ${error.message}` };
     throw error;

@@ -85,7 +85,7 @@ it('starts again after its file was damaged', async () => {
   expect((await disk.line())?.text).toContain('full within a day');
 });
 
-it('reports a failed sweep, and nothing about sweeps for an older coordinator', () => {
+it('reports a failed sweep, and nothing about sweeps without a database', () => {
   expect(lineOf('Last sweep', {})).toBeUndefined();
   expect(lineOf('Last sweep', { at: 2 * HOUR_MS, sweep: { lastAt: 0, problem: null } })).toEqual({
     subject: 'Last sweep',

@@ -192,7 +192,7 @@ describe('the name of a model', () => {
       };
       await load();
       await leave();
-      // An older agent reports only the file size.
+      // Without an estimate, the file size counts.
       await connect('two', OLD);
       await load();
       expect(needed).toEqual([

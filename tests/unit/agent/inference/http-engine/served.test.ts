@@ -318,7 +318,7 @@ describe('the output of an upstream', () => {
     const { batches } = await run(chat(server.url), { messages, thinking: 'low' });
     expect(batches.map(({ text }) => text).join('')).toBe('<think>Hm.</think>hello');
     expect(server.calls[0]?.body).toMatchObject({ reasoning_effort: 'low' });
-    // Older coordinators would show the reasoning as the response text.
+    // Without `thinking`, marked reasoning would be shown as the response text.
     const plain = await run(chat(server.url), { messages });
     expect(plain.batches.map(({ text }) => text).join('')).toBe('hello');
   });
