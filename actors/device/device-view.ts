@@ -142,7 +142,6 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(session.completions > 0 && { completions: session.completions }),
     ...(capabilities && pickFields(ShownCapabilities, capabilities)),
     ...(row.pools === undefined ? {} : { pools: [...row.pools] }),
-    ...(capabilities?.ownSandbox && { sandboxGrade: 'own' }),
     ...(session.peerAddresses?.length ? { peerAddresses: [...session.peerAddresses] } : {}),
     ...sleepOf(row),
     ...installationOf(capabilities, session),

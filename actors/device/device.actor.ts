@@ -160,7 +160,7 @@ function open(parts: DeviceParts): void {
     renewLease();
     return void downlink.send(draining.set(true, OUTDATED_GRACE_SECONDS));
   }
-  for (const scope of hello.scopes ?? []) erasures.holds(scope);
+  for (const scope of hello.scopes) erasures.holds(scope);
   erasures.check(gate.membership);
   status.limits.tell(downlink.send);
   parts.peers.assigned();
@@ -182,7 +182,7 @@ function open(parts: DeviceParts): void {
   inference.open();
   // The drain may have started or ended while the agent was disconnected.
   downlink.send(draining.set(draining.on, args.graceSeconds));
-  for (const generation of hello.generations ?? []) downlink.send({ type: 'reattach', generation });
+  for (const generation of hello.generations) downlink.send({ type: 'reattach', generation });
   attempts.recall(session.attempts.map(({ fence }) => fence));
   attempts.stopUnleased();
   // The device may have left a pool while it was disconnected.

@@ -153,9 +153,9 @@ export const DeviceProtocol = protocol('device', {
     note?: string;
     receipt: boolean;
     /** The actor `owner` accepts the message `ending`. */
-    announceEnd?: boolean;
+    announceEnd: boolean;
     /** Permits speculative decoding. */
-    drafts?: boolean;
+    drafts: boolean;
     followsHang?: boolean;
   }>(),
   compute: tell<{

@@ -62,7 +62,7 @@ export interface Blocks {
   readonly connected: readonly string[];
   readonly overQuota: boolean;
   /** Attempts per job, without displaced ones, on the suitable devices that are busy. */
-  readonly holders?: ReadonlyMap<string, number>;
+  readonly holders: ReadonlyMap<string, number>;
   /** Descriptions of the loaded models whose memory would let a shard start. */
   readonly models?: readonly string[];
   /** By system: the idle devices that could take a shard if the job named their system. */

@@ -187,7 +187,7 @@ export class LinkAttempts {
     const ranMs = Object.fromEntries(this.started().map((attempt) => [attempt.command.fence.seq, attempt.ranMs ?? 0]));
     const memoryOf = (command: AttemptSpec) => ({ limitMiB: command.limits.memoryMiB, reservedMiB: reservedBy([command]).memoryMiB });
     const facts = { ranMs, heldMemory: Object.fromEntries(commands.map((command) => [fenceText(command.fence), memoryOf(command)])) };
-    return { held: commands.map(({ fence }) => fence), ...facts, ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
+    return { held: commands.map(({ fence }) => fence), ...facts, heldGpus: Object.fromEntries(granted) };
   }
 
   /** Why commands must be handed back; null if they are accepted. */

@@ -59,7 +59,7 @@ export class LinkErasures {
 
   inventory(): Pick<AgentHello, 'scopes'> {
     const scopes = distinctScopes([...(this.#args.jobData?.scopes() ?? []), ...Array.from(this.#prompts.values(), ({ scope }) => scope)]);
-    return scopes.length === 0 ? {} : { scopes: scopes.slice(0, MAX_HELD_SCOPES) };
+    return { scopes: scopes.slice(0, MAX_HELD_SCOPES) };
   }
 
   recordPrompt({ model, tenant = UNKNOWN_SCOPE.tenant, pools }: { readonly model: string } & PromptScope): void {

@@ -4,7 +4,7 @@ import { readCapabilities } from '#agent/capabilities.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
-import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type Capabilities, type FromAgent, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
@@ -96,7 +96,7 @@ export async function startIdleAgent({ url, token, index, heartbeatMs, onChange 
     key,
     serverKey: gridKey,
     limits: AGENT_LINK_LIMITS,
-    hello: (): AgentHello => ({ capabilities, vitals: vitalsOf(capabilities), held: [], epochs: {}, generations: [] }),
+    hello: (): AgentHello => ({ capabilities, vitals: vitalsOf(capabilities), held: [], epochs: {}, ...NOTHING_HELD }),
     decode: readToAgent,
     lane: laneOfReport,
     onOpen({ resumed }) {

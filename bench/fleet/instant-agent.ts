@@ -3,12 +3,13 @@ import { WebSocket } from 'ws';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
 import { inBatches } from '#agent/link/vote-batches.ts';
 import {
-  ToAgent,
-  commandsOf,
   type AgentHello,
-  type Capabilities,
-  type FromAgent,
   type AttemptSpec,
+  type Capabilities,
+  commandsOf,
+  type FromAgent,
+  NOTHING_HELD,
+  ToAgent,
   type VoteMessage,
 } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -67,7 +68,7 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
     peer: device,
     key,
     serverKey: gridKey,
-    hello: (): AgentHello => ({ capabilities: capabilitiesOf(name, slots), vitals: VITALS, held: [], epochs: {} }),
+    hello: (): AgentHello => ({ capabilities: capabilitiesOf(name, slots), vitals: VITALS, held: [], epochs: {}, ...NOTHING_HELD }),
     decode: (raw) => ToAgent.parse(raw),
     onOpen: () => opened.resolve(),
     onRefused: (reason) => opened.reject(new Error(`the grid refuses the agent: ${reason}`)),

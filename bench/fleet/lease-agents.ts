@@ -5,7 +5,7 @@
 import { WebSocket } from 'ws';
 
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
-import { commandsOf, ToAgent, type FromAgent, type AttemptSpec } from '#contract/agent/agent-link.ts';
+import { type AttemptSpec, commandsOf, type FromAgent, NOTHING_HELD, ToAgent } from '#contract/agent/agent-link.ts';
 import { LEVEL } from '#contract/level.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -94,6 +94,7 @@ class Agent {
         vitals: { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] },
         held: [...this.#held.values()].map(({ command }) => command.fence),
         epochs: {},
+        ...NOTHING_HELD,
       }),
       decode: (raw) => ToAgent.parse(raw),
       onOpen: ({ resumed }) => {

@@ -77,8 +77,8 @@ function environmentLine({ environment }: JobSummary): string[] {
   ];
 }
 
-export function printJob(job: JobSummary, waiting: string | null = null): void {
-  for (const line of jobLines(job, waiting)) print(line);
+export function printJob(job: JobSummary): void {
+  for (const line of jobLines(job)) print(line);
 }
 
 export function exportLine({ out, files, bytes, pruned }: ExportedResults): string {

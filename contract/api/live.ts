@@ -315,8 +315,6 @@ export const DeviceSummary = z.strictObject({
   pools: z.array(z.string()).optional(),
   /** The device's results are accepted without a check, and it can receive secrets. */
   trusted: z.boolean(),
-  /** The real grade if the enum of `sandbox`, which cannot be extended, lacks it and says `weak`. So far that is only `own`. */
-  sandboxGrade: z.string().optional(),
   /** In the list of a grid whose only device has another system than Linux: the system of commands that name none. */
   defaultSystem: z.string().optional(),
   /** The `IP:PORT` at which it serves chunks to other devices; absent unless it does so now. */

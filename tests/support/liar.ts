@@ -5,7 +5,7 @@ import path from 'node:path';
 import { WebSocket } from 'ws';
 
 import { enrol } from '#agent/state/enrol.ts';
-import { commandsOf, type FromAgent, type AttemptSpec, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { type AttemptSpec, commandsOf, type FromAgent, NOTHING_HELD, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { type Fence, fenceText, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -79,7 +79,7 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
       peer: membership.device,
       key,
       serverKey: membership.gridKey,
-      hello: () => ({ capabilities, vitals: { ...UNKNOWN_VITALS, power: 'mains' as const }, held: [], epochs: {} }),
+      hello: () => ({ capabilities, vitals: { ...UNKNOWN_VITALS, power: 'mains' as const }, held: [], epochs: {}, ...NOTHING_HELD }),
       decode: (raw) => ToAgent.parse(raw),
       onOpen: () => undefined,
       onMessage: receive,

@@ -2,7 +2,7 @@ import { WebSocket } from 'ws';
 
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
-import type { ToAgent, AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type FromAgent, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
 import { LEVEL } from '#contract/level.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -104,6 +104,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
       vitals: { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] },
       held: [],
       epochs: {},
+      ...NOTHING_HELD,
     };
   }
 

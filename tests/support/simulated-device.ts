@@ -1,7 +1,7 @@
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import { bufferLink } from '#actors/device/buffered-link.ts';
 import { inBatches } from '#agent/link/vote-batches.ts';
-import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { type AttemptSpec, commandsOf, type FromAgent, NOTHING_HELD, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import type { PeerCommand } from '#contract/agent/peer-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
@@ -68,7 +68,7 @@ function helloOf(
   held: AttemptSpec['fence'][],
   vitals?: Partial<Vitals>,
 ) {
-  return { capabilities, vitals: { ...VITALS, ...vitals }, held, epochs: {} };
+  return { capabilities, vitals: { ...VITALS, ...vitals }, held, epochs: {}, ...NOTHING_HELD };
 }
 
 /**
@@ -230,7 +230,14 @@ export class SimulatedDevice {
       const answer = this.#answer(command, this);
       if (answer === null) return;
       if (answer === 'fails')
-        return this.send({ type: 'attemptFailed', fence: command.fence, job: command.job, shard: command.shard, reason: 'simulated' });
+        return this.send({
+          type: 'attemptFailed',
+          fence: command.fence,
+          job: command.job,
+          shard: command.shard,
+          reason: 'simulated',
+          cause: { code: 'other' },
+        });
       if (answer.spoil === undefined && this.#host.random() < 0.5) {
         if (this.#gathering.push({ command, output: answer.output }) === 1) this.#host.scheduler.after(50, () => this.#voteTogether());
         return;

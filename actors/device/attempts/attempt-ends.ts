@@ -28,7 +28,7 @@ export function attemptEndOf(
     return mayRelease || [ENTERED, SERVER_UNLOADED].includes(message.reason)
       ? { event: 'released', outcome: 'none' }
       : { event: 'failed', outcome: 'failed' };
-  const { code, object } = message.cause ?? {};
+  const { code, object } = message.cause;
   // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement backs off from it.
   if (code === 'stale-epoch') return { event: 'released', outcome: 'unserved' };
   const failure = code === 'transfer' ? 'unserved' : 'failed';

@@ -99,15 +99,15 @@ export class DeviceAttempts {
     for (const { job, index, fence, leasedAt } of leased) {
       const key = fenceText(fence);
       // The agent states only a lower bound, and placement must not mistake a long attempt for one that is cheap to release.
-      const ranMs = Math.max(hello.ranMs?.[fence.seq] ?? 0, wall() - leasedAt);
+      const ranMs = Math.max(hello.ranMs[fence.seq] ?? 0, wall() - leasedAt);
       // A false claim gains the agent nothing, because it could as well have omitted the attempt.
       const wasDisplaced = hello.vitals.displaced?.includes(fence.seq) === true;
       if (atAgent.has(key))
-        this.#hold({ job, index, fence, ranMs, wasDisplaced, gpus: hello.heldGpus?.[key], memory: hello.heldMemory?.[key] });
+        this.#hold({ job, index, fence, ranMs, wasDisplaced, gpus: hello.heldGpus[key], memory: hello.heldMemory[key] });
     }
     const found = leased.map((attempt) => ({
       ...this.heldReports.reportOf(attempt),
-      ranMs: hello.ranMs?.[attempt.fence.seq],
+      ranMs: hello.ranMs[attempt.fence.seq],
       held: atAgent.has(fenceText(attempt.fence)),
     }));
     this.#tellPlacementOfReturn();
@@ -338,7 +338,7 @@ export class DeviceAttempts {
     if (held !== undefined && wasShortOfMemory) this.#options.placement().measured({ job: held.job, peaksMiB: [DEFAULT_RUN_MIB] });
     const memory = held?.memory && { limitMiB: held.memory.limitMiB, ...(wasShortOfMemory && { nextLimitMiB: DEFAULT_RUN_MIB }) };
     const { outcome, ...end } = attemptEndOf(message, mayRelease || wasShortOfMemory || held?.isReleaseExcused === true);
-    const failure = message.type === 'attemptFailed' ? message.cause?.failure : undefined;
+    const failure = message.type === 'attemptFailed' ? message.cause.failure : undefined;
     const event = { ...end, ...memory, reason: message.reason, device: this.#options.voter.device, ...(failure && { failure }) };
     for (const { job, index, fence, seconds } of this.#release([message.fence], outcome))
       this.#options.jobs().attempt({ job, index, fence, ...event, ...(seconds !== undefined && { seconds }) });

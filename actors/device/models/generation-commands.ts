@@ -24,8 +24,8 @@ export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, Devic
       ...(followsHang === true && { followsHang }),
       ...(note !== undefined && { note }),
       ...(receipt && isAuditable(request) && { receipt }),
-      ...(announceEnd === true && { announceEnd }),
-      ...(drafts === true && { drafts }),
+      ...(announceEnd && { announceEnd }),
+      ...(drafts && { drafts }),
     };
     generations.begin(
       { owner, scope: { tenant, pools } },

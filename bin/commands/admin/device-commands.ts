@@ -112,9 +112,10 @@ function printGpus({ gpus, models }: DeviceSummary): void {
 }
 
 /** Prints the device's peer addresses, its sandbox grade, and the kinds of jobs that it accepts (`inference` means models). */
-function printKinds({ kinds, sandbox, sandboxGrade = sandbox, peerAddresses }: DeviceSummary): void {
+function printKinds({ kinds, sandbox, ownSandbox, peerAddresses }: DeviceSummary): void {
   if (peerAddresses !== undefined) print(`serves peers at ${peerAddresses.join(', ')}`);
-  if (kinds !== null) print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandboxGrade}`}`);
+  if (kinds !== null)
+    print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${ownSandbox ? 'own' : sandbox}`}`);
 }
 
 function printRelease({ release, releaseKey, update }: DeviceSummary): void {

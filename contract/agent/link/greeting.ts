@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { LEVEL } from '../../level.ts';
 import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
 import type { ToAgent } from './commands.ts';
-import { AgentHello, Capabilities } from './hello.ts';
+import { AgentHello, Capabilities, NOTHING_HELD } from './hello.ts';
 import { Beat, FromAgent } from './reports.ts';
 
 /**
@@ -33,10 +33,12 @@ const FixedCapabilities = Capabilities.pick({
 const OutdatedVitals = Vitals.omit({ upstreams: true, savedStates: true, wake: true }).catch(UNKNOWN_VITALS);
 
 /** The hello of an outdated agent. Its other capabilities are kept if this level can read them. */
-const Greeting = AgentHello.pick({ held: true, epochs: true }).extend({
-  capabilities: Capabilities.or(FixedCapabilities.transform((fixed): Capabilities => ({ ...fixed, gpus: [], models: [] }))),
-  vitals: OutdatedVitals,
-});
+const Greeting = AgentHello.pick({ held: true, epochs: true })
+  .extend({
+    capabilities: Capabilities.or(FixedCapabilities.transform((fixed): Capabilities => ({ ...fixed, gpus: [], models: [] }))),
+    vitals: OutdatedVitals,
+  })
+  .transform((greeting): AgentHello => ({ ...NOTHING_HELD, ...greeting }));
 
 const OwnLevel = z.object({ capabilities: z.object({ level: z.literal(LEVEL) }) });
 

@@ -10,7 +10,7 @@ import { Installation } from '../agent-update.ts';
 import { ShownCapabilities } from '../shown-facts.ts';
 import { StageInventory } from '../stage-link.ts';
 import { MAX_OFFERED_MODELS } from '../upstream-report.ts';
-import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
+import { Vitals } from '../vitals.ts';
 import { DataScope, MAX_HELD_SCOPES } from '../erasure-link.ts';
 
 /** What an agent says about itself when it connects. */
@@ -90,7 +90,7 @@ export const Capabilities = ShownCapabilities.extend({
   features: z.array(z.string().max(40)).max(64).optional(),
   /** See contract/level.ts. An outdated agent may state none. */
   level: z.number().int().nonnegative().optional(),
-  /** Absent if commands can run. A code that a later version adds is read as absent. */
+  /** Absent if commands can run. A code that another level adds is read as absent. */
   withoutCommands: CommandObstacle.optional().catch(undefined),
   access: AccessOffer.optional(),
   /** The agent serves only its own models. */
@@ -109,20 +109,23 @@ export function takesShards(capabilities: { readonly kinds: readonly JobKind[] }
 /** The payload of the link's hello. `held` are the attempts that the agent is still running or has a vote for. */
 export const AgentHello = z.object({
   capabilities: Capabilities,
-  vitals: Vitals.default(UNKNOWN_VITALS),
+  vitals: Vitals,
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */
-  heldGpus: z.record(z.string().max(60), GpuIndices).optional(),
+  heldGpus: z.record(z.string().max(60), GpuIndices),
   /** The memory limits and reservations of the held attempts. */
-  heldMemory: z.record(z.string().max(60), z.object({ limitMiB: z.int().positive(), reservedMiB: z.number().positive() })).optional(),
+  heldMemory: z.record(z.string().max(60), z.object({ limitMiB: z.int().positive(), reservedMiB: z.number().positive() })),
   /** How long its attempts have run, by fence number. That tells a machine that has slept from one that only lost its connection. */
-  ranMs: z.record(z.string().max(20), z.number().int().nonnegative()).optional(),
+  ranMs: z.record(z.string().max(20), z.number().int().nonnegative()),
   /** The highest epoch seen for each partition, by index. The coordinator's epochs must not be lower. */
   epochs: z.record(z.string().regex(/^\d{1,3}$/), z.number().int().nonnegative()),
   /** The running or recently ended generations whose logs the agent keeps. A restarted coordinator may reattach to them. */
-  generations: z.array(GenerationId).max(10_000).optional(),
+  generations: z.array(GenerationId).max(10_000),
   stages: StageInventory.optional(),
   /** Whose data the machine holds. */
-  scopes: z.array(DataScope).max(MAX_HELD_SCOPES).optional(),
+  scopes: z.array(DataScope).max(MAX_HELD_SCOPES),
 });
 export type AgentHello = z.infer<typeof AgentHello>;
+
+/** The part of a hello that describes an agent's work and data, if it has none. */
+export const NOTHING_HELD = { heldGpus: {}, heldMemory: {}, ranMs: {}, generations: [], scopes: [] } satisfies Partial<AgentHello>;

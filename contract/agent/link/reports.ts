@@ -101,7 +101,7 @@ export const FromAgent = z.discriminatedUnion('type', [
     reason: z.string().max(2000),
     /** Left out: the cause is unknown, and the failure counts against both the shard and the machine. */
     fault: Fault.optional(),
-    cause: FailureCause.optional(),
+    cause: FailureCause,
   }),
   AttemptReportMessage,
   LeaseOpenedMessage,

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 
-import { AgentHello, commandsOf, FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import { AgentHello, commandsOf, FromAgent, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { EnrolReply } from '#contract/agent/enrolment.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { LEVEL } from '#contract/level.ts';
@@ -38,7 +38,13 @@ async function faultyAgent(scene: Scene, givenHello?: unknown) {
     key,
     serverKey: gridKey,
     hello: () =>
-      (opened === 0 ? givenHello : undefined) ?? { capabilities, vitals: { ...UNKNOWN_VITALS, power: 'mains' }, held: [], epochs: {} },
+      (opened === 0 ? givenHello : undefined) ?? {
+        capabilities,
+        vitals: { ...UNKNOWN_VITALS, power: 'mains' },
+        held: [],
+        epochs: {},
+        ...NOTHING_HELD,
+      },
     decode: (raw) => raw as ToAgent,
     onOpen: () => void (opened += 1),
     onRefused: () => void (opened += 1),

@@ -12,7 +12,6 @@ import { followJob } from '#sdk/client/follow-job.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import { type Grid, type GridOptions, startGrid, WITHOUT_NAMESPACES } from '#tests/support/grid.ts';
 import { hubModel } from '#tests/support/hub-models.ts';
-import { installRelease } from '#tests/support/release.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { SILENT_WAV, WHISPER_TINY } from '#tests/support/speech/recordings.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -59,7 +58,7 @@ describe('the local agent', () => {
     expect(ran).toEqual({ code: 0, stdout: 'ran\n', stderr: expect.stringMatching(NAMED) });
     expect(grid.coordinator.output()).toMatch(/sandbox grade "own".*\n.*full sandbox does not work.*\n +To get it, /);
     expect((await grid.corpgrid('devices')).stdout).toMatch(NAMED);
-    expect(await grid.client.devices()).toMatchObject([{ sandbox: 'weak', sandboxGrade: 'own' }]);
+    expect(await grid.client.devices()).toMatchObject([{ sandbox: 'weak', ownSandbox: { serves: 'admins' } }]);
   });
 
   it('runs no command or build of a submitter or another tenant, and no job that demands a better grade', async () => {
@@ -161,15 +160,10 @@ describe('the local agent', () => {
     expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/grade "own", which cannot .* image[^]*corpgrid doctor/) });
   });
 
-  it.each(['89efb181', 'ea80240e', '1eaf9045'])('is listed by the client of %s, which also shows why a job waits', async (commit) => {
-    const program = installRelease(commit);
-    const released = (...args: string[]) => runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: key }, undefined, program);
-    const [device] = await grid.client.devices();
-    expect(await released('devices')).toMatchObject({ code: 0, stdout: expect.stringContaining(device?.id ?? 'a device') });
+  it('gives the sandbox as the reason why a job waits', async () => {
     const id = await submit(submitter);
     await expectWait(grid, id, ONLY_ADMINS);
     expect((await submitter.job(id)).waiting?.reason).toBe('sandbox');
-    expect(await released('jobs', id, '--why')).toMatchObject({ code: 0, stdout: expect.stringContaining('sandbox') });
   });
 });
 

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { WebSocket } from 'ws';
 
 import { startAgent } from '#agent/agent.ts';
-import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type FromAgent, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { realHost } from '#runtime/host.ts';
@@ -120,6 +120,7 @@ describe('the agent endpoints', () => {
         vitals: UNKNOWN_VITALS,
         held: [],
         epochs: {},
+        ...NOTHING_HELD,
       };
       const client = createLinkClient<ToAgent, FromAgent>({
         host: realHost(),

@@ -4,7 +4,7 @@ import { attemptEndOf } from '#actors/device/attempts/attempt-ends.ts';
 import { FailureCause } from '#contract/agent/attempt-report.ts';
 
 const OBJECT = `object ${'ab'.repeat(32)}`;
-const endOf = (reason: string, cause?: object) => attemptEndOf({ type: 'attemptFailed', reason, cause }, false);
+const endOf = (reason: string, cause: object) => attemptEndOf({ type: 'attemptFailed', reason, cause }, false);
 
 it('the text of a failure is not read', () => {
   for (const reason of ['fetch failed', `${OBJECT} has other bytes than promised`])

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
 import { bufferLink } from '#actors/device/buffered-link.ts';
-import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type FromAgent, MAX_GRACE_SECONDS, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import { LEVEL } from '#contract/level.ts';
 import type { LinkSession } from '#runtime/link/server-link.ts';
 import { withSystem } from '#tests/support/actors.ts';
@@ -29,7 +29,7 @@ it('a new session reports the remaining grace period of a drain', async () => {
     const { id } = await grid.addDevice('one', () => null);
     const deviceService = createDeviceService({ store, devices: refs.devices, placement: refs.placement, clock: host.clock });
     const capabilities = { level: LEVEL, kinds: ['wasm'], gpus: [], models: [], slots: 1, cores: 1, memoryBytes: 2 ** 30 };
-    const hello = { capabilities, vitals: VITALS, held: [], epochs: {} } as unknown as AgentHello; // a machine of few words
+    const hello = { capabilities, vitals: VITALS, held: [], epochs: {}, ...NOTHING_HELD } as unknown as AgentHello; // a machine of few words
     const graceTold = async (): Promise<unknown> => {
       const sent: ToAgent[] = [];
       const link: LinkSession<FromAgent, ToAgent> = {

@@ -7,7 +7,7 @@ import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';
 import type { Services } from '#actors/services.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
-import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type FromAgent, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { NO_RULES } from '#contract/pools/pool-rules.ts';
@@ -117,7 +117,7 @@ async function setUp(stage: Stage, watches: (() => void)[]): Promise<Scene> {
       services,
       session: { device: row, sessionEpoch: 1, attempts: [] },
       link: { send, onRoom() {}, rest() {}, close() {} },
-      hello: { capabilities, vitals: VITALS, held: [], epochs: {} } as unknown as AgentHello, // a machine of few words
+      hello: { capabilities, vitals: VITALS, held: [], epochs: {}, ...NOTHING_HELD } as unknown as AgentHello, // a machine of few words
       graceSeconds: 0,
       devices: anybody(),
       jobs: () => anybody(),

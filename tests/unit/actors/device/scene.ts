@@ -4,7 +4,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent } from '#actors/job/job-events.protocol.ts';
 import type { ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
-import type { AgentHello, Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type Capabilities, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { LEVEL } from '#contract/level.ts';
@@ -56,7 +56,7 @@ export function session(
     graceSeconds = 0,
     vitals = VITALS,
     held = [],
-    heldGpus,
+    heldGpus = {},
     epochs = {},
     has,
     placement = anybody(),
@@ -67,7 +67,7 @@ export function session(
   const shown: DeviceSummary[] = [];
   const ended: AttemptEvent[] = [];
   const capabilities = { level: LEVEL, kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
-  const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), heldGpus, epochs } as unknown as AgentHello; // a machine of few words
+  const hello = { ...NOTHING_HELD, capabilities, vitals, held: held.map(({ fence }) => fence), heldGpus, epochs } as unknown as AgentHello; // a machine of few words
   const row = { id: 'dev-one', name: 'one', principal: 'dev-one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
     services: { log: logRecord(), presence: { set: async () => {}, remove: async () => {} } },

@@ -20,7 +20,7 @@ const COMMANDS = { kinds: ['process' as const] };
 const says = (text: string): ReturnType<Answer> => ({ output: Buffer.from(text) });
 
 function fails({ fence, job, shard }: AttemptSpec, device: SimulatedDevice, fault: Fault = 'program'): null {
-  device.send({ type: 'attemptFailed', fence, job, shard, reason: `${fault} fault`, fault });
+  device.send({ type: 'attemptFailed', fence, job, shard, reason: `${fault} fault`, fault, cause: { code: 'other' } });
   return null;
 }
 
@@ -392,7 +392,8 @@ scenario('the fields of a failure come from its agent, and never from its reason
   const failure = { cause: 'signal', signal: 'SIGSEGV', message: 'it crashed', quote: { stream: 'stdout', text: 'a\0b' } } as const;
   const reason = 'the program exceeded its time limit of 5 s: raise it with --time or limits.timeoutSeconds';
   const answer: Answer = ({ fence, job, shard }, device) => {
-    const told = shard === 0 ? { reason: 'other words', cause: { code: 'other' as const, failure } } : { reason };
+    const told =
+      shard === 0 ? { reason: 'other words', cause: { code: 'other' as const, failure } } : { reason, cause: { code: 'other' as const } };
     device.send({ type: 'attemptFailed', fence, job, shard, fault: 'program', ...told });
     return null;
   };

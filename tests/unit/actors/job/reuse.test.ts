@@ -29,7 +29,7 @@ async function sceneOf(stage: Stage) {
         commands.push(command);
         const [, value = ''] = process?.argv ?? [];
         if (!broken.has(value)) return { output: Buffer.from(`result ${value}`) };
-        device.send({ type: 'attemptFailed', fence, job, shard, reason: 'broken', fault: 'program' });
+        device.send({ type: 'attemptFailed', fence, job, shard, reason: 'broken', fault: 'program', cause: { code: 'other' } });
         return null;
       },
       { ...CURRENT, ...capabilities },

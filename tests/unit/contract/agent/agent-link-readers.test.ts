@@ -12,7 +12,7 @@ const sampling = { maxTokens: 5, temperature: 0, topP: 1, seed: 1, stop: [], log
 const CASES = [
   [FromAgent, readFromAgent, { type: 'tokens', generation, from: 0, tokens: [1, 0x7fff_ffff], text: 'a' }],
   [FromAgent, readFromAgent, { type: 'beat', load: 0.5, memoryFreeBytes: 1, running: 0 }],
-  [FromAgent, readFromAgent, { type: 'attemptFailed', fence, job: generation, shard: 0, reason: 'no' }],
+  [FromAgent, readFromAgent, { type: 'attemptFailed', fence, job: generation, shard: 0, reason: 'no', cause: { code: 'other' } }],
   [FromAgent, readFromAgent, { type: 'values', generation, from: 0, vectors: [Uint8Array.of(1, 2, 3, 4)] }],
   [ToAgent, readToAgent, { type: 'voteSettled', fence, outcome: 'accepted' }],
   [ToAgent, readToAgent, { type: 'generate', generation, model: 'm', messages: [{ role: 'user', content: 'hi' }], sampling }],

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { GenerationFailure, isRetryable } from '#contract/inference/generation-end.ts';
 import { positionSeed } from '#contract/inference/sampling.ts';
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
@@ -9,7 +9,7 @@ const GENERATION = '00000000-0000-4000-8000-000000000001';
 const SAMPLING = { maxTokens: 5, temperature: 0, topP: 1, seed: 1, stop: [] };
 
 describe('the contract of generations', () => {
-  it('still accepts the messages of the first agents and coordinators', () => {
+  it('accepts messages without their optional fields', () => {
     const messages = [{ role: 'user', content: 'hi' }];
     expect(ToAgent.parse({ type: 'generate', generation: GENERATION, model: 'm', messages, sampling: SAMPLING })).toBeDefined();
     expect(FromAgent.parse({ type: 'tokens', generation: GENERATION, from: 0, tokens: [1], text: 'a' })).toBeDefined();
@@ -17,10 +17,6 @@ describe('the contract of generations', () => {
     expect(
       FromAgent.parse({ type: 'generationEnded', generation: GENERATION, outcome: 'stop', ...counts, retryable: false }),
     ).toBeDefined();
-    const capabilities = {
-      agentVersion: '1', hostname: 'h', os: 'linux', arch: 'x64', cores: 1, memoryBytes: 1, slots: 0, kinds: [], gpus: [], models: [],
-    }; // prettier-ignore
-    expect(AgentHello.parse({ capabilities, held: [], epochs: {} })).toBeDefined();
   });
 
   it('accepts a resumed completion, and refuses what no coordinator sends', () => {
