@@ -2,6 +2,7 @@ import { CommanderError } from 'commander';
 
 import { pathFix } from '#bin/advice/foreign-paths.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
+import { messageOf } from '#runtime/errors.ts';
 import { useProxy } from '#runtime/net/proxy.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
@@ -10,10 +11,11 @@ import { EXIT, exitCodeOf, printError } from './print.ts';
 /** Fields that name files. Their errors have no cause if a pattern matches nothing, or the name is not that of a file. */
 const FILE_FIELDS: ReadonlySet<string | undefined> = new Set(['shards.each', 'shards.files.include', 'file', 'source', 'module']);
 
-function isAboutMissingFile(error: unknown): error is Error {
-  if (!(error instanceof Error) || exitCodeOf(error) !== EXIT.usage) return false;
+/** An error is the cause of those that name its flag or its step. */
+function isAboutMissingFile(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
   if (Refusal.is(error) && FILE_FIELDS.has(error.path)) return true;
-  return [error, error.cause].some((each) => (each as NodeJS.ErrnoException | undefined)?.code === 'ENOENT');
+  return (error as NodeJS.ErrnoException).code === 'ENOENT' || isAboutMissingFile(error.cause);
 }
 
 /** Runs a command line, prints its failure and sets the exit code. */
@@ -38,7 +40,8 @@ export async function runCli(run: () => Promise<unknown>): Promise<void> {
       process.exitCode = error.exitCode === 0 ? EXIT.done : EXIT.usage;
       return;
     }
-    if (error !== writeError) printError(error, isAboutMissingFile(error) ? pathFix(error.message, process.argv.slice(2)) : undefined);
+    const needsPathFix = exitCodeOf(error) === EXIT.usage && isAboutMissingFile(error);
+    if (error !== writeError) printError(error, needsPathFix ? pathFix(messageOf(error), process.argv.slice(2)) : undefined);
     process.exitCode = exitCodeOf(error);
   }
 }

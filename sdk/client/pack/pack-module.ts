@@ -56,6 +56,7 @@ async function packModule(packing: Packing, files: readonly string[], field: str
       throw new GridError(error.code, error.message, {
         path: field,
         fix: error.code === 'TOO_LARGE' ? fix : `paths are relative to ${packing.base}`,
+        cause: error,
       });
     });
     const verdict = judge(bytes, limits, [languageOfFile(file)]);

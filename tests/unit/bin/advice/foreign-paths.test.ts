@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
 
 import { pathFix, respelled } from '#bin/advice/foreign-paths.ts';
+import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it.each<[NodeJS.Platform, string, string]>([
   ['linux', String.raw`data\in.txt`, 'data/in.txt'],
@@ -22,4 +24,9 @@ it.skipIf(process.platform === 'win32')('advises only on a path that the error n
   expect(pathFix(String.raw`my data\a does not exist`, typed)).toBe("on this machine, write 'my data/a'");
   expect(pathFix(String.raw`Q:\none\a does not exist`, typed)).toMatch(/^that is a Windows path/);
   expect(pathFix('other does not exist', typed)).toBeUndefined();
+});
+
+it.skipIf(process.platform === 'win32').for(['--input', '--each'])('the advice survives when the error is renamed to %s', async (flag) => {
+  const { stderr } = await runCorpgrid(['run', '--local', flag, String.raw`data\a.txt`, '--', 'true'], {}, await temporaryFolder('paths'));
+  expect(stderr).toContain('fix: on this machine, write data/a.txt');
 });
