@@ -17,7 +17,7 @@ const FAILING_NPM = '#!/bin/sh\n/bin/mkdir node_modules\necho "npm error code EN
 async function install(npm?: string) {
   const root = await temporaryFolder('engines');
   const file = (name: string): string => path.join(root, name);
-  await newInstallation(root, ['agent/engines', 'agent/bulk', 'agent/bundle', 'agent/link', 'contract', 'runtime']);
+  await newInstallation(root, ['agent', 'contract', 'runtime']);
   if (npm !== undefined) await installAsPinnedNpm(file('cache'), npm);
   const program = `import { engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
     import { installEngine } from '#agent/engines/install-engine.ts';

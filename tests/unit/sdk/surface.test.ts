@@ -72,6 +72,7 @@ describe('the exports of the package', () => {
   });
 });
 
+const FORMATTERS = ['parse-ms', 'pretty-bytes', 'pretty-ms'];
 const FROM_SOURCES = "await (await import('./bin/main.ts')).runProgram()";
 
 describe('what is loaded', () => {
@@ -81,17 +82,19 @@ describe('what is loaded', () => {
       '@noble/ed25519',
       '@noble/hashes',
       'contract',
+      ...FORMATTERS,
       'runtime',
       'sdk',
       'zod',
     ]);
   });
 
-  it('by `corpgrid jobs` has no package but commander', () => {
+  it('by `corpgrid jobs` has no package but commander and the formatters', () => {
     expect(loadedBy('--input-type=module', '--eval', FROM_SOURCES, 'corpgrid', 'jobs', '--help')).toEqual([
       'bin',
       'commander',
       'contract',
+      ...FORMATTERS,
       'runtime',
       'sdk',
     ]);

@@ -14,7 +14,7 @@ it('gives each status for its cause, in the stored order', () => {
     { power: 'battery', inUse: true }, { tooHot: true }, { paused: { until: null }, inUse: true }, { state: 'absent' }, { state: 'enrolled' }, { state: 'revoked' },
     { outsideHours: { until: 1 } }, { metered: true },
     { state: 'absent', sleep: 'asleep' }, { state: 'absent', sleep: 'waking' }, { state: 'absent', sleep: 'does not wake' },
-    { diskFull: true, cannotWrite: 'EROFS: read-only file system' },
+    { diskFull: true, cannotWrite: 'EROFS: read-only file system' }, { outdated: true, state: 'draining', drained: true },
   ];
   expect(causes.map((cause) => statusOf(device(cause)))).toEqual(DEVICE_STATUSES);
 });
