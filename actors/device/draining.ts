@@ -2,8 +2,8 @@ import { MAX_GRACE_SECONDS, type ToAgent } from '#contract/agent/agent-link.ts';
 
 /** The default grace period of a drained machine, in seconds. */
 export const GRACE_SECONDS = 120;
-/** The grace period of an outdated agent, which is enough to store its attempts' last checkpoints. */
-export const OUTDATED_GRACE_SECONDS = 20;
+/** The grace period of an outdated agent: the time that an agent allows for a last checkpoint, with its handler and its upload. */
+export const OUTDATED_GRACE_SECONDS = 50;
 
 /** The drain state of one session. */
 export class Draining {

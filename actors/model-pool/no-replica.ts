@@ -103,6 +103,6 @@ function whyNone(situation: PoolSituation): string {
   if (replicas.some(({ isYielding }) => isYielding)) return 'it is giving its memory to other work';
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
   if (needsBytes === null) return 'no connected device offers it';
-  if (serving.size === 0) return 'no connected device serves models';
+  if (serving.size === 0) return 'no connected device serves models; `corpgrid devices` shows whether agents are absent or outdated';
   return `it needs about ${sizeText(needsBytes)} of memory, and no connected device has that within its limits`;
 }

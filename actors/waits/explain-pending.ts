@@ -56,7 +56,8 @@ export function explainPending({
   function textOf(reason: DeviceReason): string {
     if (reason === 'sandbox' && devices.some(({ capabilities }) => capabilities?.ownSandbox))
       return 'have a sandbox that may not run this job';
-    if (reason === 'agentVersion') return `${REASON_TEXT[reason]}: ${updatesText(devices)}`;
+    if (reason === 'agentVersion')
+      return `${REASON_TEXT[reason]}: ${updatesText(devices.filter((device) => deviceMayHave(rules, device, job)))}`;
     return reason === 'pool' ? outsideText(pools) : REASON_TEXT[reason];
   }
   const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: textOf(reason) }));
@@ -75,7 +76,7 @@ function whyUnlisted({ state, capabilities = null }: PendingFacts['devices'][num
 
 function updatesText(devices: PendingFacts['devices']): string {
   const outdated = devices.filter((device) => device.state !== 'revoked' && whyUnlisted(device) === 'agentVersion');
-  return [...new Set(outdated.map(({ capabilities }) => updateAdvice(capabilities?.installation ?? {})))].join('; on others, ');
+  return [...new Set(outdated.map(({ capabilities }) => updateAdvice(capabilities?.installation ?? {})))].join('; on other machines: ');
 }
 
 /** Continues the reason for waiting, with what could let a shard start now. */

@@ -165,6 +165,7 @@ export function createGridClient(options: GridClientOptions): GridClient {
   const coordinators = new Coordinators(urls, scheduler);
   /** Before the first answer, a failure more likely means a wrong address than an outage. */
   let hasAnswered = false;
+  let mismatch: GridError | undefined;
 
   function checkedKey(): string {
     if (key === undefined) {
@@ -184,6 +185,8 @@ export function createGridClient(options: GridClientOptions): GridClient {
 
   /** Sends a request to the current coordinator, and to the others in turn while that is safe. */
   async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: NodeRequestInit, sendOptions: SendOptions): Promise<R> {
+    // A long-lived client works again once the coordinator has been upgraded.
+    if (mismatch !== undefined && (init.method ?? 'GET') !== 'GET') throw mismatch;
     const { isSlow, failoverMs, isText = false } = sendOptions;
     const isRepeatable = failoverMs !== undefined || (init.method ?? 'GET') === 'GET';
     const timeoutMs = failoverMs ?? (isSlow === true ? LONG_TIMEOUT_MS : TIMEOUT_MS);
@@ -193,10 +196,18 @@ export function createGridClient(options: GridClientOptions): GridClient {
       // The last attempt cannot be repeated, so one slow check of a busy coordinator must not end it.
       const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isText, isRepeatable: isRepeatable && untried.size > 0 });
       if (program !== undefined && !(answer instanceof GridError) && at.startsWith('/') && lacksLevel(answer)) {
+        // The coordinator has carried out this request, so the caller gets its result, such as a job's id. The next one fails.
+        if (answer.ok && (init.method ?? 'GET') !== 'GET') {
+          mismatch = olderCoordinator(url);
+          return answer;
+        }
         await answer.body?.cancel().catch(() => {});
-        throw olderCoordinator(url, answer.ok && (init.method ?? 'GET') !== 'GET');
+        throw olderCoordinator(url);
       }
-      if (!(answer instanceof GridError) && answer.ok) return answer;
+      if (!(answer instanceof GridError) && answer.ok) {
+        mismatch = undefined;
+        return answer;
+      }
       const error = answer instanceof GridError ? answer : await problemOf(answer, new URL(at, url).origin);
       if (init.signal?.aborted === true) throw error;
       const isBroken = answer instanceof GridError;

@@ -46,8 +46,8 @@ export function lacksLevel({ headers }: { readonly headers: Pick<Headers, 'get'>
   return isCoordinator === true && headers.get(LEVEL_HEADER) === null;
 }
 
-export function olderCoordinator(url: string, hasActed: boolean): GridError {
-  const message = `the coordinator at ${url} is older than this client${hasActed ? ', but has carried out its request' : ''}`;
+export function olderCoordinator(url: string): GridError {
+  const message = `the coordinator at ${url} is older than this client`;
   const fix = 'ask an admin to upgrade it; until then, install its CLI with a login line, or the npm package of its version';
   return new GridError('CLIENT_OUTDATED', message, { fix });
 }

@@ -42,8 +42,9 @@ function withoutIgnored(schema: unknown, hasNames = false): unknown {
   );
 }
 
-/** The grammar accepts what a validator does not: any mix of drafts, repeated ids, references to other documents, and other formats. */
+/** The grammar accepts what a validator does not: any mix of drafts, nulls, repeated ids, references to other documents, and other formats. */
 function isIgnored(keyword: string, given: unknown): boolean {
+  if (given === null) return keyword !== 'const';
   if (keyword === 'format') return formatPattern(given) === undefined;
   if (typeof given === 'boolean') return ['required', 'exclusiveMinimum', 'exclusiveMaximum'].includes(keyword);
   return typeof given === 'string' && (keyword === '$schema' || keyword === '$id' || (keyword === '$ref' && !/^#(\/|$)/.test(given)));

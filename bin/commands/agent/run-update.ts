@@ -135,14 +135,16 @@ export async function runUpdate(file: string, named: readonly string[], options:
   }
 
   let hasFailed = count('failed') > 0;
-  // Storing an order takes no time, and idle devices should not wait for the shards of others.
-  const rank = (device: DeviceSummary): number => (isConnected(device) ? Math.sign(device.running) : -1);
-  queue.sort((a, b) => rank(a) - rank(b));
-  await mapBounded(queue, parallel, async (device) => {
-    const end: UpdateEnd = hasFailed ? ['not started'] : await update(device);
-    hasFailed ||= end[0] === 'failed';
-    finish(device, ...end);
-  });
+  // Idle devices go first, so that they do not wait for the shards of others.
+  queue.sort((a, b) => Math.sign(a.running) - Math.sign(b.running));
+  // A package that fails on a connected device is not stored for the others.
+  for (const group of [queue.filter(isConnected), queue.filter((device) => !isConnected(device))]) {
+    await mapBounded(group, parallel, async (device) => {
+      const end: UpdateEnd = hasFailed ? ['not started'] : await update(device);
+      hasFailed ||= end[0] === 'failed';
+      finish(device, ...end);
+    });
+  }
 
   const acceptedByNone = count('updated') + count('current') + count('stored') === 0;
   if (hasFailed || acceptedByNone || (ids.size > 0 && count('skipped') > 0)) process.exitCode = EXIT.failed;

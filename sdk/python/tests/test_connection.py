@@ -63,6 +63,11 @@ class Handler(BaseHTTPRequestHandler):
             self.answer(429, json.dumps({"code": "BUSY", "message": "too many", "path": "shards", "fix": "wait"}).encode())
         elif self.path == "/outdated":
             self.answer(400, json.dumps({"code": "CLIENT_OUTDATED", "message": "another version", "fix": "update"}).encode())
+        elif self.path == "/no-level":
+            self.send_response(204)
+            self.send_header("x-request-id", "1")
+            self.send_header("content-security-policy", "default-src 'none'")
+            self.end_headers()
         elif self.path == "/page" or (self.path == "/restarting" and is_first):
             self.answer(502, b"<html>")
         elif self.path == "/limited":
@@ -174,6 +179,11 @@ def test_an_outdated_client_does_not_retry(server: Server, grid: Connection) -> 
     with pytest.raises(ConfigurationError, match="another version\nFix: update"):
         grid.retrying(lambda: grid.request("GET", "/outdated"))
     assert len(server.requests) == 2
+
+
+def test_a_coordinator_without_a_level_is_refused(grid: Connection) -> None:
+    with pytest.raises(ConfigurationError, match="is older than this client"):
+        grid.request("GET", "/no-level")
 
 
 def test_another_server_is_not_a_grid(grid: Connection) -> None:

@@ -167,6 +167,15 @@ describe('an update of joined machines', () => {
     expect(foreign).toMatchObject({ code: 1, stdout: expect.stringContaining('3 skipped') });
   });
 
+  it('stores no package for a machine that is switched off if it has failed on another', async () => {
+    const { agent, device } = await join('off', (await createToken(grid, '--updates', releaseKey.publicKey)).join);
+    await agent.stop();
+    await waitUntil('it is absent', async () => (await grid.client.device(device.id)).state === 'absent');
+    const { stdout } = await grid.corpgrid('update', (await releaseOf('')).file);
+    expect(stdout).toMatch(/^off \S+ not started$/m);
+    expect(await grid.client.device(device.id)).not.toHaveProperty('pendingRelease');
+  });
+
   it('leaves out a machine that did not opt in', async () => {
     const { device } = await join('private', (await createToken(grid)).join);
     const { file, bytes } = await releaseOf('');

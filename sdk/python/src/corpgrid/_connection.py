@@ -320,6 +320,9 @@ class Connection:
             raise grid_error("UNREACHABLE", message, fix="check the address, including http or https, and try again") from error
         finally:
             self._release(origin, channel, is_reusable)
+        if _lacks_level(response):
+            fix = "ask an admin to upgrade it; until then, install the Python client that it serves"
+            raise grid_error("CLIENT_OUTDATED", f"the coordinator at {origin} is older than this client", fix=fix)
         if not 200 <= response.status < 300:
             raise self._problem(origin, response.status, answer)
         return answer
@@ -412,6 +415,13 @@ def _read(response: HTTPResponse, received: _Download | None, link: LinkSpeed) -
         raise IncompleteRead(b"", response.length)
     link.record(wire_bytes, time.perf_counter() - started)
     return b""
+
+
+def _lacks_level(response: HTTPResponse) -> bool:
+    """Whether a response has the headers of a coordinator, but not its level. That coordinator checks no levels either."""
+    if "x-corpgrid-level" in response.headers or "x-request-id" not in response.headers:
+        return False
+    return response.headers.get("content-security-policy", "").startswith("default-src 'none'")
 
 
 def _is_readable(sock: socket.socket) -> bool:

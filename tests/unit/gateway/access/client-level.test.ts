@@ -102,5 +102,10 @@ it('a client refuses a coordinator that states no level', async () => {
   const { url, calls } = await scriptedHttp({ '/api/whoami': json({}, 200, others) });
   await expect(createGridClient({ url, key: grid.key, program: 'cli' }).whoami()).rejects.toMatchObject({ code: 'CLIENT_OUTDATED' });
   expect(calls).toHaveLength(1);
+  const accepting = await scriptedHttp({ '/api/jobs': json({ id: 'submitted' }, 200, others) });
+  const client = createGridClient({ url: accepting.url, key: grid.key, program: 'cli' });
+  expect(await client.post('/api/jobs', {})).toEqual({ id: 'submitted' });
+  await expect(client.post('/api/jobs', {})).rejects.toMatchObject({ code: 'CLIENT_OUTDATED' });
+  expect(accepting.calls).toHaveLength(1);
   expect(await createGridClient({ url: grid.url, key: grid.key, program: 'cli' }).whoami()).toMatchObject({ role: 'submitter' });
 });

@@ -153,6 +153,7 @@ it.each([
   [{ $schema: 'http://json-schema.org/draft-06/schema#', type: 'string' }, 'a', 1],
   [{ properties: { a: { $id: 'same', required: true }, b: { $id: 'same', type: 'null' } } }, { a: {} }, { b: 1 }],
   [{ properties: { a: { $ref: 'other.json' }, $id: { type: 'null' } } }, { a: 1 }, { $id: 1 }],
+  [{ required: null, properties: { a: { maximum: null }, b: { const: null } } }, { a: 5, b: null }, { b: 0 }],
   [{ const: { required: true } }, { required: true }, {}],
   [{ enum: [{ $id: 'a' }] }, { $id: 'a' }, {}],
   [{ properties: { required: true, format: {} }, additionalProperties: false }, { required: 1, format: 2 }, { other: 1 }],
