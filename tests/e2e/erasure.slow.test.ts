@@ -178,7 +178,7 @@ describe('erasure', () => {
     await job.wait();
     await current.stop();
     const old = await start('old', { program: installRelease('1e7e9e61d') });
-    await waitUntil('it is outdated', async () => (await client.devices()).some(({ outdated }) => outdated === true));
+    await waitUntil('it is outdated', async () => (await grid.client.devices()).some(({ outdated }) => outdated === true));
     await job.delete();
     expect(statesOf(await client.erasures.wait(job.id))).toEqual([['old', 'unable', 'old-agent']]);
     expect(filesWith('old', canary)).not.toEqual([]);
