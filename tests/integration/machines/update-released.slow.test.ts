@@ -3,10 +3,11 @@ import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { version } from '#runtime/programs/locations.js';
-import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
+import { startTestGrid } from '#tests/faults/grid-under-test.ts';
 import { installRelease } from '#tests/support/release.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { createMachine, untilJoined } from '#tests/support/test-machine.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 
 // The first release has no join line, and update-fleet.slow.test.ts has the newest.
 const VERSIONS = {
@@ -35,7 +36,7 @@ it.each(Object.entries(VERSIONS))('a machine that joined the release %s updates 
 
   await grid.coordinator.stop();
   await grid.restartCoordinator();
-  await untilPresent(grid, [id]);
+  await waitUntil('the outdated agent is connected', async () => (await grid.client.device(id)).load !== null);
   expect(await grid.corpgrid('release', 'create', file, '--key-dir', keyFolder)).toMatchObject({ code: 0 });
   expect(await grid.corpgrid('update', file)).toMatchObject({ code: 0, stdout: expect.stringContaining('1 updated') });
   expect(await grid.client.device(id)).toMatchObject({ agentVersion: version() });
