@@ -67,10 +67,11 @@ it.each(['at once', 'after its agent has handed back its work'])('loses no work 
 
   expect(await grid.corpgrid('update', file)).toMatchObject({ code: 0, stdout: expect.stringContaining('1 updated, 1 stored') });
   for (const job of jobs) expect(await untilOver(grid.client, job.id)).toMatchObject({ state: 'done' });
-  const logs = await Promise.all(jobs.map(async (job) => (await grid.corpgrid('logs', job.id, '--stdout')).stdout));
-  expect(logs).toEqual(['held', 'resumed', 'unsaved'].map((text) => expect.stringContaining(`${text}\n`)));
+  const logs = await Promise.all(jobs.slice(1).map(async (job) => (await grid.corpgrid('logs', job.id, '--stdout')).stdout));
+  expect(logs).toEqual(['resumed\n', 'unsaved\n']);
   const results = path.join(grid.folder, 'results');
   expect(await grid.corpgrid('results', jobs[0]?.id ?? '', '--out', results)).toMatchObject({ code: 0 });
+  expect(readFileSync(path.join(results, 'shard-000000'), 'utf8')).toBe('held\n');
   expect(await grid.corpgrid('verify', results, '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
 
   laptop.start('.local/bin/corpgrid agent');
