@@ -86,6 +86,7 @@ import * as history from './migrations/2027-01-04-history-indexes.ts';
 import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
 import { UnusedTables } from './migrations/2027-01-05-unused-tables.ts';
 import { StoredContexts } from './migrations/2027-01-05-stored-contexts.ts';
+import { SharedWork } from './migrations/2027-01-05-shared-work.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -183,4 +184,5 @@ export const migrations = [
   { name: '2027-01-05-complete-rows', class: CompleteRows },
   { name: '2027-01-05-unused-tables', class: UnusedTables },
   { name: '2027-01-05-stored-contexts', class: StoredContexts },
+  { name: '2027-01-05-shared-work', class: SharedWork },
 ];

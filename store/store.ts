@@ -116,8 +116,8 @@ export interface Store
   gridKeySeed(offered: Uint8Array): Promise<Uint8Array>;
 
   createApiKey(row: ApiKeyRow, hash: string): Promise<void>;
-  /** Looks up keys by hash. Revoked keys are omitted. */
-  findApiKeys(hashes: readonly string[]): Promise<ReadonlyMap<string, ApiKeyRow>>;
+  /** Looks up keys by hash. Revoked keys are omitted. `sharesWork` is the setting of a key's tenant. */
+  findApiKeys(hashes: readonly string[]): Promise<ReadonlyMap<string, ApiKeyRow & { readonly sharesWork?: true }>>;
   /** Looks up a key by id, even if it is revoked or has expired. */
   findApiKey(id: string): Promise<ApiKeyRow | null>;
   listApiKeys(): Promise<readonly ApiKeyRow[]>;

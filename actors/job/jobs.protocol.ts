@@ -1,5 +1,4 @@
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import type { Role } from '#contract/api/access.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail, SuspendedJob } from '#contract/api/live.ts';
@@ -11,6 +10,7 @@ import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
 import type { JobWatchRecord, ShardRecord } from '#contract/agent/watch-record.ts';
+import type { Caller } from '#contract/api/owner-check.ts';
 import type { UploadReport } from '#contract/data/job-upload.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -69,10 +69,8 @@ export type JobsRef = Ref<typeof JobsProtocol>;
 export type JobRoutes = Omit<JobsRef, keyof ActorRef | 'reload' | 'gained' | 'released'>;
 
 /** The identity behind a submission. */
-export interface Submitter {
+export interface Submitter extends Caller {
   readonly tenant: string;
-  readonly name: string;
-  readonly role: Role;
   /** The API key, on whose behalf the job may call models. */
   readonly keyId?: string;
 }

@@ -43,7 +43,7 @@ export class KnownKeys {
     this.#byHash.set(hash, { principal, until: now + Math.min(KNOWN_MS, validMs) });
   }
 
-  /** Clears the cache after a revocation. */
+  /** Clears the cache after a revocation, or a change of what keys may do. */
   forgetAll(): void {
     this.#byHash.clear();
   }

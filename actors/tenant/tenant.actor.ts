@@ -180,13 +180,14 @@ async function revokeWithIssued(store: TenantArgs['services']['store'], id: stri
   return isRevoked;
 }
 
-function principalOf(row: ApiKeyRow | undefined): Principal | null {
+function principalOf(row: (ApiKeyRow & Pick<Principal, 'sharesWork'>) | undefined): Principal | null {
   if (row === undefined) return null;
   return {
     keyId: row.id,
     tenant: row.tenant,
     name: row.name,
     role: row.role,
+    ...(row.sharesWork && { sharesWork: true }),
     ...(row.models && { models: row.models }),
     ...(row.pool && { pool: row.pool }),
   };

@@ -10,6 +10,8 @@ export interface Principal {
   readonly tenant: string;
   readonly name: string;
   readonly role: Role;
+  /** The key's tenant has `--share-work on`. */
+  readonly sharesWork?: true | undefined;
   /** The models that the key may use; absent: all. See `isInScope`. */
   readonly models?: readonly string[] | undefined;
   /** The pool of an autoscaler. */
@@ -22,7 +24,7 @@ export interface Principal {
   readonly deviceLimits?: DeviceLimits | undefined;
 }
 
-export interface NewKey extends Omit<Principal, 'keyId' | 'job' | 'pools' | 'deviceLimits'> {
+export interface NewKey extends Omit<Principal, 'keyId' | 'sharesWork' | 'job' | 'pools' | 'deviceLimits'> {
   /** Absent: the key does not expire. */
   readonly ttlSeconds?: number | undefined;
   readonly session?: true;

@@ -55,6 +55,8 @@ export interface TokenSummary {
 /** The response of `GET /api/whoami`. */
 export interface Identity extends Pick<KeySummary, 'name' | 'tenant' | 'role' | 'models' | 'expiresAt' | 'session' | 'cli'> {
   readonly keyId: string;
+  /** The submitters of the key's tenant may read and change each other's work. */
+  readonly sharesWork?: true | undefined;
   /** The grid's public key. */
   readonly gridKey: string;
   /** The pin that clients need; absent unless the grid's certificate is self-signed. */

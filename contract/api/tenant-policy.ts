@@ -96,6 +96,12 @@ export const TENANT_SETTINGS = {
     help: 'allow or forbid `corpgrid exec` in the shards of its jobs',
     field: { label: 'Forbid shells and commands in running shards (exec)' },
   },
+  shareWork: {
+    ...SWITCH,
+    flag: '--share-work <choice>',
+    help: 'on lets its submitters read and change each other’s work; off, the default, keeps it to its owner and admins',
+    field: { label: 'Submitters may read and change each other’s work' },
+  },
 } satisfies Settings;
 
 /** The body of `PUT /api/tenants/NAME`. Omitted fields stay unchanged, null restores a default, and a list replaces the stored one. */

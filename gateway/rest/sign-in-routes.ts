@@ -142,10 +142,10 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
   });
 
   /** Describes the caller's key. The web UI uses `actions` to hide what the key's role may not do. */
-  serve('GET /api/whoami', async ({ by: { keyId, name, tenant, role, models } }) => {
+  serve('GET /api/whoami', async ({ by: { keyId, name, tenant, role, models, sharesWork } }) => {
     const { expiresAt, session, cli } = (await services.store.findApiKey(keyId)) ?? {};
     const limits = { ...(models && { models }), ...(expiresAt !== undefined && { expiresAt }) };
     const origin = { ...(session && { session }), ...(cli && { cli }), ...(tls?.isSelfSigned === true && { pin: tls.pin }) };
-    return { keyId, name, tenant, role, ...limits, ...origin, gridKey: services.key.publicKey, actions: actionsOf(role) };
+    return { keyId, name, tenant, role, sharesWork, ...limits, ...origin, gridKey: services.key.publicKey, actions: actionsOf(role) };
   });
 }

@@ -25,7 +25,7 @@ function summaryOf(name: string, policy: TenantPolicy, pools: readonly string[] 
 }
 
 /** Quotas, weights, allowed hosts and pools of tenants, for administrators; and what tenants store. */
-export function tenantRoutes(serve: Serve, { services, placement, pools, host }: GatewayArgs): void {
+export function tenantRoutes(serve: Serve, { services, placement, pools, host, knownKeys }: GatewayArgs): void {
   serve('GET /api/tenants', async () => {
     const [policies, { bound }] = await Promise.all([services.store.tenantPolicies(), services.store.poolRules()]);
     return Array.from(policies, ([name, policy]) => summaryOf(name, policy, bound.get(name)));
@@ -41,6 +41,7 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host }:
     await services.store.setTenantPolicy(name, policy, host.clock.wall());
     if (typeof change.storageBytes === 'number') await measure(name, host.clock.now() + COUNTING_MS);
     placement.policiesChanged();
+    if (change.shareWork !== undefined) knownKeys.forgetAll();
     if (change.pools !== undefined) await pools.bind(name, change.pools);
     return summaryOf(name, policy, change.pools ?? bound);
   });

@@ -20,6 +20,7 @@ export const Tenant = defineEntity({
     /** The recipients of notices about all its jobs. */
     notify: p.json<unknown[]>().nullable(),
     forbidExec: p.boolean().default(false),
+    shareWork: p.boolean().default(false),
     /** The quota of stored bytes; null for no limit. */
     storageBytes: p.bigint('number').nullable(),
     /** The stored bytes at the last measurement, without reserved uploads, and when the next measurement is due. */

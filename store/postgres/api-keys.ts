@@ -23,12 +23,13 @@ export function apiKeyMethods(db: Database, orm: MikroORM): Methods {
     },
     /** Omits revoked keys. Every write of a client waits for this, and MikroORM would take several times as long as the statement. */
     async findApiKeys(hashes) {
-      const { rows } = await sql<InferEntity<typeof ApiKey>>`
+      const { rows } = await sql<InferEntity<typeof ApiKey> & { isShared: boolean }>`
         ${PREPARED}
-        select id, hash, tenant, name, role, pool, created_at as "createdAt", expires_at as "expiresAt", models, session, issued_by as "issuedBy", cli
+        select id, hash, tenant, name, role, pool, created_at as "createdAt", expires_at as "expiresAt", models, session, issued_by as "issuedBy", cli,
+          exists (select from tenants t where t.name = api_keys.tenant and t.share_work) as "isShared"
         from api_keys where hash = any(${[...hashes]}::text[]) and revoked_at is null
       `.execute(db);
-      return new Map(rows.map((key) => [key.hash, apiKeyRow(key)]));
+      return new Map(rows.map((key) => [key.hash, { ...apiKeyRow(key), ...(key.isShared && { sharesWork: true }) }]));
     },
     async findApiKey(id) {
       const key = await orm.em.fork().findOne(ApiKey, { id: storableText(id) });

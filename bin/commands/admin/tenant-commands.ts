@@ -33,6 +33,7 @@ async function printTenants(client: GridClient, list: readonly TenantSummary[]):
   });
   noteCounting(storage);
   for (const { name, forbidExec } of list) if (forbidExec) note(`exec is forbidden in the jobs of ${name}`);
+  for (const { name, shareWork } of list) if (shareWork) note(`the submitters of ${name} share their work`);
 }
 
 export function tenantCommands(program: Command): void {

@@ -51,7 +51,10 @@ export function accessMethods(connection: Connection, tables: Tables, makeSeed: 
     findApiKeys: (hashes) =>
       connection.read('findApiKeys', () => {
         const found = hashes.map((hash) => [hash, tables.apiKeys.get(hash)] as const);
-        return new Map(found.flatMap(([hash, key]) => (key?.revokedAt === null ? [[hash, { ...key }] as const] : [])));
+        const sharing = (tenant: string) => tables.tenantPolicies.get(tenant)?.shareWork && { sharesWork: true as const };
+        return new Map(
+          found.flatMap(([hash, key]) => (key?.revokedAt === null ? [[hash, { ...key, ...sharing(key.tenant) }] as const] : [])),
+        );
       }),
     findApiKey: (id) => connection.read('findApiKey', () => [...tables.apiKeys.values()].find((key) => key.id === id) ?? null),
     listApiKeys: () =>
