@@ -21,6 +21,7 @@ export function extractFileSet(
   return readFileSet(source, async (reader) => {
     const problem = process.platform === 'win32' ? windowsNamesProblem(reader.entries.map((entry) => entry.path)) : null;
     if (problem !== null) throw new FileSetError(problem);
+    if (reader.deleted.length > 0) throw new FileSetError('the file set lists deleted paths, as only a result may');
     await onListing?.(reader.entries);
     let made = folder;
     async function prepare(entry: Entry): Promise<string> {

@@ -4,7 +4,7 @@ import { createSha256 } from './file-platform.ts';
 import { comparePaths, linkProblem, outputPathProblem, parentsOf, pathProblem } from './relative-path.ts';
 
 /**
- * A file set is a tree of files as one byte stream. Bundles, declared outputs and the checkpoints of commands use it.
+ * A file set is a tree of files as one byte stream. Bundles, the files of results and the checkpoints of commands use it.
  *
  *   line 1   `corpgrid.files.v1`
  *   line 2   the listing: a JSON array of entries, sorted by path
@@ -18,22 +18,43 @@ const MAGIC = 'corpgrid.files.v1\n';
 export const MAX_FILE_SET_ENTRIES = 100_000;
 export const MAX_LISTING_BYTES = 32 * 1024 * 1024;
 
+/** The permission bits without setuid and setgid. */
+const PERMISSIONS = 0o1777;
+/** Only results have modes, and only those that differ from the usual one (`modeOf`). */
+const Mode = z.int().min(0).max(PERMISSIONS).optional();
+
 const FileEntry = z.strictObject({
   type: z.literal('file'),
   path: z.string(),
   size: z.number().int().nonnegative(),
   sha256: z.string().regex(/^[0-9a-f]{64}$/),
   executable: z.boolean(),
+  mode: Mode,
 });
 export type FileEntry = z.infer<typeof FileEntry>;
 
-/** Folders need an entry only if they are empty. */
+/** A folder needs an entry only if it is empty, has a mode, or has replaced a file or a link. */
 export const Entry = z.discriminatedUnion('type', [
   FileEntry,
-  z.strictObject({ type: z.literal('folder'), path: z.string() }),
+  z.strictObject({ type: z.literal('folder'), path: z.string(), mode: Mode }),
   z.strictObject({ type: z.literal('link'), path: z.string(), target: z.string() }),
 ]);
 export type Entry = z.infer<typeof Entry>;
+
+/** A result also lists each input that its shard deleted, as a session's changes do: a folder, and every path that was in it. */
+const ResultEntry = z.discriminatedUnion('type', [...Entry.options, z.strictObject({ type: z.literal('deleted'), path: z.string() })]);
+export type ResultEntry = z.infer<typeof ResultEntry>;
+
+/** The permission bits of a file or folder. The usual ones are 644 for a file that is not executable, and otherwise 755. */
+export function modeOf(entry: { readonly executable?: boolean; readonly mode?: number | undefined }): number {
+  return entry.mode ?? (entry.executable === false ? 0o644 : 0o755);
+}
+
+/** The entry of a file or folder that has this `Stats.mode`. */
+export function withMode<E extends Exclude<Entry, { type: 'link' }>>(entry: E, mode: number): E {
+  const usual = entry.type === 'file' ? { ...entry, executable: (mode & 0o100) !== 0 } : entry;
+  return (mode & PERMISSIONS) === modeOf(usual) ? usual : { ...usual, mode: mode & PERMISSIONS };
+}
 
 /** The bytes are not a valid file set, or the entries cannot form one. */
 export class FileSetError extends Error {
@@ -44,12 +65,12 @@ export function mismatchError({ path }: FileEntry): FileSetError {
   return new FileSetError(`${JSON.stringify(path)}: the contents do not match their SHA-256`);
 }
 
-export function sortEntries<E extends Entry>(entries: readonly E[]): E[] {
+export function sortEntries<E extends ResultEntry>(entries: readonly E[]): E[] {
   return entries.toSorted((a, b) => comparePaths(a.path, b.path));
 }
 
 /** @throws FileSetError unless the entries are sorted, unique, and safe to create below a folder */
-export function checkEntries(entries: readonly Entry[]): void {
+export function checkEntries(entries: readonly ResultEntry[]): void {
   const leaves = new Set<string>();
   const folders = new Set<string>();
   let previous: string | null = null;
@@ -61,14 +82,19 @@ export function checkEntries(entries: readonly Entry[]): void {
     const problem = pathProblem(path) ?? (entry.type === 'link' ? linkProblem(path, entry.target) : null);
     if (problem !== null) refuse(problem);
     if (previous !== null && comparePaths(previous, path) >= 0) refuse('the path is repeated or out of order');
-    for (const parent of parentsOf(path)) {
-      if (leaves.has(parent)) refuse('the path is below a file or a link');
+    if ('mode' in entry && !hasCanonicalMode(entry)) refuse('the mode is the usual one, or contradicts "executable"');
+    for (const parent of entry.type === 'deleted' ? [] : parentsOf(path)) {
+      if (leaves.has(parent)) refuse('the path is below a file or a link, or is in a deleted folder');
       folders.add(parent);
     }
     (entry.type === 'folder' ? folders : leaves).add(path);
     if (leaves.size + folders.size > MAX_FILE_SET_ENTRIES) refuse(`there are more than ${MAX_FILE_SET_ENTRIES} files and folders`);
     previous = path;
   }
+}
+
+function hasCanonicalMode({ mode, executable }: { readonly executable?: boolean; readonly mode?: number | undefined }): boolean {
+  return mode === undefined || (mode !== (executable === false ? 0o644 : 0o755) && executable !== ((mode & 0o100) === 0));
 }
 
 /** The folders that these entries name or are in, each before those in it. */
@@ -82,11 +108,13 @@ export function foldersOf(entries: readonly { readonly path: string; readonly ty
 }
 
 /** The first two lines of the set with these entries. @throws FileSetError */
-export function encodeListing(entries: readonly Entry[]): Buffer {
+export function encodeListing(entries: readonly ResultEntry[]): Buffer {
   checkEntries(entries);
   const inFieldOrder = entries.map((entry) => {
     const { type, path } = entry;
-    if (entry.type === 'file') return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable };
+    if (entry.type === 'file')
+      return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable, mode: entry.mode };
+    if (entry.type === 'folder') return { type, path, mode: entry.mode };
     return entry.type === 'link' ? { type, path, target: entry.target } : { type, path };
   });
   const bytes = Buffer.from(`${MAGIC}${JSON.stringify(inFieldOrder)}\n`);
@@ -98,6 +126,8 @@ export function encodeListing(entries: readonly Entry[]): Buffer {
 export interface FileSetReader {
   /** Validated: sorted, unique, and safe to create below a folder. */
   readonly entries: readonly Entry[];
+  /** The sorted paths of the entries of the type `deleted`, which `entries` leaves out. */
+  readonly deleted: readonly string[];
   /** The size of the first two lines, and of the whole set according to its listing. */
   readonly listingBytes: number;
   readonly totalBytes: number;
@@ -168,22 +198,24 @@ export async function readFileSet<T>(source: Source, use: (reader: FileSetReader
     const magic = await line(MAGIC.length);
     if (magic.toString('latin1') !== MAGIC) throw new FileSetError('the data is not a CorpGrid file set');
     const listing = await line(MAX_LISTING_BYTES);
-    const entries = parseListing(listing);
+    const listed = parseListing(listing);
+    const entries = listed.filter((entry) => entry.type !== 'deleted');
+    const deleted = listed.flatMap(({ type, path }) => (type === 'deleted' ? path : []));
     const listingBytes = magic.length + listing.length;
     const totalBytes = entries.reduce((sum, entry) => sum + (entry.type === 'file' ? entry.size : 0), listingBytes);
-    return await use({ entries, listingBytes, totalBytes, contents, uncheckedContents, finish });
+    return await use({ entries, deleted, listingBytes, totalBytes, contents, uncheckedContents, finish });
   } finally {
     await chunks.return();
   }
 }
 
 /** Accepts only the canonical encoding, so that a tree on disk determines the bytes of its set. */
-function parseListing(listing: Buffer): Entry[] {
-  let entries: Entry[];
+function parseListing(listing: Buffer): ResultEntry[] {
+  let entries: ResultEntry[];
   try {
     const parsed: unknown = JSON.parse(listing.toString('utf8'));
     if (!Array.isArray(parsed) || parsed.length > MAX_FILE_SET_ENTRIES) throw new RangeError('not a list, or too long');
-    entries = parsed.map((entry) => Entry.parse(entry));
+    entries = parsed.map((entry) => ResultEntry.parse(entry));
   } catch (cause) {
     throw new FileSetError('the list of files is malformed or too long', { cause });
   }
@@ -191,13 +223,21 @@ function parseListing(listing: Buffer): Entry[] {
   return entries;
 }
 
-/** Why a file set of this size cannot be the outputs of a shard, or null. Outputs are regular files with names that are safe to download. */
-export function outputsProblem({ entries, totalBytes }: Pick<FileSetReader, 'entries' | 'totalBytes'>, size: number): string | null {
-  for (const { type, path } of entries) {
-    const problem = type === 'file' ? outputPathProblem(path) : 'it is not a regular file';
-    if (problem !== null) return `${JSON.stringify(path.slice(0, 200))}: ${problem}`;
+/** Why a client cannot safely write this entry of a result to its disk, or null. */
+export function resultEntryProblem(entry: ResultEntry): string | null {
+  if (entry.type !== 'link') return outputPathProblem(entry.path);
+  // Windows would read a backslash as a separator, and a letter with a colon as a drive.
+  if (/[\p{Cc}\\]|^[a-z]:/iu.test(entry.target)) return 'the link target contains a control character, a backslash or a drive';
+  return outputPathProblem(entry.path) ?? linkProblem(entry.path, entry.target);
+}
+
+/** Why a file set of this size cannot be the files of a shard's result, or null. */
+export function outputsProblem(set: Pick<FileSetReader, 'entries' | 'deleted' | 'totalBytes'>, size: number): string | null {
+  for (const entry of [...set.entries, ...set.deleted.map((path) => ({ type: 'deleted' as const, path }))]) {
+    const problem = resultEntryProblem(entry);
+    if (problem !== null) return `${JSON.stringify(entry.path.slice(0, 200))}: ${problem}`;
   }
-  return totalBytes === size ? null : `its files add up to ${totalBytes} bytes, but it has ${size}`;
+  return set.totalBytes === size ? null : `its files add up to ${set.totalBytes} bytes, but it has ${size}`;
 }
 
 /** Whether a file set of this size has no entries. */

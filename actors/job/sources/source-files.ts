@@ -96,11 +96,11 @@ async function* filesIn(
       yield { path, entry, object, offset: start, modifiedAt, output: { job, shard, ref, entries: 0 } };
       continue;
     }
-    const { entries, listingBytes } = await explained(
+    const { entries, deleted, listingBytes } = await explained(
       shard,
       readFileSet(small === null ? bytes.stream(ref) : [small], (listing) => listing),
     );
-    const output = { job, shard, ref, entries: entries.length };
+    const output = { job, shard, ref, entries: entries.length + deleted.length };
     let offset = start + listingBytes;
     for (const entry of entries) {
       yield { path: entry.path, entry, object, offset, modifiedAt, output };

@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { FileSetError, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
+import { encodeListing, FileSetError, outputsProblem, readFileSet, sortEntries, withMode } from '#runtime/files/file-set.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
@@ -22,6 +22,35 @@ it('has the encoding that votes and receipts depend on', () => {
       '[{"type":"file","path":"a","size":1,"sha256":"2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881","executable":false},' +
       '{"type":"file","path":"b","size":0,"sha256":"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855","executable":false}]\nx',
   );
+});
+
+it('lists only unusual modes, without setuid, and gives deleted paths apart from the entries', async () => {
+  const empty = { type: 'file', size: 0, sha256: '0'.repeat(64), executable: false } as const;
+  const listing = encodeListing([
+    withMode({ ...empty, path: 'a' }, 0o104755),
+    { type: 'deleted', path: 'a/x' },
+    withMode({ type: 'folder', path: 'b' }, 0o42700),
+    withMode({ ...empty, path: 'b/key' }, 0o100600),
+    { type: 'link', path: 'c', target: 'b/key' },
+  ]);
+  const reader = await readFileSet([listing], (read) => read);
+  expect(reader.deleted).toEqual(['a/x']);
+  expect(reader.entries).toStrictEqual([
+    { ...empty, path: 'a', executable: true },
+    { type: 'folder', path: 'b', mode: 0o700 },
+    { ...empty, path: 'b/key', mode: 0o600 },
+    { type: 'link', path: 'c', target: 'b/key' },
+  ]);
+  expect(outputsProblem(reader, listing.length)).toBeNull();
+});
+
+it.each([
+  ['control character', { type: 'deleted', path: 'a\u001b' }],
+  ['backslash', link('a', '..\\b')],
+  ['drive', link('a', 'C:/b')],
+])('refuses as a result what a client cannot safely write: %s', async (message, entry) => {
+  const set = uncheckedFileSet([entry]);
+  expect(await readFileSet([set], (reader) => outputsProblem(reader, set.length))).toContain(message);
 });
 
 it('restores files, modes, empty folders and inner links, however the stream is cut', async () => {
@@ -51,6 +80,11 @@ it.each([
   ['link target is absolute', [link('a', '/etc/passwd')]],
   ['outside the folder', [link('a/b', '../../x')]],
   ['".." after a name', [link('a/b', '.'), link('c', 'a/b/../..')]],
+  ['in a deleted folder', [{ type: 'deleted', path: 'a' }, file('a/b')]],
+  ['only a result may', [{ type: 'deleted', path: 'a' }]],
+  ['the usual one', [{ ...file('a'), mode: 0o644 }]],
+  ['contradicts', [{ ...file('a'), mode: 0o700 }]],
+  ['malformed', [{ ...file('a'), mode: 0o4644 }]],
   ['malformed', [{ type: 'device', path: 'null' }]],
   [
     'more than 100000 files and folders',
