@@ -1,3 +1,5 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { fillPlaceholders, resolverOf } from '#contract/jobs/placeholders.ts';
 import { templatesOf, unknownPlaceholders } from '#contract/jobs/shard-command.ts';
@@ -34,6 +36,11 @@ export function stepWarnings(spec: JobSpec, timeZone: string): string[] {
       spec.environment?.image !== undefined &&
       `gets the time zone ${timeZone} only if its image has tzdata. {date} works without it`,
   ].flatMap((text) => (text === false ? [] : `the job ${spec.name} ${text}`));
+}
+
+/** Whether the placeholder `{date}` makes the job differ from day to day. */
+export function usesDate(spec: JobSpec): boolean {
+  return !isDeepStrictEqual(withDate(spec, '2000-01-01'), withDate(spec, '2000-01-02'));
 }
 
 /** Whether the job gets its due time as a variable. A variable that differs in each run would prevent all reuse. */

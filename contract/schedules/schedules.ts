@@ -12,7 +12,10 @@ export const MAX_KEPT_RUNS = 1_000;
 export const NewSchedule = z.strictObject({
   cron: z.string().trim().min(1).max(200).describe('five fields, or a word such as @daily'),
   timeZone: z.string().max(100).optional().describe('an IANA name; default: that of a leading CRON_TZ=ZONE in `cron`, or UTC'),
-  missed: z.enum(['once', 'skip', 'all']).default('once').describe('how many of the times that an outage has covered get a run'),
+  missed: z
+    .enum(['once', 'skip', 'all'])
+    .optional()
+    .describe('how many of the missed times get a run; default: all if a job has {date} and `overlap` is not skip, otherwise once'),
   overlap: z.enum(['skip', 'wait', 'allow']).optional().describe('while the last run is going; default: skip, or wait with `missed: all`'),
   keep: z
     .number()
@@ -39,8 +42,8 @@ export const ScheduleChange = NewSchedule.pick({ cron: true })
 export type ScheduleChange = z.output<typeof ScheduleChange>;
 
 /** Times are milliseconds since 1970. */
-export interface ScheduleSummary
-  extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'missed' | 'overlap' | 'keep'> {
+export interface ScheduleSummary extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'overlap' | 'keep'> {
+  readonly missed: NonNullable<NewSchedule['missed']>;
   /** The API key that it acts for. */
   readonly key: { readonly id: string; readonly name: string; readonly expiresAt: number | null };
   /** A `waiting` schedule is due, but its last run is still going. One whose key has ended is `stopped`. */

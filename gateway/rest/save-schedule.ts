@@ -1,7 +1,7 @@
 import { checkPools } from '#actors/job/job-pools.ts';
 import { admitSpec } from '#actors/job/submission-service.ts';
 import { firstDue } from '#actors/schedule/due-times.ts';
-import { stepWarnings } from '#actors/schedule/run-spec.ts';
+import { stepWarnings, usesDate } from '#actors/schedule/run-spec.ts';
 import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
@@ -18,9 +18,12 @@ type Order = NewSchedule & Pick<ScheduleRow, 'id' | 'tenant' | 'name'>;
 /** Checks a schedule as a submission of its jobs would be checked, and stores it. @throws GridError also BAD_REQUEST, CONFLICT */
 export async function saveSchedule(services: Services, order: Order, by: Principal, at: number): Promise<ScheduleRow> {
   const { store } = services;
-  const { jobs: _jobs, replace, overlap = order.missed === 'all' ? 'wait' : 'skip', ...settings } = order;
+  const { jobs, replace, ...settings } = order;
+  // No later run does the work of a dropped one if each works on its own day.
+  const missed = order.missed ?? (order.overlap !== 'skip' && jobs.some(({ spec }) => usesDate(spec)) ? 'all' : 'once');
+  const overlap = order.overlap ?? (missed === 'all' ? 'wait' : 'skip');
   const { tenant, name } = order;
-  const { cron, timeZone, first } = checkTimes({ ...order, overlap }, 'UTC', at);
+  const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, 'UTC', at);
   const steps = await checkSteps(services, order, by, at);
   let found = await store.findApiKey(by.keyId);
   // A session from a sign-in link stands for the key that asked for the link, so that the schedule outlasts the session.
@@ -47,7 +50,7 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   if (old?.isLiteral)
     warnings.push(`unlike the schedule that it replaced, it fills in {date}, and its commands have the time zone ${timeZone}`);
   const replaced = colleague === undefined ? [] : [`the replaced schedule ${name} belonged to ${colleague}`];
-  const derived = { cron, timeZone, warnings, isPaused, needsTrim: order.keep !== undefined, rewound: old?.rewound };
+  const derived = { cron, timeZone, missed, warnings, isPaused, needsTrim: order.keep !== undefined, rewound: old?.rewound };
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
   if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return { ...row, warnings: [...warnings, ...replaced] };
   throw busy(name);
@@ -87,7 +90,10 @@ function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap
     throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
   const first = firstDue({ cron, timeZone }, at);
   if (order.missed === 'all' && order.overlap === 'skip')
-    throw new GridError('BAD_REQUEST', '`missed: all` conflicts with `overlap: skip`', { path: 'overlap', fix: 'choose wait or allow' });
+    throw new GridError('BAD_REQUEST', '`missed: all` conflicts with `overlap: skip`', {
+      path: 'overlap',
+      fix: 'choose wait or allow, or `missed: once`',
+    });
   return { cron, timeZone, first };
 }
 

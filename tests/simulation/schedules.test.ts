@@ -117,6 +117,28 @@ describe('a schedule', () => {
     }),
   );
 
+  it.each([
+    [{}, { run: 'echo {date}' }, 'all', 'wait'],
+    [{}, { env: { DAY: '{DATE}' } }, 'all', 'wait'],
+    [{ overlap: 'allow' }, { outputs: ['{date}.csv'] }, 'all', 'allow'],
+    [{ overlap: 'skip' }, { run: 'echo {date}' }, 'once', 'skip'],
+    [{ missed: 'once' }, { run: 'echo {date}' }, 'once', 'skip'],
+    [{}, { run: 'date' }, 'once', 'skip'],
+  ] as const)('with %j and the job %j has `missed: %s` and `overlap: %s`', (settings, step, missed, overlap) =>
+    play(async ({ create, change }) => {
+      expect(await create(settings, [{}, step])).toMatchObject({ missed, overlap });
+      expect(await change({ keep: 3 })).toMatchObject({ missed, overlap });
+    }),
+  );
+
+  it('loses no day of a job with {date} to an outage or a long run', () =>
+    play(async ({ create, downUntil, until, runs }) => {
+      await create({ cron: '* * * * *' }, [{ run: 'echo {date}', deadlineSeconds: 70 }]);
+      await downUntil(2.5);
+      await until(6);
+      expect((await runs()).map((run) => Number.parseInt(run)).slice(0, 3)).toEqual([1, 2, 3]);
+    }));
+
   it('drops the times of a pause, and runs on request without moving its times', () =>
     play(async ({ create, control, until, runs, notices }) => {
       await create({ cron: '* * * * *', missed: 'all' }, [{ deadlineSeconds: 15 }]);

@@ -10,6 +10,9 @@ import { clientOf, parseWhole } from '../settings.ts';
 import { PRUNE, withGrid, withNotify } from './job-commands.ts';
 import type { SubmitOptions } from './submit-file.ts';
 
+const MISSED = ['once', 'skip', 'all'];
+const OVERLAP = ['skip', 'wait', 'allow'];
+
 type Options = SubmitOptions & Omit<ScheduleOptions, 'keep'> & { readonly tz?: string; readonly keep?: string };
 
 const keepOf = ({ keep }: Options): number | undefined => (keep === undefined ? undefined : parseWhole(keep, '--keep', 1, MAX_KEPT_RUNS));
@@ -26,8 +29,8 @@ export function scheduleCommands(program: Command): void {
   withNotify(command('create <name> <file>', 'upload a job file and its files, and run it at each due time with your key'))
     .requiredOption('--cron <expression>', "minute, hour, day, month and weekday, such as '0 2 * * MON-FRI'")
     .option('--tz <zone>', 'time zone, such as Europe/Berlin (default: that of this machine)')
-    .addOption(new Option('--missed <runs>', 'what runs after missed times (default: once)').choices(['once', 'skip', 'all']))
-    .addOption(new Option('--overlap <rule>', 'while the last run is going (default: skip)').choices(['skip', 'wait', 'allow']))
+    .addOption(new Option('--missed <runs>', 'what runs after missed times (default: all with {date}, otherwise once)').choices(MISSED))
+    .addOption(new Option('--overlap <rule>', 'while the last run is going (default: skip, or wait with --missed all)').choices(OVERLAP))
     .option('--keep <runs>', 'delete all but this many finished runs and the last successful one; buckets keep their results')
     .option('--cache', 'reuse the results of shards whose command and inputs have not changed')
     .option(...PRUNE)
@@ -48,8 +51,8 @@ export function scheduleCommands(program: Command): void {
   command('set <name>', 'change the times or rules of a schedule; its jobs, files and key stay')
     .option('--cron <expression>', 'minute, hour, day, month and weekday')
     .option('--tz <zone>', 'time zone, such as Europe/Berlin')
-    .addOption(new Option('--missed <runs>', 'what runs after missed times').choices(['once', 'skip', 'all']))
-    .addOption(new Option('--overlap <rule>', 'while the last run is going').choices(['skip', 'wait', 'allow']))
+    .addOption(new Option('--missed <runs>', 'what runs after missed times').choices(MISSED))
+    .addOption(new Option('--overlap <rule>', 'while the last run is going').choices(OVERLAP))
     .option('--keep <runs>', 'how many finished runs to keep, or all')
     .action(async (name: string, options: Options) => {
       const { cron, tz: timeZone, missed, overlap, tenant } = options;

@@ -14,6 +14,8 @@
   let { form = $bindable(), key = $bindable(''), isEdit = false }: { form: ScheduleRequest; key?: string; isEdit?: boolean } = $props();
   const { http, identity } = useSession();
   const existing = usePolled(() => http.schedules(identity.get()?.tenant), () => (form.replace ? [] : null), 60_000);
+  /** The option that leaves the choice to the coordinator. An existing schedule has made it. */
+  const automatic = (text: string) => (isEdit ? [] : [{ value: null, text }]);
 </script>
 
 {#if !isEdit}
@@ -23,7 +25,7 @@
 {/if}
 <TextField label="Cron expression" name="cron" hint="Minute, hour, day, month and weekday. 0 2 * * MON-FRI is 02:00 on workdays." required bind:value={form.cron} />
 <TextField label="Time zone" name="timeZone" hint={'In a command or an s3:// URL, {date} is the due date in this zone.'} required bind:value={form.timeZone} />
-<SelectField label="After missed times" options={[{ value: 'once', text: 'Run once' }, { value: 'skip', text: 'Wait for the next time' }, { value: 'all', text: 'Run for each of them' }] as const} bind:value={form.missed} />
-<SelectField label="If the last run is still going" options={[{ value: 'skip', text: 'Skip this run' }, { value: 'wait', text: 'Wait for it' }, { value: 'allow', text: 'Run beside it' }] as const} bind:value={form.overlap} />
+<SelectField label="After missed times" options={[...automatic('Run for each if the job has {date}, otherwise once'), { value: 'once', text: 'Run once' }, { value: 'skip', text: 'Wait for the next time' }, { value: 'all', text: 'Run for each of them' }] as const} bind:value={() => form.missed ?? null, (missed) => (form.missed = missed ?? undefined)} />
+<SelectField label="If the last run is still going" options={[...automatic('Wait if each missed time runs, otherwise skip'), { value: 'skip', text: 'Skip this run' }, { value: 'wait', text: 'Wait for it' }, { value: 'allow', text: 'Run beside it' }] as const} bind:value={() => form.overlap ?? null, (overlap) => (form.overlap = overlap ?? undefined)} />
 <NumberField label="Runs to keep" name="keep" placeholder="all" hint="Older runs are deleted from the grid, except the last successful one." min={1} max={MAX_KEPT_RUNS} bind:value={() => form.keep ?? null, (keep) => (form.keep = keep ?? undefined)} />
 {#if !isEdit && identity.get()?.expiresAt}<TextField label="API key for the runs" hint="A schedule stops when its key ends. Without a key here, it uses the one behind your sign-in." bind:value={key} />{/if}

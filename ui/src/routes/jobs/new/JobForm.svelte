@@ -65,7 +65,7 @@
   let isCurrent = $state(false);
   let files = $state.raw<readonly DroppedFile[]>([]);
   let jobFile = $state('');
-  let schedule = $state<ScheduleRequest>({ name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, missed: 'once', overlap: 'skip', replace: false });
+  let schedule = $state<ScheduleRequest>({ name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, replace: false });
   let scheduleKey = $state('');
   let step = $state<string | null>(null);
   let isSubmitting = $state(false);
