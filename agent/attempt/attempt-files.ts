@@ -40,6 +40,8 @@ export class AttemptFiles {
   readonly isPiped: boolean;
   readonly inputPath: string;
   readonly outputPath: string;
+  readonly attachmentPath: string | undefined;
+  /** What a failed attempt leaves here is uploaded: a file set, or with `ShardFailure.keptStdout` its stdout. */
   readonly failedPath: string | undefined;
   /** Holds the home folder of a model server. */
   readonly serverFolder: string;
@@ -53,8 +55,11 @@ export class AttemptFiles {
     this.folder = path.join(workFolder, fenceText(command.fence));
     this.isPiped = needsNoFiles(command);
     this.inputPath = path.join(this.folder, 'input');
-    this.outputPath = this.isPiped ? `${this.folder}.output` : path.join(this.folder, 'output');
-    this.failedPath = command.process?.outputs && path.join(this.folder, 'failed');
+    const pathOf = (name: string): string => (this.isPiped ? `${this.folder}.${name}` : path.join(this.folder, name));
+    const returnsFiles = (command.process?.outputs ?? command.process?.changes) !== undefined;
+    this.outputPath = pathOf('output');
+    this.attachmentPath = returnsFiles ? pathOf('attachment') : undefined;
+    this.failedPath = returnsFiles ? pathOf('failed') : undefined;
     this.#hasFilesOnDisk = !this.isPiped;
     const { process, checkpoint, inputList } = command;
     this.serverFolder = `${this.folder}-server`;

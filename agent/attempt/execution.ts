@@ -150,6 +150,7 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
       inputPath,
       input: files.isPiped ? Buffer.concat(command.input.flatMap(({ bytes }) => bytes ?? [])) : undefined,
       outputPath,
+      attachmentPath: files.attachmentPath,
       limits,
       kernel,
       gpus,

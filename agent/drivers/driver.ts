@@ -102,6 +102,8 @@ export interface PreparedAttempt {
   input?: Uint8Array | undefined;
   /** The file to create for the standard output. It must not exist yet, and does not exist after a failure. */
   outputPath: string;
+  /** The file to create for an attachment that is not returned in its `bytes`. Present if the command has `outputs` or `changes`. */
+  attachmentPath?: string | undefined;
   limits: Limits;
   /** How a kernel is launched. */
   kernel?: KernelLaunch | undefined;
@@ -338,9 +340,15 @@ export interface CheckpointStore {
 
 export type DriverResult = PartialUsage & DriverOutcome;
 
+/** The second object of a result, which is never empty. It is in `bytes` (at most INLINE_LIMIT), or else at `attachmentPath`. */
+export interface DriverAttachment {
+  readonly size: number;
+  readonly bytes?: Uint8Array | undefined;
+}
+
 type DriverOutcome =
   /** `seconds`: wall time in which the attempt ran; `size`: bytes of the output. */
-  | { ok: true; seconds: number; size: number; bytes?: Uint8Array | undefined }
+  | { ok: true; seconds: number; size: number; bytes?: Uint8Array | undefined; attachment?: DriverAttachment | undefined }
   /** `reason` is shown to users and has at most 2000 characters. */
   | {
       ok: false;

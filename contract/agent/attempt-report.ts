@@ -93,7 +93,7 @@ export const AttemptReportMessage = z.strictObject({
   sample: ResourceSample.optional(),
   /** Present in the last report of an attempt. */
   usage: AttemptUsage.optional(),
-  /** In the last report of a failed attempt: the uploaded file set of the declared outputs that it left. */
+  /** In the last report of a failed attempt: the uploaded file set of what it left, or its stdout (`ShardFailure.keptStdout`). */
   failedFiles: ObjectRef.optional(),
   /** In the last report of a successful attempt. */
   warnings: z.array(ShardWarning).max(16).optional(),

@@ -18,6 +18,16 @@ export interface ShardInput {
   readonly values?: Readonly<Record<string, string>>;
 }
 
+/** The second object of a shard's result. */
+export interface ShardAttachment extends ObjectRef {
+  /** `files`: the file set of all changes, in a job with `changes`. `stdout`: in a job with `outputs`, or with `failure.keptStdout`. */
+  readonly kind: 'files' | 'stdout';
+  /** The object itself, if it is small. */
+  readonly base64?: string;
+  /** The votes that agreed on the output have different attachments, or the shard has failed, so that no vote signs it. */
+  readonly unverified?: true;
+}
+
 /** One shard. The device and the usage are those of the accepted attempt, else of a running one, else of the last. They are not signed. */
 export interface ShardReport extends AttemptMarks, Readonly<AttemptUsage> {
   readonly shard: number;
@@ -37,9 +47,11 @@ export interface ShardReport extends AttemptMarks, Readonly<AttemptUsage> {
   readonly output: ObjectRef | null;
   /** The output itself in base64, if it is small. */
   readonly outputBase64?: string;
+  /** Absent if there is nothing: no changes, or an empty stdout. */
+  readonly attachment?: ShardAttachment | undefined;
   /** The shard's declared outputs as globs. Its output is then a file set. */
   readonly outputPatterns?: readonly string[];
-  /** The file set of the declared outputs that the last attempt of a shard without a result left. It is not signed. */
+  /** The file set of the declared outputs or the changes that the last attempt of a shard without a result left. It is not signed. */
   readonly failedOutput?: ObjectRef | undefined;
   /** The shard is that of a session, so no other run can compute its files again. */
   readonly session?: true;
@@ -51,6 +63,28 @@ export interface ShardReport extends AttemptMarks, Readonly<AttemptUsage> {
   readonly beforeChange?: true | undefined;
   /** The shard that computed this result, if a job with `cache` reused it. */
   readonly reusedFrom?: { readonly job: string; readonly shard: number } | undefined;
+}
+
+/** An object of a shard's result. `GET /api/jobs/ID/shards/INDEX/PART` returns it. */
+export interface ResultPart {
+  readonly part: 'output' | 'attachment';
+  readonly ref: ObjectRef;
+  /** The object itself, if it is small. */
+  readonly base64?: string | undefined;
+  readonly unverified?: true | undefined;
+}
+
+/** A shard's stdout or the file set of its result, whichever object holds it. Undefined if the shard has none. */
+export function resultPart(
+  { output, outputBase64, outputPatterns, attachment }: Pick<ShardReport, 'output' | 'outputBase64' | 'outputPatterns' | 'attachment'>,
+  kind: ShardAttachment['kind'],
+): ResultPart | undefined {
+  if (attachment?.kind === kind) {
+    const { sha256, size, base64, unverified } = attachment;
+    return { part: 'attachment', ref: { sha256, size }, base64, unverified };
+  }
+  const outputKind = outputPatterns === undefined ? 'stdout' : 'files';
+  return output !== null && kind === outputKind ? { part: 'output', ref: output, base64: outputBase64 } : undefined;
 }
 
 /** A short name for the input in messages, such as `clips/a.mov` or `line 7: rate=0.1`. Empty if there is none. */

@@ -37,6 +37,11 @@ export const ShardFailure = z.object({
   missingProgram: z.string().max(200).optional().catch(undefined),
   /** With `transfer`: the object store lacks an object of the attempt, or a part of it. */
   isObjectMissing: z.literal(true).optional(),
+  /**
+   * The command succeeded, but its files exceeded a limit or could not be collected. The attempt has then stored its whole stdout instead of
+   * its files, and the shard's report has that as its attachment.
+   */
+  keptStdout: z.literal(true).optional(),
   /** The limit that was exceeded. With another cause than `limit`, the program's output suggests that it was reached. */
   limit: z.object({ name: LimitName, value: z.number() }).optional(),
   /** The program's last lines, joined into one. Its log has them with their line breaks. */

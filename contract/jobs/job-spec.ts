@@ -81,6 +81,8 @@ const Fields = z.strictObject({
   builtEnvironment: BuiltEnvironment.optional(),
   /** With these, a shard's result is the file set of the matching files. Without them it is the standard output. */
   outputs: OutputPatterns.optional(),
+  /** In place of `outputs`: the output stays stdout, and its attachment is the file set of all that the command created, changed or deleted. */
+  changes: z.literal(true, 'expected true: leave it out for a command that returns only its standard output').optional(),
   /** Default: 0. */
   okExitCodes: OkExitCodes.optional(),
   ...ACCESS_FIELDS,

@@ -34,6 +34,7 @@ export interface WorkerFields extends Readonly<Partial<Record<keyof typeof EXCLU
 const EXCLUDED = {
   checkpoint: 'a worker’s state belongs to no single shard',
   outputs: 'a shard’s result is the worker’s reply',
+  changes: 'a shard’s result is the worker’s reply',
   stdin: 'a worker gets its input in requests; share the file with `inputs`',
   okExitCodes: 'a worker that exits fails its shard',
 };

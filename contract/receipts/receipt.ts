@@ -40,14 +40,15 @@ export interface VoteStatement {
   /** Computed by `inputDigestOf`. */
   readonly inputDigest: string;
   readonly output: ObjectRef;
+  readonly attachment?: ObjectRef | undefined;
 }
 
 /** The bytes that a vote's signature covers. Takes these fields and no others, whatever else the object carries. */
-export function voteBytes({ job, shard, fence, module, inputDigest, output }: VoteStatement): Uint8Array {
+export function voteBytes({ job, shard, fence, module, inputDigest, output, attachment }: VoteStatement): Uint8Array {
   // Written out for speed, because every vote passes here several times. A test compares it with canonicalJson.
   return encoder.encode(
-    `corpgrid.vote.v1\0{"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},"job":${JSON.stringify(job)},` +
-      `"module":${JSON.stringify(module)},"output":{"sha256":${JSON.stringify(output.sha256)},"size":${output.size}},"shard":${shard}}`,
+    `corpgrid.vote.v1\0{${attachmentField(attachment)}"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},` +
+      `"job":${JSON.stringify(job)},"module":${JSON.stringify(module)},"output":${outputText(output)},"shard":${shard}}`,
   );
 }
 
@@ -75,6 +76,8 @@ export const SealedVote = z.strictObject({
   signature: Signature,
   /** The vote's own output, if that differs from the leaf's but is equal to it under the job's comparator. */
   output: ObjectRef.optional(),
+  /** The second object that the vote signs, if it has one. */
+  attachment: ObjectRef.optional(),
   /** The vote's position in its batch, if the signature covers a batch. */
   batch: VoteBatch.optional(),
   /** The device's machine class as the grid states it, if the job compares only within one class. */
@@ -180,9 +183,27 @@ export function leafOf(
   votes: readonly SealedVote[],
   decided?: { readonly by: 'quorum' | 'belief' | 'core'; readonly belief: number | null },
 ): ReceiptLeaf {
-  const ordered = votes.toSorted((a, b) => a.fence.epoch - b.fence.epoch || a.fence.seq - b.fence.seq);
+  const ordered = votes.toSorted(byFence);
   const leaf = { shard, output: { sha256: output.sha256, size: output.size }, votes: ordered };
   return decided === undefined ? leaf : { ...leaf, by: decided.by, belief: decided.belief };
+}
+
+/**
+ * The vote whose attachment is delivered with a result: the earliest that has one.
+ *
+ * @param votes the votes that agreed on the result's output
+ * @returns undefined if none has an attachment; `isUnverified` if another vote has a different attachment, or none
+ */
+export function deliveredAttachment<Vote extends Pick<SealedVote, 'fence' | 'attachment'>>(
+  votes: readonly Vote[],
+): { readonly ref: ObjectRef; readonly vote: Vote; readonly isUnverified: boolean } | undefined {
+  const [vote] = votes.filter(({ attachment }) => attachment !== undefined).sort(byFence);
+  const ref = vote?.attachment;
+  return vote && ref && { ref, vote, isUnverified: votes.some(({ attachment }) => attachment?.sha256 !== ref.sha256) };
+}
+
+function byFence({ fence: a }: Pick<SealedVote, 'fence'>, { fence: b }: Pick<SealedVote, 'fence'>): number {
+  return a.epoch - b.epoch || a.seq - b.seq;
 }
 
 /** The hash of a leaf in the Merkle tree, computed over its canonical JSON. */
@@ -205,12 +226,16 @@ function outputText({ sha256, size }: ObjectRef): string {
   return `{"sha256":${JSON.stringify(sha256)},"size":${size}}`;
 }
 
-function voteText({ batch, device, fence, inputDigest, machineClass, output, publicKey, signature }: SealedVote): string {
+function attachmentField(attachment: ObjectRef | undefined): string {
+  return attachment === undefined ? '' : `"attachment":${outputText(attachment)},`;
+}
+
+function voteText({ attachment, batch, device, fence, inputDigest, machineClass, output, publicKey, signature }: SealedVote): string {
   const batchField =
     batch === undefined ? '' : `"batch":{"index":${batch.index},"proof":${JSON.stringify(batch.proof)},"size":${batch.size}},`;
   const classField = machineClass === undefined ? '' : `"machineClass":${JSON.stringify(machineClass)},`;
   return (
-    `{${batchField}"device":${JSON.stringify(device)},"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},` +
+    `{${attachmentField(attachment)}${batchField}"device":${JSON.stringify(device)},"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},` +
     `${classField}${output === undefined ? '' : `"output":${outputText(output)},`}"publicKey":${JSON.stringify(publicKey)},"signature":${JSON.stringify(signature)}}`
   );
 }

@@ -7,7 +7,7 @@ import { keyListBytes, type SignedKeyList } from './former-keys.ts';
 import { headProblem, isInLog, type LogProof } from './manifest-log.ts';
 import { type Sha256Function, verifyInclusion } from './merkle.ts';
 import { warningsOfNotes } from './notes.ts';
-import { earlierRunIn, leafHashOf, manifestBytes, moduleOf, Receipt, voteBytes } from './receipt.ts';
+import { deliveredAttachment, earlierRunIn, leafHashOf, manifestBytes, moduleOf, Receipt, voteBytes } from './receipt.ts';
 import { signedBytes } from './vote-batch.ts';
 
 export interface ReceiptChecks {
@@ -89,6 +89,8 @@ function warningsFor(receipt: Receipt, { gridKey }: ReceiptChecks): string[] {
     warnings.push('unverified: one device computed this and nobody checked it');
   if (leaf.by === 'core' && manifest.version === 2 && manifest.maxError === null && leaf.votes.length < manifest.quorum)
     warnings.push(`fewer devices agreed than the quorum of ${manifest.quorum}: a trusted device decided`);
+  if (deliveredAttachment(leaf.votes)?.isUnverified === true)
+    warnings.push('the devices agreed on the output, but not on its attachment, which is therefore unverified');
   const earlier = earlierRunIn(receipt);
   if (earlier !== undefined)
     warnings.push(
@@ -142,8 +144,8 @@ function checkVoteSignatures({ manifest, leaf }: Receipt, { verify, sha256 }: Re
   const module = earlierRunIn({ manifest, leaf })?.module ?? moduleOf(manifest, leaf.shard);
   const origin = leaf.reusedFrom ?? { job: leaf.inheritedFrom ?? manifest.job, shard: leaf.shard };
   const reused = leaf.reusedFrom === undefined ? '' : `, which is reused from shard ${origin.shard} of job ${origin.job}`;
-  const wrong = leaf.votes.filter(({ fence, inputDigest, signature, publicKey, batch, output = leaf.output }) => {
-    const statement = { ...origin, fence, module, inputDigest, output };
+  const wrong = leaf.votes.filter(({ fence, inputDigest, signature, publicKey, batch, attachment, output = leaf.output }) => {
+    const statement = { ...origin, fence, module, inputDigest, output, attachment };
     const bytes = signedBytes(voteBytes(statement), batch, sha256);
     return bytes === null || !verify(signature, bytes, publicKey);
   });

@@ -8,6 +8,9 @@ import { MAX_SHARDS } from '../primitives.ts';
 import { ByJob, ByShard } from './parameters.ts';
 import { BINARY, json, type Routes, VIEWERS } from './route.ts';
 
+/** Which object of a result is meant. Default: its output. */
+const Part = z.enum(['output', 'attachment']).optional();
+
 export const ShardPage = z.object({
   from: z.coerce
     .number()
@@ -49,6 +52,16 @@ export const SHARD_ROUTES = {
     summary: 'Download the chunk list of a shard’s large output',
     roles: VIEWERS,
     params: ByShard,
+    query: z.object({ part: Part }),
+    response: [BINARY],
+  },
+  'GET /api/jobs/:id/shards/:index/attachment': {
+    id: 'getAttachment',
+    summary: 'Download the attachment of a shard: its changed files, or its stdout beside declared outputs',
+    roles: VIEWERS,
+    description: 'With `checked=false`, the coordinator leaves the check of the SHA-256 to the client.',
+    params: ByShard,
+    query: z.object({ checked: z.enum(['true', 'false']).optional() }),
     response: [BINARY],
   },
   'GET /api/jobs/:id/shards/:index/failed-files': {
@@ -83,7 +96,10 @@ export const SHARD_ROUTES = {
     description:
       'The client checks the hashes, and requests what is absent or wrong alone. docs/reference/file-formats.md describes a batch.',
     params: ByJob,
-    query: z.strictObject({ shards: z.string().regex(/^\d{1,7}(,\d{1,7}){0,255}$/, 'expected 1 to 256 indexes, separated by commas') }),
+    query: z.strictObject({
+      shards: z.string().regex(/^\d{1,7}(,\d{1,7}){0,255}$/, 'expected 1 to 256 indexes, separated by commas'),
+      part: Part,
+    }),
     response: [BINARY],
   },
 } satisfies Routes;

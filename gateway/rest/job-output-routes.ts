@@ -73,6 +73,14 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
     return sendOutput(reply, await jobs.output(id, index, scope), query.checked !== 'false');
   });
 
+  serve('GET /api/jobs/:id/shards/:index/attachment', async ({ params: { id, index }, query, scope, reply }) => {
+    const [report] = await jobs.shardReports(id, { from: index, to: index + 1 }, scope);
+    if (report?.attachment === undefined) throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no attachment`);
+    const { sha256, size, base64 } = report.attachment;
+    const bytes = base64 === undefined ? null : Buffer.from(base64, 'base64');
+    return sendOutput(reply, { ref: { sha256, size }, bytes }, query.checked !== 'false');
+  });
+
   serve('GET /api/jobs/:id/output-batch', async ({ params: { id }, query, scope, reply }) => {
     const shards = query.shards.split(',').map(Number);
     const from = Math.min(...shards);

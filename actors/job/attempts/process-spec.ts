@@ -63,6 +63,7 @@ export async function processSpecOf(
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),
+    ...(spec.changes && { changes: true }),
     ...(spec.publish && { session: { idleSeconds: spec.idleStopSeconds ?? DEFAULT_IDLE_SECONDS } }),
     ...(spec.server && { server: spec.server.order }),
     ...(spec.worker && {

@@ -58,7 +58,10 @@ const ProcessSpec = z.strictObject({
   /** The shard's own input: one file, or a file set. */
   file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
   fileSet: Body.optional(),
+  /** The output is the file set of the matching files, and the attachment is stdout. */
   outputs: z.array(z.string()).optional(),
+  /** Never with `outputs`. The output is stdout, and the attachment is the file set of all changes in the working directory. */
+  changes: z.literal(true).optional(),
   okExitCodes: OkExitCodes,
   /** `workspace` is added together with `checkpoint`, so every session that an agent gets has both. */
   session: z.strictObject({ idleSeconds: IdleSeconds, workspace: WorkspaceOrder.optional() }).optional(),

@@ -33,6 +33,10 @@ export const VoteMessage = z.strictObject({
   output: ObjectRef,
   /** The output itself when it is small; a larger one was uploaded before. */
   bytes: Bytes.optional(),
+  /** The result's second object, which is never empty. Votes are not compared on it. */
+  attachment: ObjectRef.optional(),
+  /** Like `bytes`, for the attachment. */
+  attachmentBytes: Bytes.optional(),
   seconds: z.number().nonnegative(),
   signature: Signature,
   /** The vote's position in its batch, if the signature covers a batch. */
@@ -47,7 +51,7 @@ export const VotesMessage = z.strictObject({
   job: JobId,
   signature: Signature,
   votes: z
-    .array(z.strictObject(VoteMessage.pick({ fence: true, shard: true, output: true, bytes: true, seconds: true, report: true }).shape))
+    .array(VoteMessage.omit({ type: true, job: true, signature: true, batch: true }))
     .min(2)
     .max(MAX_VOTE_BATCH),
 });

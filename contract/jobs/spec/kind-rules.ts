@@ -38,6 +38,7 @@ const PROCESS_FIELDS = [
   'env',
   'stdin',
   'outputs',
+  'changes',
   'okExitCodes',
   'bundles',
   'fileTimes',
@@ -73,7 +74,9 @@ function refuseProcessFields(fields: KindFields, refuse: Refuse): void {
 
 const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
 
-function checkProcess({ module, run, args, merge, outputs, stdin, from }: KindFields, refuse: Refuse): void {
+function checkProcess({ module, run, args, merge, outputs, changes, stdin, from }: KindFields, refuse: Refuse): void {
+  if (changes !== undefined && run === undefined) refuse(['changes'], 'belongs to `run`: name the files of a module in `outputs`');
+  if (changes !== undefined && outputs !== undefined) refuse(['changes'], '`outputs` replaces `changes`: leave one of the two out');
   if (stdin !== undefined && run === undefined) refuse(['stdin'], 'belongs to `run`: give a module its input with `shards`');
   if (run === undefined && module === undefined) refuse(['module'], MISSING_MODULE);
   if (run !== undefined && module !== undefined) refuse(['run'], '`run` replaces `module`: leave one of the two out');

@@ -1,3 +1,4 @@
+import type { ResultPart } from '#contract/api/shard-reports.ts';
 import type { OldJobsOrder, OldJobsQuery } from '#contract/api/upkeep/old-jobs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -18,20 +19,21 @@ export function dataRoutes({ call, open, download }: RouteCalls) {
     /** The hashes of those objects that the key's tenant has to upload. */
     missingObjects: (objects: readonly ObjectRef[], signal?: AbortSignal) =>
       call('POST /api/objects/missing', { body: { objects }, signal }),
-    /** A batch with the outputs of these shards. The caller checks their hashes. */
-    outputBatch: (id: string, shards: readonly number[], options: Pick<ApiRequest, 'signal' | 'headers'>) =>
-      download('GET /api/jobs/:id/output-batch', { params: { id }, query: { shards: shards.join() }, ...options }),
+    /** A batch with the outputs or the attachments of these shards. The caller checks their hashes. */
+    outputBatch: (id: string, shards: readonly number[], options: Pick<ApiRequest, 'signal' | 'headers'>, part?: ResultPart['part']) =>
+      download('GET /api/jobs/:id/output-batch', { params: { id }, query: { shards: shards.join(), part }, ...options }),
     /** Like `openReceipts`, for a caller that reads the bytes. */
     downloadReceipts: (id: string) => download('GET /api/jobs/:id/receipts', { params: { id } }),
-    /** Like `output`, for a caller that reads the bytes. */
+    /** Like `output` or `attachment`, for a caller that reads the bytes. */
     downloadOutput: (
       id: string,
       index: number,
       options: Pick<ApiRequest, 'signal' | 'range' | 'headers'> & { query?: { checked: false } },
-    ) => download('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, ...options }),
-    /** The chunk list of a shard's output. The grid answers NOT_FOUND if it has none. */
-    outputChunks: (id: string, index: number, signal?: AbortSignal) =>
-      open('GET /api/jobs/:id/shards/:index/chunks', { params: { id, index }, signal }),
+      part: ResultPart['part'] = 'output',
+    ) => download(`GET /api/jobs/:id/shards/:index/${part}`, { params: { id, index }, ...options }),
+    /** The chunk list of a shard's output or attachment. The grid answers NOT_FOUND if it has none. */
+    outputChunks: (id: string, index: number, signal?: AbortSignal, part?: ResultPart['part']) =>
+      open('GET /api/jobs/:id/shards/:index/chunks', { params: { id, index }, query: { part }, signal }),
     /** Writes the results of a sealed job to a bucket. A repeated request continues an interrupted one. */
     exportResults: (id: string, out: string, signal?: AbortSignal, prune = false) =>
       call('POST /api/jobs/:id/export', { params: { id }, body: { out, ...(prune && { prune }) }, isSlow: true, signal }),

@@ -83,6 +83,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
       call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit, ...more } }),
     output: (id: string, index: number, signal?: AbortSignal, range?: string, more?: Pick<ApiRequest, 'headers'>) =>
       open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range, ...more }),
+    attachment: (id: string, index: number, signal?: AbortSignal, range?: string, more?: Pick<ApiRequest, 'headers'>) =>
+      open('GET /api/jobs/:id/shards/:index/attachment', { params: { id, index }, signal, range, ...more }),
     /** The file set of the declared outputs that a failed shard left. */
     failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string, headers: ApiRequest['headers'] = {}) =>
       open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range, headers }),
