@@ -246,6 +246,8 @@ export interface FileRow {
   readonly tenant: string;
   /** The key that uploaded the file, or whose batch produced it. Absent for files from before keys were recorded. */
   readonly apiKey?: string;
+  /** The person to whom it belongs. If no key was recorded, it belongs to the whole tenant. */
+  readonly owner?: string | undefined;
   readonly purpose: string;
   readonly filename: string;
   readonly sha256: string;
@@ -253,7 +255,7 @@ export interface FileRow {
   readonly createdAt: number;
 }
 
-export interface BatchRow {
+export interface BatchRow extends Pick<FileRow, 'owner'> {
   readonly id: string;
   readonly tenant: string;
   readonly apiKey: string;

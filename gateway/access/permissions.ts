@@ -1,7 +1,9 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { mayChange } from '#contract/api/owner-check.ts';
 import { JOB_MODEL_ROUTES } from '#contract/inference/job-model-routes.ts';
 import { NO_KEY, SUBMITTERS } from '#contract/routes/route.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { FileRow } from '#store/rows.ts';
 
 import { ACTIONS } from './actions.ts';
 
@@ -36,10 +38,7 @@ export function denial({ role, job }: Pick<Principal, 'role' | 'job'>, action: s
   });
 }
 
-/** Whether a key may use a file or batch. An `inference` key sees only its own; other keys see their tenant's. */
-export function mayUse(
-  by: Pick<Principal, 'keyId' | 'tenant' | 'role'>,
-  owner: { readonly tenant: string; readonly apiKey?: string },
-): boolean {
-  return owner.tenant === by.tenant && (by.role !== 'inference' || owner.apiKey === by.keyId);
+/** Whether a key may use a file or batch. An `inference` key sees only those that it has made itself. */
+export function mayUse(by: Principal, { tenant, apiKey, owner = by.name }: Pick<FileRow, 'tenant' | 'apiKey' | 'owner'>): boolean {
+  return tenant === by.tenant && mayChange(by, owner) && (by.role !== 'inference' || apiKey === by.keyId);
 }

@@ -1,4 +1,4 @@
-import { type MikroORM, raw } from '@mikro-orm/postgresql';
+import { type InferEntity, type MikroORM, raw } from '@mikro-orm/postgresql';
 
 import { ApiFile, ApiKeyLimits, Batch, BatchResult } from '../entities/serving.ts';
 import { storableText } from '../rules/storable-text.ts';
@@ -24,16 +24,12 @@ type Serving = Pick<
   | 'batchResults'
 >;
 
-type StoredFile = Omit<FileRow, 'apiKey'> & { readonly apiKey?: string | null | undefined };
-
-function fileRow({ id, tenant, apiKey = null, purpose, filename, sha256, size, createdAt }: StoredFile): FileRow {
-  return { id, tenant, ...(apiKey !== null && { apiKey }), purpose, filename, sha256, size, createdAt };
+function fileRow({ id, tenant, apiKey = null, owner, purpose, filename, sha256, size, createdAt }: InferEntity<typeof ApiFile>): FileRow {
+  return { id, tenant, ...(apiKey !== null && { apiKey }), owner: owner ?? undefined, purpose, filename, sha256, size, createdAt };
 }
 
-type Stored = Omit<BatchRow, 'cancelAt'> & { readonly cancelAt?: number | null | undefined };
-
-function batchRow({ id, tenant, apiKey, open, body, createdAt, cancelAt = null }: Stored): BatchRow {
-  return { id, tenant, apiKey, open, body, createdAt, cancelAt };
+function batchRow({ id, tenant, apiKey, owner, open, body, createdAt, cancelAt = null }: InferEntity<typeof Batch>): BatchRow {
+  return { id, tenant, apiKey, owner: owner ?? undefined, open, body, createdAt, cancelAt };
 }
 
 /** Files, batches and limits are not on a hot path, so they use MikroORM's entities, with one short unit of work per method. */
@@ -48,7 +44,7 @@ export function servingMethods(orm: MikroORM): Serving {
       return { requestsPerMinute, tokensPerMinute, monthlyTokens };
     },
     async saveFile(file) {
-      await orm.em.fork().insert(ApiFile, { ...file, filename: storableText(file.filename) });
+      await orm.em.fork().insert(ApiFile, { ...file, owner: file.owner ?? null, filename: storableText(file.filename) });
     },
     async findFile(id) {
       const row = await orm.em.fork().findOne(ApiFile, { id: storableText(id) });
@@ -60,8 +56,8 @@ export function servingMethods(orm: MikroORM): Serving {
     async deleteFile(id) {
       return (await orm.em.fork().nativeDelete(ApiFile, { id })) === 1;
     },
-    async saveBatch({ id, tenant, apiKey, open, body, createdAt }) {
-      await orm.em.fork().upsert(Batch, { id, tenant, apiKey, open, body: storableText(body), createdAt });
+    async saveBatch({ id, tenant, apiKey, owner = null, open, body, createdAt }) {
+      await orm.em.fork().upsert(Batch, { id, tenant, apiKey, owner, open, body: storableText(body), createdAt });
     },
     async updateBatch(id, holder, { open, body }) {
       return (await orm.em.fork().nativeUpdate(Batch, { id, holder }, { open, body: storableText(body) })) === 1;

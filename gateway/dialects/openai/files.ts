@@ -5,13 +5,14 @@ import type { FastifyInstance } from 'fastify';
 import { keepBytes, keepStream } from '#actors/services/storage/want-object.ts';
 import { admitBytes, releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { personName } from '#contract/api/person.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
 import { createRouter } from '#gateway/http/router.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import type { FileRow } from '#store/rows.ts';
+import type { BatchRow, FileRow } from '#store/rows.ts';
 
 import { PURPOSES } from '../declarations.ts';
 import { readMultipart } from './multipart.ts';
@@ -42,14 +43,21 @@ type FileContent = { readonly bytes: Uint8Array } | { readonly read: () => Async
 /** Stores bytes as a file of a tenant. */
 export async function saveFile(
   { args }: InferenceContext,
-  { tenant, apiKey, purpose, filename, ...content }: { tenant: string; apiKey: string; purpose: string; filename: string } & FileContent,
+  {
+    tenant,
+    apiKey,
+    owner,
+    purpose,
+    filename,
+    ...content
+  }: Pick<BatchRow, 'tenant' | 'apiKey' | 'owner'> & Pick<FileRow, 'purpose' | 'filename'> & FileContent,
 ): Promise<FileRow> {
   const createdAt = args.host.clock.wall();
   const { sha256, size } = await ('bytes' in content
     ? keepBytes(args.services, content.bytes, createdAt)
     : keepStream(args.services, content.read, createdAt));
   await args.services.store.grantObjects(tenant, [{ sha256, size }], createdAt);
-  const file = { id: `file-${args.randomId()}`, tenant, apiKey, purpose, filename, sha256, size, createdAt };
+  const file = { id: `file-${args.randomId()}`, tenant, apiKey, owner, purpose, filename, sha256, size, createdAt };
   await args.services.store.saveFile(file);
   return file;
 }
@@ -94,7 +102,16 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
         const at = context.args.host.clock.wall();
         await admitBytes(services, tenant, { sha256, size: file.body.length }, at);
         try {
-          return fileObject(await saveFile(context, { tenant, apiKey, purpose, filename: file.filename ?? 'file', bytes: file.body }));
+          return fileObject(
+            await saveFile(context, {
+              tenant,
+              apiKey,
+              owner: personName(by.name),
+              purpose,
+              filename: file.filename ?? 'file',
+              bytes: file.body,
+            }),
+          );
         } finally {
           await releaseBytes(services, tenant, sha256, at);
         }

@@ -73,6 +73,8 @@ export async function saveAnswers(
     }
   }
   const filename = `${id}_${failed ? 'error' : 'output'}.jsonl`;
-  const { id: file } = await saveFile(context, { tenant, apiKey, purpose: 'batch_output', filename, read });
+  // An admin may have handed the batch over since it started.
+  const owner = (await store.findBatch(id))?.owner;
+  const { id: file } = await saveFile(context, { tenant, apiKey, owner, purpose: 'batch_output', filename, read });
   return { file, usage };
 }

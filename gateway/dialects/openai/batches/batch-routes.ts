@@ -1,5 +1,6 @@
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { personName } from '#contract/api/person.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
 import type { Serve } from '#gateway/http/router.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
@@ -67,6 +68,7 @@ export function batchRoutes(serve: Serve, context: InferenceContext, batches: Ba
       id: batch.id,
       tenant: by.tenant,
       apiKey: by.keyId,
+      owner: personName(by.name),
       open: true,
       body: batchText(batch),
       createdAt: host.clock.wall(),

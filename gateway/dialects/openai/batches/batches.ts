@@ -332,5 +332,5 @@ function inputFileError(code: string, message: string): Awaited<ReturnType<typeo
 
 /** A batch acts for the key that created it. That key's access to the input file was checked then. */
 function principalOf({ id, apiKey, tenant }: BatchRow): Principal {
-  return { keyId: apiKey, tenant, name: id, role: 'submitter' };
+  return { keyId: apiKey, tenant, name: id, role: 'submitter', sharesWork: true };
 }
