@@ -1,3 +1,4 @@
+import type { Entry, FileEntry } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -6,9 +7,11 @@ import type { ShardReport } from '../api/shard-reports.ts';
 /**
  * The folder that `results` and `run` write, that a results archive contains, and that `verify` checks.
  *
- *   shard-000123     a shard's standard output; `result` for a merge shard
- *   small/a.mp4      a declared output, at its own path, or below `shard-000123/` if that path is taken
- *   shard-000123.failed/   the declared outputs that a failed shard left; no receipt covers them
+ *   shard-000123     a shard's standard output; `result` for a merge shard, and `shard-000123.stdout` beside declared outputs
+ *   small/a.mp4      a file of a result, at its own path, or below `shard-000123/` if that path is taken
+ *   shard-000123.files/    in place of `shard-000123/`, if the standard output has that name
+ *   shard-000123.failed/   the files that a failed shard left; no receipt covers them
+ *   unverified/            the files that differ between the votes of a quorum
  *   session-1a2b3c4d/      the files of an earlier session that a later download would have replaced
  *   shards.json      each shard's input, outcome, usage and files
  *   receipts.json    the receipts of the shards that have a result, if the job was sealed
@@ -55,26 +58,50 @@ export function stdoutName(shard: number, isMerge: boolean): string {
   return isMerge ? 'result' : shardName(shard);
 }
 
-/** A declared output: `path` is its name in the shard's working directory, and `savedAs` its place in the folder. */
-export interface SavedFile {
-  readonly path: string;
-  readonly savedAs: string;
-  readonly size: number;
-  readonly sha256: string;
-  readonly executable: boolean;
+/** The name of a standard output that is the attachment of its result. */
+export function attachedStdoutName(shard: number): string {
+  return `${shardName(shard)}.stdout`;
 }
+
+export const UNVERIFIED_FOLDER = 'unverified';
+
+/** The folder for those files of a shard whose paths are taken. `hasStdout`: its standard output is saved as `shardName`. */
+export function shardFolder(shard: number, hasStdout: boolean): string {
+  return `${shardName(shard)}${hasStdout ? '.files' : ''}`;
+}
+
+/** A file, link or folder of a result: `path` is its name in the shard's working directory, and `savedAs` its place in the folder. */
+export type SavedEntry = Entry & { readonly savedAs: string };
+export type SavedFile = FileEntry & { readonly savedAs: string };
 
 /** The fields of a report that shards.json has. */
 export type ShardEntry = Omit<ShardReport, 'outputBase64' | 'outputPatterns' | 'progress'>;
 
 export function shardEntryOf({ outputBase64: _bytes, outputPatterns: _patterns, progress: _progress, ...entry }: ShardReport): ShardEntry {
-  return entry;
+  if (entry.attachment === undefined) return entry;
+  const { base64: _attached, ...attachment } = entry.attachment;
+  return { ...entry, attachment };
 }
 
-/** The element of shards.json for a shard and what was written for it. */
-export function shardElement(job: string, entry: ShardEntry, stdout: string | undefined, files: readonly SavedFile[] | undefined): object {
-  const saved = files?.map(({ path, savedAs, size, sha256, executable }) => ({ path, savedAs, size, sha256, executable }));
-  return { ...entry, stdout, [entry.output === null ? 'failedFiles' : 'files']: saved, job };
+/** The element of shards.json for a shard, what was written for it, and the inputs that it deleted. */
+export function shardElement(
+  job: string,
+  entry: ShardEntry,
+  stdout: string | undefined,
+  saved: readonly SavedEntry[] | undefined,
+  deleted: readonly string[] = [],
+): object {
+  const files: object[] = [];
+  const links: object[] = [];
+  const folders: object[] = [];
+  for (const each of saved ?? []) {
+    const { path, savedAs } = each;
+    if (each.type === 'link') links.push({ path, savedAs, target: each.target });
+    else if (each.type === 'folder') folders.push({ path, savedAs, mode: each.mode });
+    else files.push({ path, savedAs, size: each.size, sha256: each.sha256, executable: each.executable, mode: each.mode });
+  }
+  const others = Object.entries({ links, folders, deleted }).filter(([, list]) => list.length > 0);
+  return { ...entry, stdout, [entry.output === null ? 'failedFiles' : 'files']: saved && files, ...Object.fromEntries(others), job };
 }
 
 /** The contents of partial.json. `outputs` are the names of the standard outputs, and `missing` the shards without a result. */
@@ -126,14 +153,18 @@ export function undeclaredOutput(names: readonly string[], patterns: readonly st
 
 function isReserved(name: string): boolean {
   const [top = ''] = name.toLowerCase().split('/');
-  return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}(\.failed)?$/.test(top) || isClientRecord(top);
+  return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}(\.(failed|files|stdout))?$/.test(top) || isClientRecord(top);
 }
 
 /**
- * Returns a test of whether another output or a record collides with a declared output, which then goes below its shard's folder. `all` are
- * the paths of the outputs of all shards. Names with the same `keyOf` are one file.
+ * Returns a test of whether another output or a record collides with a path of a result, which then goes below its shard's folder. `all` are
+ * the paths of the files and links of all shards, and `emptyFolders` those of their folder entries. Names with the same `keyOf` are one file.
  */
-export function collisionTest(all: Iterable<string>, keyOf: (name: string) => string): (name: string) => boolean {
+export function collisionTest(
+  all: Iterable<string>,
+  keyOf: (name: string) => string,
+  emptyFolders: Iterable<string> = [],
+): (name: string) => boolean {
   const files = new Map<string, number>();
   const folders = new Set<string>();
   for (const name of all) {
@@ -141,9 +172,11 @@ export function collisionTest(all: Iterable<string>, keyOf: (name: string) => st
     files.set(key, (files.get(key) ?? 0) + 1);
     for (const parent of parentsOf(key)) folders.add(parent);
   }
+  for (const name of emptyFolders) for (const folder of parentsOf(`${keyOf(name)}/`)) folders.add(folder);
   return (name) => {
     const key = keyOf(name);
-    return isReserved(name) || (files.get(key) ?? 0) > 1 || folders.has(key) || parentsOf(key).some((parent) => files.has(parent));
+    const count = (files.get(key) ?? 0) + Number(folders.has(key));
+    return isReserved(name) || count > 1 || parentsOf(key).some((parent) => files.has(parent));
   };
 }
 

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { isClientRecord, RECORDS, type SavedFile, shardName } from '#contract/jobs/results-layout.ts';
+import { isClientRecord, RECORDS, shardName } from '#contract/jobs/results-layout.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import type { ReceiptCheck } from '#contract/receipts/verify-receipt.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
@@ -12,7 +12,9 @@ import { storedPaths } from '#runtime/files/windows-names.ts';
 
 import { keptFilesIn } from './folder-history.ts';
 import { keyOf } from './place-outputs.ts';
-import { savedShardsIn, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+import { type SavedShard, savedShardsIn, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+
+type SavedFile = NonNullable<SavedShard['files']>[number];
 
 const outputCheck = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'output-file', ok, detail });
 

@@ -2,7 +2,7 @@ import { writeFile } from 'node:fs/promises';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
+import { MAX_SHARD_REPORTS, type ResultPart, type ShardReport } from '#contract/api/shard-reports.ts';
 import { partialRecord } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -53,11 +53,11 @@ export async function* shardReportsOf(
 }
 
 export function outputOpener(client: GridClient, job: string, signal?: AbortSignal, untilOver?: () => Promise<unknown>): OpenOutput {
-  const requestList = (shard: number): Promise<Response> => client.outputChunks(job, shard, signal);
+  const requestList = (shard: number, part?: ResultPart['part']): Promise<Response> => client.outputChunks(job, shard, signal, part);
   const options = { untilOver, requestList, signal, link: client.downlink };
   const opener = (more: { query?: { checked: false } }): OpenOutput =>
     resumingOpener(
-      (shard, ended, range, headers) => client.downloadOutput(job, shard, { signal: ended, range, headers, ...more }),
+      (shard, ended, range, headers, part) => client.downloadOutput(job, shard, { signal: ended, range, headers, ...more }, part),
       options,
     );
   return Object.assign(opener({}), { unchecked: opener({ query: { checked: false } }), batch: batchOpener(client, job, signal) });

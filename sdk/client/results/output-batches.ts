@@ -49,8 +49,9 @@ export function batchOpener(client: GridClient, job: string, signal?: AbortSigna
   async function download(reports: readonly AcceptedShard[]): Promise<ReadonlyMap<string, Uint8Array>> {
     const length = batchLength(reports.map(({ output }) => output));
     const shards = reports.map(({ shard }) => shard);
+    const part = reports[0]?.part === 'attachment' ? 'attachment' : undefined;
     const measured = new MeasuredDownload(client.downlink, length);
-    const response = await client.outputBatch(job, shards, { signal, headers: measured.headers });
+    const response = await client.outputBatch(job, shards, { signal, headers: measured.headers }, part);
     const batch = Buffer.allocUnsafe(length);
     let filled = 0;
     for await (const piece of measured.read(response.headers, bytesOf(response, signal), length)) {

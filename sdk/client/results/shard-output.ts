@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 
-import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { type ResultPart, resultPart, type ShardAttachment, type ShardReport } from '#contract/api/shard-reports.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { undeclaredOutput } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -10,15 +10,28 @@ import { writeNewFile } from '#runtime/files/write-chunks.ts';
 
 /** Opens the output of a shard that is too large to be in its report. `earlier` are local bytes that may have many of its chunks. */
 export interface OpenOutput {
-  (shard: number, size: number, earlier?: readonly ByteFile[]): Promise<AsyncIterable<Uint8Array>>;
+  (shard: number, size: number, earlier?: readonly ByteFile[], part?: ResultPart['part']): Promise<AsyncIterable<Uint8Array>>;
   /** The same without the coordinator's own check of the hash, which finds out whether the store is at fault. */
   readonly unchecked?: OpenOutput;
   /** Downloads small outputs in one request, and returns the intact ones by their hash. The caller may free them. It never rejects. */
   readonly batch?: (reports: readonly AcceptedShard[]) => Promise<ReadonlyMap<string, Uint8Array>>;
 }
 
-/** `verified` are the bytes of the output, if a batch has brought them. */
-export type AcceptedShard = ShardReport & { readonly output: ObjectRef; readonly verified?: Uint8Array | undefined };
+export interface AcceptedShard extends ShardReport {
+  readonly output: ObjectRef;
+  /** The bytes of the output, if a batch has brought them. */
+  readonly verified?: Uint8Array | undefined;
+  /** The object of the result that `output` stands for. Default: the output itself. */
+  readonly part?: ResultPart['part'];
+}
+
+/** The report with the shard's stdout or file set as its `output`, whichever object holds it. Undefined if the shard has none. */
+export function partOf(report: ShardReport, kind: ShardAttachment['kind']): AcceptedShard | undefined {
+  const found = resultPart(report, kind);
+  if (found === undefined) return undefined;
+  const { outputBase64: _bytes, ...rest } = report;
+  return { ...rest, output: found.ref, part: found.part, ...(found.base64 !== undefined && { outputBase64: found.base64 }) };
+}
 
 export function isAccepted(report: ShardReport): report is AcceptedShard {
   return report.output !== null;
@@ -31,13 +44,14 @@ export async function* outputBytes(
     output,
     outputBase64,
     verified,
-  }: Pick<AcceptedShard, 'shard' | 'output' | 'verified'> & { readonly outputBase64?: string | undefined },
+    part,
+  }: Pick<AcceptedShard, 'shard' | 'output' | 'verified' | 'part'> & { readonly outputBase64?: string | undefined },
   open: OpenOutput,
 ): AsyncGenerator<Uint8Array> {
   if (verified !== undefined) return yield verified;
   const hash = createHash('sha256');
   let size = 0;
-  for await (const chunk of outputBase64 === undefined ? await open(shard, output.size) : [Buffer.from(outputBase64, 'base64')]) {
+  for await (const chunk of outputBase64 === undefined ? await open(shard, output.size, [], part) : [Buffer.from(outputBase64, 'base64')]) {
     size += chunk.length;
     if (size > output.size) break;
     hash.update(chunk);
