@@ -1,11 +1,14 @@
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { LogStream, ResourceSample } from '#contract/agent/attempt-report.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
 import type { Capture } from '#contract/environments/capture.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
+
+import type { TimedWait } from './calls/timed-waits.ts';
 
 /** The default modification time of a command's input files, in seconds since 1970: 2020-01-01 UTC. */
 export const FILE_TIME = 1_577_836_800;
@@ -246,6 +249,22 @@ export interface TreeCommand {
   readonly proxy?: SandboxProxy | undefined;
   /** No more output is delivered until a returned promise has resolved. It must not reject. */
   readonly output: (stream: LogStream, bytes: Uint8Array) => Promise<void> | undefined;
+  /** Called with the main process's exit code if other processes outlive it. They are killed when the promise resolves. */
+  readonly outlived?: ((code: number | null) => Promise<void> | undefined) | undefined;
+}
+
+/** Resolves when the processes that outlive the main one are to be killed: after a second, unless the command decides. */
+export function graceOf({ outlived }: TreeCommand, code: number | null): Promise<void> {
+  return outlived?.(code) ?? sleep(1000, undefined, { ref: false });
+}
+
+/** What the processes of a command are doing, as far as the system tells. */
+export interface Activity {
+  /** A thread is running, or waits only for a core or a disk. */
+  readonly isRunning: boolean;
+  /** A counter, of which only differences have a meaning. */
+  readonly cpuSeconds?: number | undefined;
+  readonly waits?: readonly (TimedWait | undefined)[];
 }
 
 /** The main process has ended, and no other process is left. */
@@ -365,6 +384,7 @@ export interface ProcessTree {
   killLargest?(): string | undefined;
   /** How many processes of the sandbox's cgroup the kernel has killed for lack of memory. */
   readonly oomKills?: (() => number) | undefined;
+  activity(): Promise<Activity>;
   openFiles(): Promise<readonly OpenFile[]>;
   /** Sends the signal to the processes that have a handler for it, and returns their number. */
   signalHandlers(signal: NodeJS.Signals): Promise<number>;

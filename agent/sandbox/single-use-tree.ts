@@ -38,7 +38,7 @@ export interface TreeFolders {
 
 export interface RunningCommand extends Pick<
   ProcessTree,
-  'sample' | 'openFiles' | 'signalHandlers' | 'setLowestPriority' | 'isFrozen' | 'kill'
+  'sample' | 'activity' | 'openFiles' | 'signalHandlers' | 'setLowestPriority' | 'isFrozen' | 'kill'
 > {
   /** Resolves when no process is left and all output is delivered. Never rejects. */
   readonly ended: Promise<CommandEnd>;
@@ -151,6 +151,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     },
     files: () => ({ workdir: folders.work, tmp: folders.tmp }),
     sample: async (withCpu) => running?.sample(withCpu) ?? { memoryBytes: 0, exceeded: null },
+    activity: async () => running?.activity() ?? { isRunning: false },
     openFiles: async () => running?.openFiles() ?? [],
     signalHandlers: async (signal) => running?.signalHandlers(signal) ?? 0,
     setLowestPriority: (isLowest) => running?.setLowestPriority?.(isLowest),

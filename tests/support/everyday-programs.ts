@@ -161,5 +161,5 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
   'a hidden output': { run: 'echo 1 > .state' },
   'names with spaces and accents': { files: { 'é ü.txt': '1' }, run: 'for f in *.txt; do cp "$f" "copy of $f"; done' },
   'an exit code': { run: 'exit 3', told: /exit(ed with)? code 3/ },
-  'a background process': { run: '(sleep 5 > /dev/null 2>&1; echo late > late.txt) &', told: /killed \d background process/ },
+  'a background process': { run: '(sleep 2; echo late | tee late.txt) &' },
 };

@@ -6,13 +6,14 @@ import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 import type { PreparedAttempt } from '../driver.ts';
 import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
+import { MAX_BACKGROUND_SECONDS } from './background-work.ts';
 import { architectureLimitIn, causeOf, commandProblem, type HintContext } from './failure-hints.ts';
 import { maskText } from './mask-secrets.ts';
 import { installable, missingLibraryIn, searchedCommandIn, unknownCommandIn } from './missing-programs.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
-export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'disk' | 'diskLimit';
+export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'writer' | 'disk' | 'diskLimit';
 
 const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   stopped: () => 'stopped',
@@ -24,6 +25,8 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   files: ({ files, scratchMiB }) =>
     `the program created more than the ${files} files and folders that its scratch limit of ${scratchMiB} MiB allows: ${raiseAdvice('scratchMiB', scratchMiB)}`,
   log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or ${raiseAdvice('outputMiB', logMiB)}`,
+  writer: () =>
+    `a background process was still writing ${MAX_BACKGROUND_SECONDS} s after the program had ended: end the script with "wait", or stop that process`,
   disk: () => 'the disk of this machine is full',
   diskLimit: () =>
     'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB in a job file',

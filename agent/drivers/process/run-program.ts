@@ -13,6 +13,7 @@ import { type CheckpointStore, type DriverHost, type PreparedAttempt } from '../
 import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
+import { type BackgroundState, MAX_BACKGROUND_SECONDS, watchBackground } from './background-work.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
@@ -165,7 +166,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     cause ??= why;
   }
   const stop = (): void => endFor('stopped');
-  const { session, okExitCodes = [] } = request.process ?? {};
+  const { session, server, okExitCodes = [0] } = request.process ?? {};
   const timeoutSeconds = (): number => session?.changedTimeLimit?.() ?? limits.timeoutSeconds;
   const time = createTimeLimit(
     host,
@@ -183,6 +184,9 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   let checkpointTaker: CheckpointTaker | undefined;
   let idleWatch: Repeating | undefined;
   let killTimer: Cancellable | undefined;
+  let backgroundWatch: Repeating | undefined;
+  let background = 'idle' as BackgroundState;
+  let printedBytes = 0;
 
   function finish(reason?: string): void {
     if (killTimer !== undefined || suspension.sandbox?.() === null) return;
@@ -197,6 +201,23 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (killTimer === undefined) stop();
     else tree.kill();
     return cause === 'stopped';
+  }
+
+  /** Only the result of a successful command waits for other processes. */
+  function outlived(code: number | null): Promise<void> | undefined {
+    if ((session ?? server) !== undefined || code === null || !okExitCodes.includes(code)) return undefined;
+    return new Promise((resolve) => {
+      backgroundWatch = watchBackground(host.scheduler, {
+        tree,
+        seconds: () => time.seconds(),
+        isPaused: () => suspension.isPaused(),
+        printedBytes: () => printedBytes,
+        end(state) {
+          background = state;
+          resolve();
+        },
+      });
+    });
   }
 
   function started(): void {
@@ -253,11 +274,13 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
+      outlived,
       observed: (each) => void observed.push(each),
       onStaleFolder: () => noteWriterFor(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output(stream, bytes) {
         shown?.(bytes);
+        printedBytes += bytes.length;
         return output.write(stream, bytes);
       },
     });
@@ -266,7 +289,12 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     const exceededMiB = memory?.justExceededMiB();
     // A session that was told to finish succeeds, however its program exited.
     if (killTimer !== undefined && end.kind === 'exit') end = { ...end, code: okExitCodes[0] ?? 0, signal: null, leftovers: 0 };
-    const [sampledBytes = 0] = await Promise.all([watch?.stop(), checkpointTaker?.stop(), idleWatch?.stop().catch(() => undefined)]);
+    const [sampledBytes = 0] = await Promise.all([
+      watch?.stop(),
+      checkpointTaker?.stop(),
+      idleWatch?.stop().catch(() => undefined),
+      backgroundWatch?.stop(),
+    ]);
     const hasStarted = watch !== undefined;
     await output.follow();
     await output.flush();
@@ -276,9 +304,10 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
     if (end.kind === 'exit' && end.leftovers > 0 && cause === null) {
       const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
-      const text = `killed ${what} that the program left running; use "wait" if it should finish`;
-      output.note(text);
-      warn(request, { code: 'logged', text });
+      if (background === 'writing') cause = 'writer';
+      else if (background === 'idle') output.note(`stopped ${what} that the program left behind`);
+      else
+        noteWriterFor(request)(`warning: killed ${what} that still ran after ${MAX_BACKGROUND_SECONDS} s; use "wait" if it should finish`);
     }
     if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
       noteWriterFor(request)(OVERLAY_WARNINGS.interrupted);

@@ -8,7 +8,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { WIN } from '#runtime/os/windows/declarations.ts';
 import { suspendChild } from '#runtime/os/windows/suspend.ts';
 
-import type { CommandEnd, CommandExit, TreeCommand, TreeOptions } from '../process-tree.ts';
+import { type CommandEnd, type CommandExit, graceOf, type TreeCommand, type TreeOptions } from '../process-tree.ts';
 import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import type { JobUsage } from './job-process.ts';
 import { launch, type LaunchTools } from './launch.ts';
@@ -85,8 +85,11 @@ export async function startCommand(
 ): Promise<RunningCommand> {
   let usage: JobUsage = { peakBytes: 0, exceeded: null };
   let resume: (() => void) | undefined;
+  let last: LaunchReport | undefined;
+  let grace: Promise<unknown> | undefined;
   const handle = {
     sample: async () => ({ memoryBytes: usage.peakBytes, exceeded: usage.exceeded }),
+    activity: async () => ({ isRunning: false, cpuSeconds: last?.type === 'exit' ? last.cpuSeconds : 0 }),
     openFiles: async () => [],
     signalHandlers: async () => 0,
     setFrozen: () => undefined,
@@ -99,12 +102,19 @@ export async function startCommand(
   if (file === undefined || problem !== undefined) return { ...handle, kill: () => undefined, ended: Promise.resolve(notStarted) };
 
   const descriptors = hasChannel ? [LINK + 1, LINK + 2] : undefined;
-  let last: LaunchReport | undefined;
   const stdin = await open(command.stdinPath);
   try {
     const { child, closed } = launch(tools, {
       // The console is one more process.
-      plan: { argv: [file, ...args], cwd: work, environment: command.env, memoryBytes, processes: tasks + 1, descriptors },
+      plan: {
+        argv: [file, ...args],
+        cwd: work,
+        environment: command.env,
+        memoryBytes,
+        processes: tasks + 1,
+        descriptors,
+        waitsForOthers: true,
+      },
       grants: {
         reads,
         writes: [work, tmp, ...(checkpoint === undefined ? [] : [checkpoint])],
@@ -115,6 +125,7 @@ export async function startCommand(
         if (report.type === 'started') command.started();
         else if (report.type === 'usage') usage = report;
         else last = report;
+        if (report.type === 'exit' && report.leftovers > 0) grace ??= graceOf(command, report.code).then(() => child.kill());
       },
     });
     if (child.pid === undefined) await once(child, 'spawn');

@@ -28,6 +28,8 @@ export interface JobPlan {
   readonly processes: number;
   /** Descriptors of this process that the program gets as 3, 4 and so on. */
   readonly descriptors?: readonly number[] | undefined;
+  /** Other processes may outlive the main one until this process is killed. `exit` is reported repeatedly meanwhile. */
+  readonly waitsForOthers?: boolean;
 }
 
 export interface JobUsage {
@@ -38,15 +40,14 @@ export interface JobUsage {
 export type JobReport =
   | { readonly type: 'started' }
   | ({ readonly type: 'usage' } & JobUsage)
-  | { readonly type: 'exit'; readonly code: number; readonly leftovers: number };
+  | { readonly type: 'exit'; readonly code: number; readonly leftovers: number; readonly cpuSeconds?: number };
 
 /** An entry of a process's attribute list. */
 export type Attribute = readonly [attribute: number, value: Buffer];
 
 const POLL_MS = 100;
-/** How long other processes may outlive the main one. */
-const GRACE_MS = 1000;
-const EMPTY_WITHIN_MS = 60_000;
+/** Windows counts CPU time in units of 100 ns. */
+const TICKS_PER_SECOND = 1e7;
 const EMPTY_POLL_MS = 10;
 
 /** Blocks until no process of the job is left. @throws Win32Error */
@@ -77,26 +78,23 @@ export function runInJob(win32: Win32, plan: JobPlan, attributes: readonly Attri
     if (exceeded === 'memory') mustCall(win32, 'TerminateJobObject', job, 1);
   }
 
-  function waitAndCountProcesses(withinMs: number): number {
-    for (let waited = 0; ; waited += EMPTY_POLL_MS) {
-      const active = query<'ActiveProcesses'>(
-        WIN.JobObjectBasicAccountingInformation,
-        'JOBOBJECT_BASIC_ACCOUNTING_INFORMATION',
-      ).ActiveProcesses;
-      if (active === 0 || waited >= withinMs) return active;
-      win32.call('Sleep', EMPTY_POLL_MS);
-    }
+  /** Reports the exit, and returns whether processes are left. */
+  function reportExit(code: number): boolean {
+    sample();
+    const { ActiveProcesses, TotalUserTime, TotalKernelTime } = query<'ActiveProcesses' | 'TotalUserTime' | 'TotalKernelTime'>(
+      WIN.JobObjectBasicAccountingInformation,
+      'JOBOBJECT_BASIC_ACCOUNTING_INFORMATION',
+    );
+    report({ type: 'exit', code, leftovers: ActiveProcesses, cpuSeconds: (TotalUserTime + TotalKernelTime) / TICKS_PER_SECOND });
+    return ActiveProcesses > 0;
   }
 
   while (win32.call('WaitForSingleObject', main, POLL_MS) !== WIN.WAIT_OBJECT_0) sample();
   const code: [number] = [0];
   mustCall(win32, 'GetExitCodeProcess', main, code);
   win32.call('CloseHandle', main);
-  const leftovers = waitAndCountProcesses(GRACE_MS);
-  sample();
-  mustCall(win32, 'TerminateJobObject', job, 1);
-  waitAndCountProcesses(EMPTY_WITHIN_MS);
-  report({ type: 'exit', code: code[0], leftovers });
+  if (plan.waitsForOthers !== true) mustCall(win32, 'TerminateJobObject', job, 1);
+  while (reportExit(code[0])) win32.call('Sleep', EMPTY_POLL_MS);
   return code[0];
 }
 

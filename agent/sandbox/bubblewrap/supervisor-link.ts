@@ -40,6 +40,8 @@ export type Report =
   | { readonly type: 'staleFolder' }
   | { readonly type: 'started' }
   | { readonly type: 'drained' }
+  /** The main process has ended. The others run until `kill`. */
+  | { readonly type: 'outlived'; readonly code: number | null }
   /** One thing that the command was seen to do, such as opening a file. These reports come before `drained` or `exit`. */
   | { readonly type: 'observed'; readonly kind: string; readonly subject: string; readonly detail: string }
   | { readonly type: 'systemV'; readonly bytes: number }
@@ -64,11 +66,14 @@ export async function* readReports(source: AsyncIterable<Buffer>): AsyncGenerato
   }
 }
 
+const codeOf = (status: number): number | null => ((status & 0x7f) === 0 ? (status >> 8) & 0xff : null);
+
 function decode(letter: string, bytes: Buffer): Report {
   if (letter === 'r') return { type: 'ready' };
   if (letter === 'f') return { type: 'staleFolder' };
   if (letter === 's') return { type: 'started' };
   if (letter === 'd') return { type: 'drained' };
+  if (letter === 'l') return { type: 'outlived', code: bytes.length === 0 ? null : codeOf(Number(bytes.toString())) };
   if (letter === 'm') return { type: 'systemV', bytes: Number(bytes.toString()) };
   if (letter === 'w') {
     const [kind = '', subject = '', detail = ''] = bytes.toString().split('\0');
@@ -80,7 +85,7 @@ function decode(letter: string, bytes: Buffer): Report {
   const signal = status & 0x7f;
   const exit: CommandExit = {
     kind: 'exit',
-    code: signal === 0 ? (status >> 8) & 0xff : null,
+    code: codeOf(status),
     signal: signal === 0 ? null : (Object.entries(constants.signals).find(([, number]) => number === signal)?.[0] ?? `signal ${signal}`),
     startError: errno === 0 ? null : getSystemErrorName(-errno),
     maxResidentBytes: residentKiB * 1024,

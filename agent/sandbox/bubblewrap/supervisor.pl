@@ -255,11 +255,11 @@ sub run {
     return ($_[0] == $pipes{e} ? 'e' : 'o', $bytes);
   };
 
-  my ($grace, $last) = ($GRACE_SECONDS, undef);
-  until ($is_empty || $grace <= 0) {
+  my ($is_killed, $is_outlived);
+  until ($is_empty || $is_killed) {
     my @sources = (\*STDIN, $child_events, $rest ? () : values %pipes);
     my @entered_outputs = map { values %{ $_->{outputs} } } grep { $_->{may_report} > 0 } values %entered;
-    my $timeout = (@continuing && $CONTINUE_SECONDS) || $rest || ($is_stopped || defined $status || $has_system_v ? $TICK_SECONDS : undef);
+    my $timeout = (@continuing && $CONTINUE_SECONDS) || $rest || ($is_stopped || $has_system_v ? $TICK_SECONDS : undef);
     $rest = my $must_drain = 0;
     for my $source (readable($timeout, @sources, @entered_outputs)) {
       next if grep { $_ == $source } @entered_outputs;
@@ -270,11 +270,11 @@ sub run {
       elsif ($command eq 'stop') { $is_stopped = 1; @continuing = (); kill 'STOP', -1 }
       elsif ($command eq 'continue') { $is_stopped = 0; @continuing = rebuilds_folder() ? $rebuilder : (-1, $HAS_GROUP_KILL ? descendants() : ()) }
       elsif ($command eq 'drain') { $must_drain = 1 }
-      elsif ($command eq 'kill') { $grace = 0 }
+      elsif ($command eq 'kill') { $is_killed = 1 }
       elsif ($command eq 'enter') { enter(\@environment, $folder, $file_limit, @fields); $reap->($WNOHANG) }
       else { tell_entered($command, @fields) }
     }
-    continue_due() if $grace > 0;
+    continue_due() unless $is_killed;
     serve_entered();
     serve_overlay() unless $is_empty;
     report(system_v_report($TICK_SECONDS)) if $has_system_v;
@@ -286,11 +286,9 @@ sub run {
     # Repeated, because a process that has not stopped yet can continue another one.
     kill 'STOP', -1 if $is_stopped;
     enforce_suspension() if $is_stopped && ($has_timers || %entered_sessions);
-    next if $is_empty || !defined $status;
-    # Time in which the sandbox was stopped or frozen does not count.
-    my $elapsed = now() - ($last //= now());
-    $last += $elapsed;
-    $grace -= $elapsed < $TICK_SECONDS ? $elapsed : $TICK_SECONDS unless $is_stopped;
+    next if $is_empty || !defined $status || $is_outlived++;
+    # Entered commands are not the command's work, so they get no more time than after a failure.
+    report('l', grep({ !is_entered($_) } other_processes()) ? $status : '');
   }
 
   @continuing = ();

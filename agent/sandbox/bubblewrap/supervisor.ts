@@ -8,7 +8,7 @@ import { signalGroup } from '#runtime/os/process-group.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
 import type { Cgroup } from '../cgroup.ts';
-import type { CommandEnd, TreeCommand, TreeOptions } from '../process-tree.ts';
+import { type CommandEnd, graceOf, type TreeCommand, type TreeOptions } from '../process-tree.ts';
 import { type EnteredProcess, enteredProcess } from './entered-process.ts';
 import { pipeOf } from './launch.ts';
 import type { NetworkPort } from './network-port.ts';
@@ -130,6 +130,12 @@ export class Supervisor {
     this.#killTimer ??= this.#scheduler.after(KILL_MS, () => killSandbox(child));
   }
 
+  async #endOthers(code: number | null): Promise<void> {
+    const current = this.#current;
+    if (current !== null) await graceOf(current.command, code);
+    if (this.#current === current) this.send(['kill']);
+  }
+
   #finish(report: ExitReport): void {
     const exceeded = this.#findExceededLimit(report);
     this.#killTimer?.cancel();
@@ -149,6 +155,7 @@ export class Supervisor {
         if (report.type === 'exit') this.#finish(report);
         else if (report.type === 'ready') this.#ready.resolve();
         else if (report.type === 'staleFolder') this.#current?.command.onStaleFolder?.();
+        else if (report.type === 'outlived') void this.#endOthers(report.code);
         else if (report.type === 'drained') this.#onDrained?.();
         else if (report.type === 'observed') this.#current?.command.observed?.(report);
         else if (report.type === 'systemV') this.systemVBytes = report.bytes;

@@ -6,7 +6,8 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { ifPossible } from '#runtime/errors.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
-import type { OpenFile } from '../process-tree.ts';
+import { timedWaitOf } from '../calls/timed-waits.ts';
+import type { Activity, OpenFile } from '../process-tree.ts';
 
 /** Inspects a sandbox from outside through its own /proc, which lists exactly its processes. `root` is /proc/PID/root of its supervisor. */
 
@@ -80,6 +81,21 @@ export function countTasks(processes: readonly TreeProcess[]): number {
 /** The CPU time of the processes and of those that have ended, which their parents or the supervisor have inherited. */
 export function cpuSecondsOf(root: string, processes: readonly TreeProcess[], supervisor = 1): number {
   return sum([`${root}/proc/${supervisor}`, ...processes.map(({ folder }) => folder)].map(ticksOf)) / 100;
+}
+
+export async function activityOf(root: string, processes: readonly TreeProcess[], supervisor = 1): Promise<Activity> {
+  const cpuSeconds = cpuSecondsOf(root, processes, supervisor);
+  const waits = [];
+  for (const { folder, status } of processes) {
+    // Nothing follows a `sleep` whose parent has ended.
+    if (status.startsWith('Name:\tsleep\n') && fieldOf(status, 'PPid') === String(supervisor)) continue;
+    for (const thread of namesIn(`${folder}/task`).map((id) => `${folder}/task/${id}`)) {
+      const state = fieldOf(readKernelFile(`${thread}/status`), 'State');
+      if (state === 'R' || state === 'D') return { isRunning: true, cpuSeconds };
+      if (state !== 'Z' && waits.push(await timedWaitOf(thread)) % READS_PER_YIELD === 0) await yieldToLoop();
+    }
+  }
+  return { isRunning: false, cpuSeconds, waits };
 }
 
 function ticksOf(folder: string): number {

@@ -30,6 +30,7 @@ import { supervisorFilter } from './seccomp.ts';
 import { authorityMounts, gpuMounts, sharedFolderMounts, softwareMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
+  activityOf,
   areStopped,
   countTasks,
   cpuSecondsOf,
@@ -360,6 +361,7 @@ function createProcessTree(
       return largest.name;
     },
     oomKills: cgroup && (() => cgroup.oomKills()),
+    activity: async () => activityOf(root, await listProcesses(root)),
     openFiles: async () =>
       isRunning() ? listOpenFiles(await listProcesses(root), options.root ? [''] : ['/work', '/tmp', '/corpgrid']) : [],
     async signalHandlers(signal) {

@@ -18,7 +18,7 @@ import { endOf, RESOURCE_LIMITS } from '../bubblewrap/tree.ts';
 import { ownFilter } from '../calls/command-filters.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
 import { listenerProblem, supervisorText } from '../calls/supervisor-text.ts';
-import type { CommandEnd, TreeCommand, TreeOptions } from '../process-tree.ts';
+import { type CommandEnd, graceOf, type TreeCommand, type TreeOptions } from '../process-tree.ts';
 import { killAll, signalAll } from '../seatbelt/members.ts';
 import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import { rulesetOf, SINCE } from './landlock.ts';
@@ -133,6 +133,7 @@ export async function startCommand(
         if (report.type === 'ready') relayed = start();
         if (report.type === 'exit') end = { ...report.exit, exceeded: report.tasks > tasks ? 'tasks' : null };
         if (report.type === 'observed') command.observed?.(report);
+        if (report.type === 'outlived') void graceOf(command, report.code).then(() => tell('kill'));
         if (report.type === 'drained') drained?.();
         if (report.type !== 'started') continue;
         state = 'running';
@@ -171,6 +172,7 @@ export async function startCommand(
         ...(withCpu && { cpuSeconds: proc.cpuSecondsOf('', all, supervisor) }),
       };
     },
+    activity: async () => proc.activityOf('', await processes(), supervisor),
     openFiles: async () => proc.listOpenFiles(await processes(), writes),
     async signalHandlers(signal) {
       const handlers = proc.handlersOf(await processes(), signal);

@@ -104,12 +104,11 @@ sysread $errors, my $errno, 4096;
 die $errno if $errno =~ /\D/;
 report('s', '');
 
-my ($grace, $is_stopped) = ($GRACE_SECONDS, 0);
-while (reap() && $grace > 0) {
-  my $before = now();
+my ($is_stopped, $is_outlived);
+while (reap()) {
+  report('l', $status) if defined $status && !$is_outlived++;
   my $timeout = (@continuing && $CONTINUE_SECONDS) || ($is_stopped || defined $status ? $TICK_SECONDS : undef);
   my @ready = serve_until($timeout, [\*STDIN, $child_events]);
-  $grace -= now() - $before if defined $status && !$is_stopped;
   sysread $child_events, my $event, 128 if grep { $_ == $child_events } @ready;
   my ($command) = grep({ $_ == \*STDIN } @ready) ? receive() : '';
   last if $command eq 'kill';

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { lowerPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
-import type { CommandEnd, TreeCommand, TreeOptions, TreeUsage } from '../process-tree.ts';
+import { type CommandEnd, graceOf, type TreeCommand, type TreeOptions, type TreeUsage } from '../process-tree.ts';
 import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import { runAtAgentDeath } from './guard.ts';
 import type { LibSystem } from './libsystem.ts';
@@ -23,8 +23,6 @@ const KILL_MEMBERS = fileURLToPath(new URL('kill-members.main.ts', import.meta.u
 const MAX_OPEN_FILES = 4096;
 /** RLIMIT_NPROC counts all processes of the user, who may start this many more meanwhile. */
 const SPARE_PROCESSES = 256;
-/** How long other processes may outlive the main one. */
-const GRACE_MS = 1000;
 const POLL_MS = 50;
 
 export interface CommandTools {
@@ -140,12 +138,9 @@ function watch(
     const relayed = [relayOutput({ output }, 'stdout', child.stdout), relayOutput({ output }, 'stderr', child.stderr)];
     await exited;
     const { exceeded } = usage();
-    let graceMs = exceeded === null ? GRACE_MS : 0;
-    while (graceMs > 0 && members().length > 0) {
-      await sleep(POLL_MS);
-      if (isKilled) graceMs = 0;
-      else if (!isFrozen) graceMs -= POLL_MS;
-    }
+    const isOutlived = (): boolean => exceeded === null && !isKilled && members().length > 0;
+    if (isOutlived()) void graceOf(command, child.exitCode).then(() => (isKilled = true));
+    while (isOutlived()) await sleep(POLL_MS);
     const leftovers = members().length;
     await killMembers(system, root);
     hasEnded = true;
@@ -162,6 +157,7 @@ function watch(
       if (isFrozen) stopAll();
       return usage();
     },
+    activity: async () => ({ isRunning: members().some((pid) => system.runningThreads(pid) > 0) }),
     async openFiles() {
       const counted = new Set<bigint>();
       return members()

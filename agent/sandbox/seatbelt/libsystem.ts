@@ -21,7 +21,7 @@ const SANDBOX_FILTER_PATH = 1;
 const SANDBOX_CHECK_NO_REPORT = 0x4000_0000;
 
 const RUSAGE_INFO = { size: 96, physFootprint: 72 };
-const TASKINFO = { size: 96, threadnum: 84 };
+const TASKINFO = { size: 96, threadnum: 84, numrunning: 88 };
 const KINFO_PROC = { size: 648, stat: 36, sigcatch: 236 };
 const FDINFO = { size: 8, fd: 0, type: 4 };
 const VNODE_FDINFO = { size: 1200, openflags: 0, nlink: 30, ino: 32, blocks: 120, path: 176 };
@@ -37,6 +37,7 @@ export interface LibSystem {
   /** The memory that macOS charges to the process, without file pages. */
   footprint(pid: number): number;
   threads(pid: number): number;
+  runningThreads(pid: number): number;
   /** `caught`: bit N - 1 is set if signal N has a handler. */
   status(pid: number): { readonly isStopped: boolean; readonly caught: number };
   openFiles(pid: number): (OpenFile & { readonly inode: bigint })[];
@@ -66,6 +67,8 @@ export function openLibSystem(file: string = LIBSYSTEM): LibSystem {
     return buffer;
   }
 
+  const taskInfo = (pid: number): Buffer => filled(TASKINFO.size, (info) => pidinfo(pid, PROC_PIDTASKINFO, 0, info, info.length));
+
   return {
     listPids() {
       const list = listOf((buffer, size) => listpids(PROC_UID_ONLY, process.getuid?.() ?? 0, buffer, size));
@@ -77,7 +80,8 @@ export function openLibSystem(file: string = LIBSYSTEM): LibSystem {
     },
     footprint: (pid) =>
       Number(filled(RUSAGE_INFO.size, (info) => rusage(pid, RUSAGE_INFO_V0, info)).readBigUInt64LE(RUSAGE_INFO.physFootprint)),
-    threads: (pid) => filled(TASKINFO.size, (info) => pidinfo(pid, PROC_PIDTASKINFO, 0, info, info.length)).readInt32LE(TASKINFO.threadnum),
+    threads: (pid) => taskInfo(pid).readInt32LE(TASKINFO.threadnum),
+    runningThreads: (pid) => taskInfo(pid).readInt32LE(TASKINFO.numrunning),
     status(pid) {
       const name = Int32Array.of(CTL_KERN, KERN_PROC, KERN_PROC_PID, pid);
       const info = filled(KINFO_PROC.size, (old) => sysctl(name, name.length, old, BigUint64Array.of(BigInt(old.length)), null, 0));

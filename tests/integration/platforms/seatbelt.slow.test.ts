@@ -90,7 +90,7 @@ describe('a command under Seatbelt', () => {
   it('loses the processes that it leaves behind, also those in another session', async () => {
     const seconds = uniqueSeconds();
     const { result, stderr } = await run({ run: `setsid sleep ${seconds} &` });
-    expect([result.ok, stderr, sleepers(seconds)]).toEqual([true, expect.stringContaining('killed 1 background process'), []]);
+    expect([result.ok, stderr, sleepers(seconds)]).toEqual([true, expect.stringContaining('stopped 1 background process'), []]);
   });
 
   it('is suspended, continued and stopped', async () => {

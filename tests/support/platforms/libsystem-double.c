@@ -105,7 +105,7 @@ int proc_pidinfo(int pid, int flavor, uint64_t argument, void *buffer, int size)
   snprintf(path, sizeof path, "/proc/%d/fd", pid);
   if (flavor == 1) return list(path, buffer, size, sizeof(struct proc_fdinfo), add_descriptor);
   if (flavor != 4 || argument != 0 || size != sizeof(struct proc_taskinfo)) return 0;
-  *(struct proc_taskinfo *)buffer = (struct proc_taskinfo){.threadnum = atoi(status_field(pid, "Threads:"))};
+  *(struct proc_taskinfo *)buffer = (struct proc_taskinfo){.threadnum = atoi(status_field(pid, "Threads:")), .numrunning = strncmp(status_field(pid, "State:"), "\tR", 2) == 0};
   return size;
 }
 

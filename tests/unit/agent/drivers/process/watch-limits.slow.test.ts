@@ -24,10 +24,10 @@ describe.runIf(sandbox.takesPrograms)('the limits of a command, for an agent tha
     expect(report.cases[name]).toMatchObject(expectedEnd(reason));
   });
 
-  it('let a background process finish within a second, and report a daemon that was killed', () => {
+  it('let a background process finish, and report a daemon that was stopped', () => {
     expect(report.cases['a daemon that is left behind']).toMatchObject({
       output: 'late\n',
-      stderr: expect.stringMatching(/^corpgrid: killed 1 background process that the program left running/),
+      stderr: expect.stringMatching(/^corpgrid: stopped 1 background process that the program left behind/),
     });
   });
 

@@ -1,0 +1,86 @@
+import { describe, expect, it } from 'vitest';
+
+import { type BackgroundState, watchBackground } from '#agent/drivers/process/background-work.ts';
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import type { Activity } from '#agent/sandbox/process-tree.ts';
+import { commandDriver, processesWith, sandbox as usual, uniqueSeconds } from '#tests/support/command-driver.ts';
+
+/** Watches processes whose activity and output are functions of the time. Resolves to the verdict and its second. */
+function verdictOn(activity: (now: number) => Partial<Activity>, printed = (_now: number) => 0): Promise<[BackgroundState, number]> {
+  let now = 0;
+  function after(ms: number, run: () => void): { cancel(): void } {
+    const timer = setImmediate(() => {
+      now += ms / 1000;
+      run();
+    });
+    return { cancel: () => clearImmediate(timer) };
+  }
+  return new Promise((resolve) => {
+    const watch = watchBackground(
+      { after },
+      {
+        tree: {
+          activity: async () => ({ isRunning: false, waits: [], ...activity(now) }),
+          files: () => ({ workdir: '/missing', tmp: '' }),
+        },
+        seconds: () => now,
+        isPaused: () => false,
+        printedBytes: () => printed(now),
+        end(state) {
+          resolve([state, Math.floor(now)]);
+          void watch.stop();
+        },
+      },
+    );
+  });
+}
+
+describe('the wait for processes that outlive the main one', () => {
+  const waiting = (seconds: number, isSleep: boolean) => () => ({ waits: [{ seconds, isSleep }] });
+
+  it.each([
+    ['a server with a long timer', waiting(30, false), ['idle', 0]],
+    ['a sleep beyond the minute', waiting(100, true), ['idle', 0]],
+    ['a loop that only sleeps', waiting(1, true), ['idle', 1]],
+    ['a sleep within the minute', waiting(20, true), ['idle', 20]],
+    ['waits that the system does not show', () => ({ waits: undefined }), ['idle', 5]],
+    ['a computation that ends', (now: number) => ({ cpuSeconds: Math.min(now, 10) }), ['idle', 10]],
+    ['a computation that gets no core', () => ({ isRunning: true }), ['busy', 60]],
+  ])('ends for %s', async (_name, activity, expected) => {
+    expect(await verdictOn(activity)).toEqual(expected);
+  });
+
+  it('finds a writer that sleeps between its lines', async () => {
+    expect(await verdictOn(waiting(10, true), (now) => Math.floor(now / 10))).toEqual(['writing', 60]);
+  });
+});
+
+const { sandbox: own } = await findSandbox({ own: 'always' });
+
+describe.runIf(process.platform === 'linux').each([
+  ['the usual sandbox', usual],
+  ['the grade own', own],
+])('a background process in %s', (_name, sandbox) => {
+  const { run } = commandDriver({ sandbox });
+
+  it.concurrent.each([
+    ['a sleep', 'sleep 1.5; echo second'],
+    ['a timer', `perl -e 'select undef, undef, undef, 1.5; print "second\\n"'`],
+    ['a computation', `perl -e '$end = time + 2; 1 while time < $end'; echo second`],
+  ])('is not cut off during %s', async (_what, script) => {
+    expect(await run({ run: `(${script}) & echo first` })).toMatchObject({ result: { ok: true }, output: 'first\nsecond\n', stderr: '' });
+  });
+
+  it.concurrent('is stopped without a warning if it is idle, although it holds stdout', async () => {
+    const seconds = uniqueSeconds();
+    const warnings: unknown[] = [];
+    const ran = await run({ run: `sleep ${seconds} & echo done`, process: { warn: (warning) => void warnings.push(warning) } });
+    expect(ran).toMatchObject({ result: { ok: true }, output: 'done\n', stderr: expect.stringContaining('stopped 1 background process') });
+    expect([warnings, processesWith(`sleep\0${seconds}`)]).toEqual([[], []]);
+  });
+
+  it.concurrent('does not delay a failure', async () => {
+    const { result } = await run({ run: 'while :; do echo line; sleep 0.1; done & exit 3' });
+    expect(result).toMatchObject({ ok: false, exitCode: 3 });
+  });
+});
