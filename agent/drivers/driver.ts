@@ -151,10 +151,10 @@ export interface PreparedProcess {
   readonly session?: PreparedSession | undefined;
   /** For a model server: its home folder, and how far its memory may exceed the limit. */
   readonly server?: { readonly home: string; readonly growth: MemoryGrowth | undefined };
-  /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
+  /** Values that are masked in the log and in the reason for a failure, but not in the result. */
   readonly secrets?: readonly string[] | undefined;
   /**
-   * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
+   * Writes the result to `outputPath` from the files that the program left; stdout is then the attachment. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
    * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the
    * reason why the attempt failed. `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and

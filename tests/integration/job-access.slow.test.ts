@@ -92,9 +92,9 @@ describe('hosts and secrets', () => {
 
   it('reach the job, and leave the value nowhere else', async () => {
     const out = await temporaryFolder('results');
-    const script = `curl -sS -H "x-token: $TOKEN" http://${host}/; echo " $TOKEN"; echo "log $TOKEN" >&2; curl -s http://other.invalid/ >/dev/null`;
+    const script = `curl -sS -H "x-token: $TOKEN" http://${host}/; echo " \${#TOKEN}"; echo "log $TOKEN" >&2; curl -s http://other.invalid/ >/dev/null`;
     const flags = ['--name', 'both', '--out', out, '--allow-host', host, '--secret', 'TOKEN'];
-    expect(stdoutOf(await run(flags, script))).toBe('authorized ***\n');
+    expect(stdoutOf(await run(flags, script))).toMatch(/^authorized \d+\n$/);
     const log = stdoutOf(await corpgrid('logs', await idOf('both'), '--stderr'));
     expect(log).toContain('log ***\n');
     expect(log).toContain('corpgrid: the connection to other.invalid:80 was refused: ask for it with --allow-host other.invalid:80');

@@ -37,7 +37,6 @@ export interface Masker {
   write(bytes: Uint8Array): Uint8Array;
   /** Call at the end of the stream. Returns the bytes that `write` still held back. */
   end(): Uint8Array;
-  readonly hasMasked: boolean;
 }
 
 export function createMasker(values: readonly string[]): Masker {
@@ -45,7 +44,6 @@ export function createMasker(values: readonly string[]): Masker {
   let buffered: Buffer = NOTHING;
   /** This many of the held bytes belong to a value whose mask has been passed on. */
   let covered = 0;
-  let hasMasked = false;
 
   /** Masks and returns `text` up to `until`. Values that overlap share one mask. */
   function release(text: Buffer, until: number): Buffer {
@@ -55,7 +53,6 @@ export function createMasker(values: readonly string[]): Masker {
       if (start >= until) break;
       if (start >= at) parts.push(text.subarray(at, start), MASK);
       at = Math.max(at, end);
-      hasMasked = true;
     }
     buffered = Buffer.from(text.subarray(until));
     covered = Math.max(0, at - until);
@@ -69,9 +66,6 @@ export function createMasker(values: readonly string[]): Masker {
       return release(text, Math.min(...forms.map((form) => unfinishedAt(text, form))));
     },
     end: () => release(buffered, buffered.length),
-    get hasMasked() {
-      return hasMasked;
-    },
   };
 }
 

@@ -4,7 +4,7 @@ import { platform } from 'node:process';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { MIB } from '#contract/primitives.ts';
 
-import type { PreparedAttempt } from '../driver.ts';
+import type { DriverAttachment, PreparedAttempt } from '../driver.ts';
 import { OutputWriter } from '../output-writer.ts';
 import type { Cause } from './failure-reasons.ts';
 import { createLogDecoder } from './log-decoder.ts';
@@ -16,7 +16,10 @@ import type { ProgramLimits } from './program-limits.ts';
  *
  * - `file`: the result itself, for a module, which may seek in it. The log follows the file as it grows.
  * - `result`: a pipe that is copied to the result, for a command. Unlike a file, it survives `echo x > /dev/stdout`.
- * - `log`: a pipe, if the result consists of files or is a worker's reply.
+ * - `attachment`: a pipe that is copied to the result's attachment, if its output consists of files.
+ * - `log`: a pipe, for a session, a worker or a server.
+ *
+ * Secrets are masked in the log, and never in the result.
  */
 
 const TAIL_BYTES = 4096;
@@ -31,22 +34,29 @@ export interface ProgramOutput {
   note(text: string): void;
   /** Logs what has been added to a stdout that is a file. Calls must not overlap. */
   follow(): Promise<void>;
-  /** Passes on the bytes that were held back as the possible start of a secret. For the end of the program. */
-  flush(): Promise<void>;
+  /** Logs the bytes that were held back as the possible start of a secret. For the end of the program. */
+  flush(): void;
   resultBytes(): number;
   /** The last bytes of a stream, with secrets masked. */
   tail(stream: LogStream): string;
   forgetTail(stream: LogStream): void;
   /** The result's bytes, unless they were written to a file. */
   bytes(): Uint8Array | undefined;
+  /** Undefined unless stdout is the attachment and not empty. */
+  attachment(): DriverAttachment | undefined;
   /** @throws the error of a failed write to the result */
   close(): Promise<void>;
 }
 
+function modeOf({ process, attachmentPath }: PreparedAttempt): 'file' | 'result' | 'attachment' | 'log' {
+  if ((process?.worker ?? process?.server) !== undefined) return 'log';
+  if (process?.collect === undefined) return process?.argv === undefined ? 'file' : 'result';
+  return attachmentPath === undefined || process.session !== undefined ? 'log' : 'attachment';
+}
+
 export function createProgramOutput(request: PreparedAttempt, limits: ProgramLimits, end: (cause: Cause) => void): ProgramOutput {
-  const { process, outputPath, log } = request;
-  const pipeMode = process?.argv === undefined ? 'file' : 'result';
-  const mode = (process?.collect ?? process?.worker ?? process?.server) === undefined ? pipeMode : 'log';
+  const { process, outputPath, attachmentPath = '', log } = request;
+  const mode = modeOf(request);
   // A module could make its output unreadable, so that file is opened before the module runs.
   const file: Promise<FileHandle> | undefined = mode === 'file' ? open(outputPath, 'r') : undefined;
   file?.catch(() => undefined);
@@ -58,7 +68,9 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
   const maskers = { stdout: createMasker(process?.secrets ?? []), stderr: createMasker(process?.secrets ?? []) };
   const decoders = platform === 'win32' ? { stdout: createLogDecoder(), stderr: createLogDecoder() } : undefined;
 
-  const result = new OutputWriter(request, (error) => {
+  // A small attachment stays in memory, like the output of an attempt without files.
+  const target = mode === 'attachment' ? { input: new Uint8Array(), outputPath: attachmentPath } : request;
+  const result = new OutputWriter(target, (error) => {
     failure = error;
     end('disk');
   });
@@ -69,11 +81,9 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
     log?.(stream, bytes);
   }
 
-  /** Takes bytes that are masked already. The result gets them unconverted. */
-  function pass(stream: LogStream, bytes: Uint8Array): Promise<void> | undefined {
-    if (bytes.length === 0) return undefined;
-    record(stream, decoders?.[stream](bytes) ?? bytes);
-    return stream === 'stdout' && mode === 'result' ? result.write(bytes) : undefined;
+  /** Logs bytes that are masked already. */
+  function pass(stream: LogStream, bytes: Uint8Array): void {
+    if (bytes.length > 0) record(stream, decoders?.[stream](bytes) ?? bytes);
   }
 
   function note(text: string): void {
@@ -84,7 +94,7 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
   return {
     stdoutPath: mode === 'file' ? outputPath : undefined,
     write(stream, bytes) {
-      const isResult = stream === 'stdout' && mode === 'result';
+      const isResult = stream === 'stdout' && (mode === 'result' || mode === 'attachment');
       if (isResult) resultBytes += bytes.length;
       // A server may log for months.
       else if (process?.server === undefined) logBytes += bytes.length;
@@ -92,7 +102,8 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
         end(isResult ? 'output' : 'log');
         return undefined;
       }
-      return pass(stream, maskers[stream].write(bytes));
+      pass(stream, maskers[stream].write(bytes));
+      return isResult ? result.write(bytes) : undefined;
     },
     note,
     async follow() {
@@ -106,20 +117,20 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
         const { bytesRead } = await handle.read(buffer, { position: followedBytes });
         if (bytesRead === 0) return;
         followedBytes += bytesRead;
-        await pass('stdout', maskers.stdout.write(buffer.subarray(0, bytesRead)));
+        pass('stdout', maskers.stdout.write(buffer.subarray(0, bytesRead)));
       }
     },
-    async flush() {
+    flush() {
       for (const stream of ['stdout', 'stderr'] as const) {
-        await pass(stream, maskers[stream].end());
+        pass(stream, maskers[stream].end());
         record(stream, decoders?.[stream]());
       }
-      if (mode === 'result' && maskers.stdout.hasMasked) note('the standard output contained a secret, which was replaced by ***');
     },
     resultBytes: () => resultBytes,
     tail: (stream) => tails[stream].toString('utf8'),
     forgetTail: (stream) => void (tails[stream] = Buffer.alloc(0)),
-    bytes: () => result.bytes,
+    bytes: () => (mode === 'attachment' ? undefined : result.bytes),
+    attachment: () => (mode === 'attachment' && resultBytes > 0 ? { size: resultBytes, bytes: result.bytes } : undefined),
     async close() {
       const [handle] = await Promise.all([file, result.close()]);
       try {

@@ -9,7 +9,7 @@ import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { UncheckedResult } from '../complete-output.ts';
-import { type CheckpointStore, type DriverHost, type PreparedAttempt } from '../driver.ts';
+import { type CheckpointStore, type DriverAttachment, type DriverHost, type PreparedAttempt } from '../driver.ts';
 import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
@@ -56,6 +56,8 @@ interface FinishedRun {
   readonly observed: readonly Observed[];
   /** The result's bytes, unless they were written to a file. */
   readonly bytes?: Uint8Array | undefined;
+  /** The stdout of a program with declared outputs. */
+  readonly attachment?: DriverAttachment | undefined;
 }
 
 /**
@@ -111,7 +113,7 @@ async function holdForShell({ tree }: BorrowedSandbox, { request, gpus }: Sandbo
 
 async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request, limits, own }: SandboxNeeds): Promise<UncheckedResult> {
   const hintContext = { ...request.process, own };
-  const { end, cause, seconds, sampledBytes, bytes } = ran;
+  const { end, cause, seconds, sampledBytes, bytes, attachment } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
   // A cgroup kills at the limit, which is then the best figure.
   const killedAtBytes = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
@@ -145,7 +147,7 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   if (request.process?.warn !== undefined)
     for (const warning of await findUncollected(borrowed, request.process, { ...ran, outputPath: request.outputPath }))
       warn(request, warning);
-  return { ok: true, ...measured, ...(bytes && { bytes }) };
+  return { ok: true, ...measured, ...(bytes && { bytes }), ...(attachment && { attachment }) };
 }
 
 function isSuccess(end: CommandEnd, { process }: PreparedAttempt): boolean {
@@ -297,7 +299,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     ]);
     const hasStarted = watch !== undefined;
     await output.follow();
-    await output.flush();
+    output.flush();
     cause ??= end.exceeded;
     if (exceededMiB !== undefined && !isSuccess(end, request)) cause ??= 'memory';
     if (hasStarted) cause ??= await scratch.check('ended', output.resultBytes());
@@ -322,6 +324,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       stdout: output.tail('stdout'),
       observed,
       bytes: output.bytes(),
+      attachment: output.attachment(),
     };
   } finally {
     signal.removeEventListener('abort', stop);

@@ -117,7 +117,7 @@ export class WorkerShard {
   async close(): Promise<void> {
     this.suspension.resume();
     this.suspension.attach(null);
-    await this.output.flush();
+    this.output.flush();
     this.#isOver = true;
     await this.result.close();
   }

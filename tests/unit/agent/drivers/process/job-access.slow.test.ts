@@ -71,12 +71,6 @@ it('mounts a shared folder read-only', async () => {
 describe('a command with a secret', () => {
   const process = { env: { TOKEN: 'hunter2' }, secrets: ['hunter2'] };
 
-  it('shows it neither in its log nor in its standard output', async () => {
-    const { output, stdout, stderr } = await run({ run: 'echo $TOKEN >&2; printf "$TOKEN hun"', process });
-    expect([output, stdout]).toEqual(['*** hun', '*** hun']);
-    expect(stderr).toBe('***\ncorpgrid: the standard output contained a secret, which was replaced by ***\n');
-  });
-
   it('does not show it in the reason for its failure, or in the log of a module', async () => {
     expect(await reasonOf({ run: 'echo "bad key $TOKEN" >&2; exit 1', process })).toMatch(/its stderr ends: bad key \*\*\*$/);
     expect((await run({ module: '#!/bin/sh\necho $TOKEN', process })).stdout).toBe('***\n');
