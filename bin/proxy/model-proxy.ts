@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 
 import { managementRefusal } from '#gateway/dialects/ollama/paths.ts';
@@ -10,6 +10,7 @@ import { dialectError } from '#gateway/dialects/errors.ts';
 import { routedUrl } from '#gateway/http/api-paths.ts';
 import { listenRefusal } from '#gateway/http/listen-refusal.ts';
 import { GridError } from '#runtime/errors.ts';
+import { localPeerCheck } from '#runtime/net/local-peer.ts';
 import { framingHeaders } from '#runtime/net/relay-request.ts';
 
 import type { GridUpstream } from './grid-upstream.ts';
@@ -42,10 +43,15 @@ export interface ModelProxy {
 
 /** @throws GridError BAD_CONFIGURATION if the port cannot be used */
 export async function startModelProxy(options: ModelProxyOptions): Promise<ModelProxy> {
+  const checkPeer = localPeerCheck();
+  const refusals = new WeakMap<Socket, Promise<GridError | undefined>>();
   // A recording is uploaded at the speed of the network to the grid, which may take any time.
   const server = createServer({ requestTimeout: 0, headersTimeout: 60_000 }, (incoming, response) => {
     const url = routedUrl(incoming);
-    void serve(incoming, response, url, options)
+    const checked = refusals.get(incoming.socket) ?? checkPeer(incoming.socket);
+    refusals.set(incoming.socket, checked);
+    void checked
+      .then((refusal) => (refusal === undefined ? serve(incoming, response, url, options) : Promise.reject(refusal)))
       .catch((error: unknown) => {
         if (response.destroyed) return;
         const requestId = randomUUID();

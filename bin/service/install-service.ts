@@ -20,8 +20,8 @@ const BUILDER_SETTINGS =
   /^(?:UV_|PIP_|(?:MAMBA|CONDA)_(?:EXE|ROOT_PREFIX|CHANNEL_ALIAS|SSL_VERIFY|(?:\w+LIST_)?CHANNELS)$|(?:MAMBA|CONDA|NET)RC$|DOCKER_CONFIG$|REGISTRY_AUTH_FILE$|(?:REQUESTS|CURL)_CA_BUNDLE$|npm_config_(?:registry|userconfig|globalconfig|cafile|noproxy|(?:https_)?proxy)$)/i;
 /** Variables that are not passed on: the user's credentials, and the values that an agent has saved in its state folder. */
 const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN|COMMAND)$/i;
-/** What the proxy needs to find its login and reach the grid. */
-const PROXY_SETTINGS = /^(?:CORPGRID_(?:KEY|URL|PIN|CREDENTIALS)|XDG_CONFIG_HOME|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
+/** What the proxy needs to find its login, reach the grid and admit its callers. */
+const PROXY_SETTINGS = /^(?:CORPGRID_(?:KEY|URL|PIN|CREDENTIALS|ALLOW_UIDS)|XDG_CONFIG_HOME|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
 /** Node reads these variables before its `--env-file`, or would not replace them. */
 const EARLY_SETTINGS = /^(?:PATH|NODE_EXTRA_CA_CERTS|NODE_COMPILE_CACHE)$/;
 

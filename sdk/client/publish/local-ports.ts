@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 
 import { GridError } from '#runtime/errors.ts';
+import { localPeerCheck } from '#runtime/net/local-peer.ts';
 import { abort, MAX_CONNECTIONS, type TunnelEnd } from '#runtime/tunnel/tunnel-end.ts';
 
 import type { PortMapping } from './port-mapping.ts';
@@ -11,6 +12,7 @@ export class LocalPorts {
   readonly ports: Readonly<{ port: number; local: number }>[] = [];
   readonly #servers: Server[] = [];
   readonly #waiting: [socket: Socket, port: number][] = [];
+  readonly #checkPeer = localPeerCheck();
   #tunnel: TunnelEnd | undefined;
 
   /** @throws GridError BAD_REQUEST if a port that was named cannot be used */
@@ -41,9 +43,12 @@ export class LocalPorts {
   async #listen(port: number, local: number): Promise<void> {
     const server = createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
       socket.on('error', () => undefined);
-      if (this.#tunnel?.isClosed === false) this.#tunnel.open(socket, port);
-      else if (this.#waiting.length < MAX_CONNECTIONS) this.#waiting.push([socket, port]);
-      else abort(socket);
+      void this.#checkPeer(socket).then((refusal) => {
+        if (refusal !== undefined || !server.listening || socket.destroyed) abort(socket);
+        else if (this.#tunnel?.isClosed === false) this.#tunnel.open(socket, port);
+        else if (this.#waiting.length < MAX_CONNECTIONS) this.#waiting.push([socket, port]);
+        else abort(socket);
+      });
     });
     await once(server.listen({ host: '127.0.0.1', port: local, backlog: MAX_CONNECTIONS }), 'listening');
     // A failure to accept, as for a lack of descriptors, costs only that connection.
