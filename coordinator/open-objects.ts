@@ -6,6 +6,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import type { MayRead } from '#runtime/objects/object-handler.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import { withRelay } from '#runtime/objects/relayed-objects.ts';
 import { withRevocableReads } from '#runtime/objects/revocable-reads.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
 import { createUrlSigner } from '#runtime/objects/signed-url.ts';
@@ -24,7 +25,7 @@ export interface ObjectsChoice {
 
 export interface OpenedObjects {
   readonly objects: Objects;
-  /** Serves `/objects/...`: all URLs of the disk store, and with S3 those whose permission the coordinator checks at each read. */
+  /** Serves `/objects/...`: all URLs of the disk store and of a relayed S3, and otherwise those whose permission the coordinator checks at each read. */
   readonly serve: (request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>;
   readonly close: () => void;
 }
@@ -37,7 +38,7 @@ export async function openObjects({ s3, dataFolder, store, clock, log }: Objects
   if (s3 !== null) {
     const { openS3Objects } = await import('#runtime/objects/s3-objects.ts');
     const bucket = await openS3Objects({ settings: s3, clock, maxSize: OBJECT_LIMIT });
-    const { objects, handle } = withRevocableReads(bucket, createUrlSigner(signing), onDefect);
+    const { objects, handle } = (s3.isRelayed ? withRelay : withRevocableReads)(bucket, createUrlSigner(signing), onDefect);
     return { objects: withVerifiedReads(objects, log), serve: handle, close: () => bucket.close() };
   }
   const objects = await openDiskObjects({ folder: path.join(dataFolder, 'objects'), maxSize: OBJECT_LIMIT, ...signing, onDefect });

@@ -12,8 +12,9 @@ services:
       CORPGRID_PUBLIC_URL: https://${GRID_HOST:?}:7070
       DATABASE_URL: postgres://corpgrid:${POSTGRES_PASSWORD:?}@postgres/corpgrid
       REDIS_URL: redis://redis
-      # Signed URLs contain this address, so agents and clients must reach it too.
-      S3_ENDPOINT: http://${GRID_HOST:?}:3900
+      # Garage has no TLS, so its port is not published. Agents and clients transfer objects through the coordinator.
+      S3_ENDPOINT: http://s3:3900
+      S3_RELAY: 'on'
       S3_REGION: garage
       S3_BUCKET: corpgrid
       S3_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:?}
@@ -42,7 +43,6 @@ services:
     build: garage
     init: true
     restart: unless-stopped
-    ports: ['3900:3900']
     volumes: ['s3:/var/lib/garage']
     environment:
       GARAGE_RPC_SECRET: ${GARAGE_RPC_SECRET:?}

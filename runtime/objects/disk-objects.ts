@@ -14,7 +14,7 @@ import { resumeOnDisk } from './disk-resume.ts';
 import { checkedName } from './validation.ts';
 import { createObjectHandler, type MayRead } from './object-handler.ts';
 import { isSha256, type Objects } from './objects.ts';
-import { createUrlSigner, type UrlSignerOptions } from './signed-url.ts';
+import { createUrlSigner, signedRequests, type UrlSignerOptions } from './signed-url.ts';
 import { stagingArea } from './staging.ts';
 
 /**
@@ -141,9 +141,7 @@ export async function openDiskObjects({
 
     promoteStaged: async (tenant, hashes) => promote(stagingArea(tenant), hashes),
 
-    presignPut: async ({ sha256, size }, ttlSeconds, stageFor) =>
-      signer.sign('PUT', { sha256, size, ...(stageFor !== undefined && { area: stagingArea(stageFor) }) }, ttlSeconds),
-    presignGet: async (ref, ttlSeconds) => signer.sign('GET', ref, ttlSeconds),
+    ...signedRequests(signer),
   };
 
   await removeOlder(uploads, clock.wall() - ABANDONED_MS);

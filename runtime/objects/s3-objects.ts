@@ -46,6 +46,8 @@ export interface S3ObjectsOptions {
 }
 
 export interface S3Objects extends Objects {
+  /** Stores a relayed upload, in the staging area if one is given. @throws as `put` does */
+  store(source: AsyncIterable<Uint8Array>, ref: ObjectRef, area?: string): Promise<ObjectRef>;
   /** Makes a signed test upload. @throws GridError UNREACHABLE if the server accepts none */
   checkUploads(): Promise<void>;
   /** Lists unfinished uploads, as a sweep does. @throws GridError UNREACHABLE if the key may not */
@@ -63,7 +65,8 @@ const MAX_PARALLEL_REQUESTS = 32;
 
 const keyOf = (sha256: string): string => objectKey(checkedName(sha256));
 const quarantineKeyOf = (sha256: string): string => `damaged/${checkedName(sha256)}`;
-const stagedKeyOf = (tenant: string, sha256: string): string => `uploads/${stagingArea(tenant)}/${checkedName(sha256)}`;
+const keyInArea = (area: string, sha256: string): string => `uploads/${area}/${checkedName(sha256)}`;
+const stagedKeyOf = (tenant: string, sha256: string): string => keyInArea(stagingArea(tenant), sha256);
 
 /** @throws GridError UNREACHABLE if the server is unreachable, or the key or the bucket is wrong */
 export async function openS3Objects({
@@ -95,6 +98,7 @@ export async function openS3Objects({
 
   return {
     put: (source, expected = {}) => put(bucket, sizes, source, expected),
+    store: (source, ref, area) => put(bucket, sizes, source, ref, area === undefined ? undefined : keyInArea(area, ref.sha256)),
     async receive(source, ref) {
       if (ref.size <= MAX_BATCH_BYTES || ref.size > WHOLE_PARTS * partSize) return put(bucket, sizes, source, ref);
       return signer.send(keyOf(ref.sha256), ref, untilVerified(source, ref), silenceMs);
@@ -209,12 +213,13 @@ async function put(
   { maxSize, partSize, copyBytes }: Required<Pick<S3ObjectsOptions, 'maxSize' | 'partSize' | 'copyBytes'>>,
   source: AsyncIterable<Uint8Array> | Uint8Array,
   expected: Partial<ObjectRef>,
+  stagedKey?: string,
 ): Promise<ObjectRef> {
   checkExpectation(expected, maxSize);
   const limit = Math.min(expected.size ?? maxSize, maxSize);
   const partBytes = Math.max(partSize, Math.ceil((expected.size ?? 0) / MAX_PARTS));
   const temporary = `uploads/${randomUUID()}`;
-  const Key = expected.sha256 === undefined ? temporary : keyOf(expected.sha256);
+  const Key = stagedKey ?? (expected.sha256 === undefined ? temporary : keyOf(expected.sha256));
   using hash = new StreamHash();
   let size = 0;
   let buffered: Uint8Array[] = [];
@@ -239,7 +244,7 @@ async function put(
     const ref = { sha256: await hash.digest(), size };
     checkReceived(ref, expected);
     if (upload === null) {
-      await bucket.put(keyOf(ref.sha256), Buffer.concat(buffered), ref.sha256);
+      await bucket.put(stagedKey ?? keyOf(ref.sha256), Buffer.concat(buffered), ref.sha256);
       return ref;
     }
     if (bufferedBytes > 0) await upload.part(Buffer.concat(buffered));

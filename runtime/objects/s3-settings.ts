@@ -8,6 +8,8 @@ export interface S3Settings {
   readonly accessKeyId?: string | undefined;
   readonly secretAccessKey?: string | undefined;
   readonly sessionToken?: string | undefined;
+  /** Only coordinators can reach the endpoint. */
+  readonly isRelayed?: true;
 }
 
 const FIX =
@@ -15,11 +17,11 @@ const FIX =
 
 /**
  * Reads the S3 settings from the environment: S3_ENDPOINT, S3_BUCKET, S3_REGION (default: us-east-1), S3_ACCESS_KEY_ID,
- * S3_SECRET_ACCESS_KEY and S3_SESSION_TOKEN. Returns null if S3_ENDPOINT and S3_BUCKET are both unset.
+ * S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN and S3_RELAY. Returns null if S3_ENDPOINT and S3_BUCKET are both unset.
  * @throws GridError BAD_CONFIGURATION, with the variable as its path
  */
 export function s3SettingsOf(environment: Readonly<Record<string, string | undefined>>): S3Settings | null {
-  const { S3_ENDPOINT, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN } = environment;
+  const { S3_ENDPOINT, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN, S3_RELAY } = environment;
   if (S3_ENDPOINT === undefined && S3_BUCKET === undefined) return null;
   const hasKeys = [S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN].some(Boolean);
   const wanted = { S3_ENDPOINT, S3_BUCKET, ...(hasKeys && { S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY }) };
@@ -47,5 +49,7 @@ export function s3SettingsOf(environment: Readonly<Record<string, string | undef
       fix: 'Give 3 to 63 lower-case letters, digits, dots and hyphens.',
     });
   }
-  return settings;
+  if (S3_RELAY && S3_RELAY !== 'on' && S3_RELAY !== 'off')
+    throw new GridError('BAD_CONFIGURATION', `S3_RELAY is ${JSON.stringify(S3_RELAY)}.`, { path: 'S3_RELAY', fix: 'Give on or off.' });
+  return S3_RELAY === 'on' ? { ...settings, isRelayed: true } : settings;
 }

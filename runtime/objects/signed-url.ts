@@ -4,7 +4,8 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { checkRef, checkTtl } from './validation.ts';
-import { isSha256, objectKey, type ObjectRef, type SignedRequest } from './objects.ts';
+import { isSha256, objectKey, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
+import { stagingArea } from './staging.ts';
 
 /**
  * URLs that permit one operation for a limited time: `/objects/sha256/<hex>?e=<expiry>&n=<size>&sig=<signature>`. The signature is an HMAC
@@ -87,6 +88,15 @@ export function createUrlSigner({ secret, baseUrl, clock }: UrlSignerOptions): U
         throw new GridError('FORBIDDEN', 'this URL has expired', { fix: 'Request a new one from the grid.' });
       return ref;
     },
+  };
+}
+
+/** The signed requests of a store whose bytes the coordinator serves. */
+export function signedRequests(signer: UrlSigner): Pick<Objects, 'presignPut' | 'presignGet'> {
+  return {
+    presignPut: async ({ sha256, size }, ttlSeconds, stageFor) =>
+      signer.sign('PUT', { sha256, size, ...(stageFor !== undefined && { area: stagingArea(stageFor) }) }, ttlSeconds),
+    presignGet: async (ref, ttlSeconds) => signer.sign('GET', ref, ttlSeconds),
   };
 }
 

@@ -38,6 +38,10 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_KEY: { meaning: 'The API key', flag: '--key' },
     BROWSER: { meaning: 'The program with which `login --sso` opens its link', default: 'the system’s, if there is a display' },
     CORPGRID_COMMAND: { meaning: 'How hints name the CLI, for a wrapper or an alias', default: 'as it was started' },
+    CORPGRID_ALLOW_UIDS: {
+      meaning:
+        'The ids of further users who may connect to `corpgrid proxy` and to published ports on Linux, such as `0` for a container that runs as root',
+    },
     CORPGRID_CREDENTIALS: {
       meaning:
         'The file of [stored credentials](../start/login.md#stored-credentials), which `corpgrid up` writes too. `none`: no file is read or written',
@@ -54,15 +58,18 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       meaning:
         'A Redis in which several coordinators track which devices are connected. It holds nothing that must be durable. It may name [Sentinels](../operate/coordinators.md#postgresql-redis-and-s3)',
     },
-    S3_ENDPOINT: { meaning: 'An S3 service for objects, instead of the data folder. Agents and clients must be able to reach it' },
+    S3_ENDPOINT: {
+      meaning: 'An S3 service for objects, instead of the data folder. Agents and clients must be able to reach it, unless it is relayed',
+    },
+    S3_RELAY: { meaning: '`on`: only coordinators connect to S3, and relay the transfers of agents and clients', default: 'off' },
     S3_BUCKET: { meaning: 'The bucket. It must be the same for all coordinators' },
     S3_REGION: { meaning: 'The region of the bucket', default: 'us-east-1' },
     S3_ACCESS_KEY_ID: { meaning: "The access key. Unset: the AWS SDK's credential chain. Agents and clients receive only signed URLs" },
     S3_SECRET_ACCESS_KEY: { meaning: 'The secret of the access key' },
     S3_SESSION_TOKEN: { meaning: 'The session token, if the access key is temporary' },
     CORPGRID_TLS: {
-      meaning: '`auto` serves [TLS](../operate/security.md#tls) with an automatic certificate',
-      default: 'off',
+      meaning: '`auto` serves [TLS](../operate/security.md#tls) with an automatic certificate, and `off` plain HTTP',
+      default: 'auto beyond loopback',
       flag: '--tls',
     },
     CORPGRID_TLS_CERT: { meaning: 'The file of a PEM certificate chain', flag: '--tls-cert' },

@@ -10,8 +10,10 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 
 import { AddressError, expectOk } from '#agent/bundle/transfer.ts';
 import { realHost } from '#runtime/host.ts';
+import { withRelay } from '#runtime/objects/relayed-objects.ts';
 import { openS3Objects, type S3Objects } from '#runtime/objects/s3-objects.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
+import { createUrlSigner } from '#runtime/objects/signed-url.ts';
 import { type GarageServer, startGarage } from '#tests/support/garage-server.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -51,7 +53,35 @@ async function makeBucket(): Promise<ObjectsUnderTest> {
   };
 }
 
+async function makeRelay(): Promise<ObjectsUnderTest> {
+  const bucket = await makeBucket();
+  const real = realHost().clock;
+  let skew = 0;
+  const clock = { now: () => real.now(), wall: () => real.wall() + skew };
+  const server = createServer((request, response) => void handle(request, response, async () => true)).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const baseUrl = (): string => `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const defects: unknown[] = [];
+  const signer = createUrlSigner({ secret: randomBytes(32), baseUrl, clock });
+  const { objects, handle } = withRelay(bucket.objects as S3Objects, signer, (error) => defects.push(error));
+  return {
+    objects,
+    otherBytes: 422,
+    moreBytes: 413,
+    async longAgo(sign) {
+      skew = -61_000;
+      return sign().finally(() => (skew = 0));
+    },
+    async dispose() {
+      server.close().closeAllConnections();
+      await bucket.dispose();
+      expect(defects).toEqual([]);
+    },
+  };
+}
+
 objectsContract('Garage', makeBucket);
+objectsContract('Garage, relayed', makeRelay);
 
 it('Garage accepts a large object in parts, and copies it in parts', async () => {
   const test = await makeBucket();

@@ -55,8 +55,19 @@ it('serves the downloads of a pool from S3, and refuses them to a device that ha
   expect([(await redirected()).status, (await fetch(url)).status]).toEqual([403, 403]);
 });
 
-it('runs a job of a pool on an agent that has pinned the coordinator’s certificate', SLOW, async () => {
-  const grid = await startTestGrid({ environment, more: ['--tls', 'auto'] });
+it('gives out no address of a relayed S3', SLOW, async () => {
+  const grid = await startTestGrid({ environment: { ...environment, S3_RELAY: 'on' } });
+  const member = await startLiar(grid, 'member');
+  onTestFinished(() => member.leave());
+  await untilPresent(grid, [member.device]);
+  const { module } = await member.command(await submitPicture(grid.client, { side: 64, tile: 64, samples: 1 }));
+  expect(module.get?.url).toMatch(/^\/objects\//);
+  const response = await fetch(`${grid.url}${module.get?.url}`, { headers: { [FOLLOWS_REDIRECTS]: '1' }, redirect: 'manual' });
+  expect([response.status, (await response.arrayBuffer()).byteLength]).toEqual([200, module.size]);
+});
+
+it.each(['off', 'on'])('runs a job of a pool on an agent that has pinned the certificate, with S3_RELAY=%s', SLOW, async (S3_RELAY) => {
+  const grid = await startTestGrid({ environment: { ...environment, S3_RELAY }, more: ['--tls', 'auto'] });
   const admin = await connect({ url: grid.url, key: grid.adminKey, pin: grid.pin ?? expect.unreachable() });
   await admin.pools.create('a', { tenants: ['default'] });
   await admin.pools.add('a', [(await grid.startAgent('member')).device]);

@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 import { parse } from 'yaml';
 
 import { createProgram } from '#bin/program.ts';
+import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
@@ -21,6 +22,12 @@ it('the image and the Compose file set only variables that CorpGrid reads', () =
   const names = [...Object.keys(services.coordinator.environment), ...(dockerfile.match(/CORPGRID_\w+/g) ?? [])];
   const reference = read('docs/reference/configuration.md');
   expect(names.filter((name) => !reference.includes(`| \`${name}\` |`))).toEqual([]);
+});
+
+it('the Compose file publishes only the coordinator, which relays S3', () => {
+  const { services } = parse(compose) as { services: Record<string, { ports?: string[]; environment: Record<string, string> }> };
+  expect(Object.values(services).flatMap(({ ports }) => ports ?? [])).toEqual(['7070:7070']);
+  expect(s3SettingsOf(services['coordinator'].environment)).toMatchObject({ endpoint: 'http://s3:3900', isRelayed: true });
 });
 
 it('the documented .env file has exactly the variables that the Compose file requires', () => {
