@@ -1,12 +1,11 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { type SecretKeys, SecretVault, WRONG_KEY_FIX } from '#actors/services/secrets/secret-vault.ts';
+import { type SecretKeys, SecretVault, type VaultStore, WRONG_KEY_FIX } from '#actors/services/secrets/secret-vault.ts';
 import { GridError } from '#runtime/errors.ts';
 import { deriveKey } from '#runtime/identity/encryption.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
-import type { SecretMethods } from '#store/secrets.ts';
 
 /**
  * The keys that encrypt secrets: those of CORPGRID_SECRETS_KEY, and then the file keys/secrets.key, which is created with the first secret
@@ -20,7 +19,7 @@ export interface SecretsOptions {
   readonly dataFolder: string;
   /** The value of CORPGRID_SECRETS_KEY. */
   readonly given: string | undefined;
-  readonly store: SecretMethods;
+  readonly store: VaultStore;
   readonly hasPeers: () => Promise<boolean>;
   readonly log: Pick<Log, 'warn'>;
 }

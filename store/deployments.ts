@@ -1,5 +1,6 @@
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { DeploymentLimits, EntitySummary } from '#contract/api/deployments.ts';
+import { personName } from '#contract/api/person.ts';
 import type { EntityKind, Outcome, Trial } from '#contract/deployments/turns.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
@@ -23,6 +24,8 @@ export interface VersionRow {
   readonly skipTrial?: boolean;
   readonly createdAt: number;
   readonly createdBy: string;
+  /** The person to whom the deployment belongs. Default: `createdBy`. */
+  readonly owner?: string;
   /** The API key on whose behalf it calls models. */
   readonly keyId?: string;
 }
@@ -210,4 +213,10 @@ export interface DeploymentMethods {
 
 export function currentVersion({ versions }: Pick<DeploymentRow, 'versions'>): VersionRow | undefined {
   return versions?.find(({ state }) => state === 'loaded');
+}
+
+/** The person whose jobs and secrets its workers use. Undefined if it has no version. */
+export function deploymentOwner(row: Pick<DeploymentRow, 'versions'> | null): string | undefined {
+  const version = (row && currentVersion(row)) ?? row?.versions?.[0];
+  return version && personName(version.owner ?? version.createdBy);
 }

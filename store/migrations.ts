@@ -88,6 +88,7 @@ import { UnusedTables } from './migrations/2027-01-05-unused-tables.ts';
 import { StoredContexts } from './migrations/2027-01-05-stored-contexts.ts';
 import { SharedWork } from './migrations/2027-01-05-shared-work.ts';
 import { BatchOwners } from './migrations/2027-01-05-batch-owners.ts';
+import { SecretOwners } from './migrations/2027-01-05-secret-owners.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -187,4 +188,5 @@ export const migrations = [
   { name: '2027-01-05-stored-contexts', class: StoredContexts },
   { name: '2027-01-05-shared-work', class: SharedWork },
   { name: '2027-01-05-batch-owners', class: BatchOwners },
+  { name: '2027-01-05-secret-owners', class: SecretOwners },
 ];

@@ -7,11 +7,11 @@ export interface SecretRow extends Omit<SecretSummary, 'readable'> {
 
 /** The encrypted secrets of tenants. */
 export interface SecretMethods {
-  /** Replaces a secret of the same tenant and name, unless `ifAbsent` is set. */
+  /** Replaces a secret of the same tenant, name and owner, unless `ifAbsent` is set. */
   saveSecret(secret: SecretRow, ifAbsent?: boolean): Promise<void>;
-  /** Sorted by tenant and name. A null `tenant` lists the secrets of all tenants. */
+  /** Sorted by tenant, name and owner. A null `tenant` lists the secrets of all tenants. */
   listSecrets(tenant: string | null): Promise<readonly SecretRow[]>;
-  deleteSecret(tenant: string, name: string): Promise<boolean>;
+  deleteSecret(secret: Pick<SecretRow, 'tenant' | 'name' | 'owner'>): Promise<boolean>;
   /** Replaces the ciphertext, unless the secret has been changed or deleted since it was read. */
   reencryptSecret(read: SecretRow, ciphertext: string): Promise<void>;
 }

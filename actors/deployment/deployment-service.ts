@@ -6,6 +6,8 @@ import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { Call, CallOutcomes, DeploymentSummary, NewVersion, Retried } from '#contract/api/deployments.ts';
 import { NEW_KEY_FIX } from '#contract/api/key-state.ts';
+import { type Caller, mayRead, requireOwner } from '#contract/api/owner-check.ts';
+import { personName } from '#contract/api/person.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_VALUE_BYTES } from '#contract/deployments/limits.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -13,7 +15,7 @@ import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError, isListed } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { currentVersion, type EntityName, type ListedDeployment } from '#store/deployments.ts';
+import { currentVersion, deploymentOwner, type EntityName, type ListedDeployment } from '#store/deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 
 import { kindOf } from './admission.ts';
@@ -40,18 +42,39 @@ function missing({ name }: DeploymentName): GridError {
   return new GridError('NOT_FOUND', `no deployment ${name}`, { fix: '`corpgrid deployments` lists them' });
 }
 
-export function summaryOf(row: ListedDeployment): DeploymentSummary {
+/** The reasons of failed versions quote their code, so a colleague gets none. */
+export function summaryOf(row: ListedDeployment, by: Caller): DeploymentSummary {
+  const owner = deploymentOwner(row) ?? '';
   const current = currentVersion(row);
   const versions = (row.versions ?? []).map(({ id, version, state, reason, copyOf, createdAt, createdBy }) => {
     const shown = state === 'loaded' ? (id === current?.id ? 'current' : 'replaced') : state;
-    return { id, version, state: shown, ...(reason !== undefined && { reason }), ...(copyOf && { copyOf }), createdAt, createdBy } as const;
+    return {
+      id,
+      version,
+      state: shown,
+      ...(reason !== undefined && mayRead(by, owner) && { reason }),
+      ...(copyOf && { copyOf }),
+      createdAt,
+      createdBy,
+    } as const;
   });
   const { name, tenant, turns, seconds, setAside } = row;
   const { trusted, pools } = current?.spec.constraints ?? {};
   const limits = { ...(trusted === true && { trusted }), ...(pools && { pools }) };
   const kinds = [...(current?.kinds ?? [])];
   const retries = current?.retryForSeconds !== undefined && { retryForSeconds: current.retryForSeconds };
-  return { name, tenant, version: current?.version ?? null, kinds, ...limits, ...retries, setAside, versions, usage: { turns, seconds } };
+  return {
+    name,
+    tenant,
+    owner,
+    version: current?.version ?? null,
+    kinds,
+    ...limits,
+    ...retries,
+    setAside,
+    versions,
+    usage: { turns, seconds },
+  };
 }
 
 function checkSpec(spec: JobSpec): void {
@@ -102,13 +125,16 @@ export class DeploymentService {
     const { tenant, name } = of;
     checkSpec(given);
     const deployment = deploymentId(of);
-    const { trusted, pools } = limitsOf((await services.store.findDeployment(deployment))?.versions ?? []);
+    const old = await services.store.findDeployment(deployment);
+    const owner = deploymentOwner(old) ?? personName(by.name);
+    requireOwner(by, owner, `the deployment ${name}`);
+    const { trusted, pools } = limitsOf(old?.versions ?? []);
     const spec = withLimits(given, {
       ...(trusted && given.constraints?.trusted === undefined && { trusted }),
       ...(pools && anyPool !== true && given.constraints?.pools === undefined && { pools }),
     });
     await checkPools(services.store, tenant, spec.constraints?.pools);
-    await checkAccess(services, tenant, spec);
+    await checkAccess(services, { tenant, name: owner }, spec);
     checkParts(spec);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(spec), this.#clock.wall());
     if (spec.builtEnvironment !== undefined) {
@@ -120,10 +146,10 @@ export class DeploymentService {
     if (epoch === undefined)
       throw new GridError('UNREACHABLE', 'no coordinator owns the deployment yet', { fix: 'try again in a few seconds' });
     await services.store.createDeployment({ id: deployment, tenant, name }, epoch);
-    const order = { id, spec, createdBy: by.name, ...(by.keyId !== undefined && { keyId: by.keyId }), ...(copyOf && { copyOf }) };
+    const order = { id, spec, createdBy: by.name, owner, ...(by.keyId !== undefined && { keyId: by.keyId }), ...(copyOf && { copyOf }) };
     const options = { ...(retryForSeconds !== undefined && { retryForSeconds }), ...(skipTrial && { skipTrial }) };
     await this.routes(deployment).deploy({ ...order, ...options }, ASK);
-    return summaryOf(await this.find(of));
+    return summaryOf(await this.find(of), by);
   }
 
   /** Deploys a copy of an earlier version, which never widens the machines that the deployment is limited to. */
@@ -133,7 +159,7 @@ export class DeploymentService {
     by: Submitter,
   ): Promise<DeploymentSummary> {
     const row = await this.find(of);
-    if (row.versions?.some((one) => one.id === id) === true) return summaryOf(row);
+    if (row.versions?.some((one) => one.id === id) === true) return summaryOf(row, by);
     const loaded = row.versions?.filter(({ state }) => state === 'loaded') ?? [];
     const earlier = version === undefined ? loaded[1] : loaded.find((one) => one.version === version);
     if (earlier !== undefined) {

@@ -1,5 +1,6 @@
 import type { Services } from '#actors/services.ts';
 import type { DeploymentDetail, DeploymentLogs, EntityDetail, EntitySummary, SetAsideMessage } from '#contract/api/deployments.ts';
+import { type Caller, mayRead } from '#contract/api/owner-check.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { EntityName, EntityQuery, EntityRow, MessageRow } from '#store/deployments.ts';
 
@@ -26,6 +27,7 @@ function setAsideOf({ number, kind, id, message, payload, error }: MessageRow): 
 export async function readDeployment(
   { services: { store }, deployments }: ViewSource,
   of: DeploymentName,
+  by: Caller,
   whyWaiting: (job: string) => Promise<string | undefined>,
 ): Promise<DeploymentDetail> {
   const row = await deployments.find(of);
@@ -44,7 +46,8 @@ export async function readDeployment(
   const warning = newest && (await store.findJob(newest.job))?.warnings?.map(({ text }) => text).join('\n');
   const { entities, stateBytes, limits } = row;
   const notes = { ...(waiting !== null && { waiting }), ...(warning !== undefined && { warning }) };
-  return { ...summaryOf(row), entities, stateBytes, limits, timers, queued, workers: shown, ...notes };
+  const summary = summaryOf(row, by);
+  return { ...summary, entities, stateBytes, limits, timers, queued, workers: shown, ...(mayRead(by, summary.owner) && notes) };
 }
 
 async function withDeviceNames({ services }: ViewSource, rows: readonly EntityRow[]): Promise<Omit<EntitySummary, 'queued'>[]> {

@@ -2,7 +2,7 @@ import { DEFAULT_LIMITS } from '#contract/deployments/limits.ts';
 import { defineActor, type Handlers, type Reply, type Timer } from '#runtime/actor/actor.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { currentVersion, type EntityName } from '#store/deployments.ts';
+import { currentVersion, deploymentOwner, type EntityName } from '#store/deployments.ts';
 
 import { CallAdmission, kindOf, turnIdOf } from './admission.ts';
 import { Changes } from './changes.ts';
@@ -103,6 +103,8 @@ class Deployment {
         this.#commitChange(() => {
           const { versions, name } = changes.row;
           if (versions === null) throw new GridError('UNREACHABLE', `an earlier deployment ${name} is being deleted`, { fix: 'try again' });
+          if (![undefined, order.owner].includes(deploymentOwner(changes.row)))
+            throw new GridError('CONFLICT', `someone else has just created the deployment ${name}`, { fix: 'choose another name' });
           if (!versions.some(({ id }) => id === order.id)) changes.setVersions(withVersion(versions, order, context.clock.wall()));
           this.#lanes.forgetFailure();
         }),

@@ -52,7 +52,7 @@ export interface RetryPosition {
   readonly full: readonly string[];
 }
 
-export type VersionOrder = Pick<VersionRow, 'id' | 'spec' | 'copyOf' | 'retryForSeconds' | 'skipTrial' | 'createdBy' | 'keyId'>;
+export type VersionOrder = Pick<VersionRow, 'id' | 'spec' | 'copyOf' | 'retryForSeconds' | 'skipTrial' | 'createdBy' | 'owner' | 'keyId'>;
 
 /** Asks that change something are answered after their commit. */
 export const DeploymentProtocol = protocol('deployment', {

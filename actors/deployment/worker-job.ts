@@ -62,7 +62,7 @@ export class WorkerJob {
   #submitted: Promise<unknown> | undefined;
   #isClosed = false;
 
-  constructor(parts: DeploymentParts, { spec, createdBy, keyId }: VersionRow) {
+  constructor(parts: DeploymentParts, { spec, createdBy, owner = createdBy, keyId }: VersionRow) {
     const { context, args, changes } = parts;
     const { maxParallel: _workers, tenant: _tenant, ...rest } = spec;
     const limits = { ...spec.limits, timeoutSeconds: spec.limits.timeoutSeconds + SHARD_GRACE_SECONDS, outputMiB: REPORT_MIB };
@@ -71,7 +71,7 @@ export class WorkerJob {
     this.#parts = parts;
     this.#spec = { ...rest, name: changes.row.name, limits, maxFailures: 1, open: { idleSeconds, calls: CALLS }, deployment: args.id };
     const role = spec.byAdmin === true ? 'admin' : 'submitter';
-    this.#by = { tenant: changes.row.tenant, name: createdBy, role, ...(keyId !== undefined && { keyId }) };
+    this.#by = { tenant: changes.row.tenant, name: owner, role, ...(keyId !== undefined && { keyId }) };
   }
 
   /** Runs the batch in the job's worker. The first call submits the job. Never rejects. */

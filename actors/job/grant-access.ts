@@ -1,8 +1,9 @@
 import type { Services } from '#actors/services.ts';
 import { makeAttemptKey } from '#actors/tenant/attempt-key.ts';
 import type { AccessOrder, Credentials } from '#contract/agent/access-order.ts';
+import type { Person } from '#contract/api/person.ts';
 import { uncovered } from '#contract/jobs/host-pattern.ts';
-import type { AccessFields } from '#contract/jobs/job-access.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { encryptFor } from '#runtime/identity/encryption.ts';
@@ -11,17 +12,24 @@ import type { DeviceRow, JobRow } from '#store/rows.ts';
 
 import { createExpiringCache } from './attempts/attempt-spec.ts';
 
-/** Checks a job's hosts and secrets against its tenant, at submission and again for each attempt, and grants them to the attempt. */
+/** Checks a job's hosts against its tenant and its secrets against its owner, at submission and again for each attempt, and grants them to the attempt. */
 
 /** Attempts that start within this time share one read of the policy, the secrets and their device. */
 const READ_AGAIN_MS = 1_000;
 
-type TenantServices = Pick<Services<'tenantPolicies'>, 'store' | 'secrets'>;
+type TenantServices = Pick<Services<'tenantPolicies' | 'listModelServers' | 'findApiKey'>, 'store' | 'secrets'>;
 
 interface Allowed extends Pick<AccessOrder, 'namedHosts'>, Pick<Credentials, 'secrets'> {}
 
+/** The jobs of a model server have the model's name, and use the secrets of the admin who registered it. */
+async function secretUserOf(store: TenantServices['store'], owner: Person, { server }: JobSpec): Promise<Person> {
+  const registered = server && (await store.listModelServers()).find(({ order }) => order.model === server.order.model);
+  return { ...owner, name: (registered && (await store.findApiKey(registered.keyId)))?.name ?? owner.name };
+}
+
 /** @throws GridError FORBIDDEN for a host that the tenant may not reach; and what `SecretVault.read` throws */
-export async function checkAccess({ store, secrets: vault }: TenantServices, tenant: string, spec: AccessFields): Promise<Allowed> {
+export async function checkAccess({ store, secrets: vault }: TenantServices, owner: Person, spec: JobSpec): Promise<Allowed> {
+  const { tenant } = owner;
   const { allow = [] } = spec.network ?? {};
   const allowed = allow.length === 0 ? [] : ((await store.tenantPolicies()).get(tenant)?.allowHosts ?? []);
   const refused = uncovered(allow, allowed);
@@ -31,7 +39,7 @@ export async function checkAccess({ store, secrets: vault }: TenantServices, ten
       fix: `ask an admin to run \`corpgrid tenants set ${tenant} --allow-host '${[...allowed, ...refused].join()}'\``,
     });
   }
-  const secrets = spec.secrets === undefined ? [] : await vault.read(tenant, spec.secrets);
+  const secrets = spec.secrets === undefined ? [] : await vault.read(await secretUserOf(store, owner, spec), spec.secrets);
   return { namedHosts: allowed.filter((pattern) => !pattern.startsWith('*')), secrets };
 }
 
@@ -41,15 +49,12 @@ export class AccessWithdrawn extends GridError {}
 export type AccessGranter = (job: JobRow, lease: Lease) => Promise<AccessOrder>;
 
 /** Returns the function that grants access to one job's attempts. It throws AccessWithdrawn. */
-export function createAccessGranter(
-  services: Pick<Services<'tenantPolicies' | 'findDevice'>, 'store' | 'secrets' | 'key'>,
-  clock: Clock,
-): AccessGranter {
+export function createAccessGranter(services: TenantServices & Pick<Services<'findDevice'>, 'store' | 'key'>, clock: Clock): AccessGranter {
   const allowedFor = createExpiringCache<Allowed>(() => clock.now(), READ_AGAIN_MS);
   const deviceOf = createExpiringCache<DeviceRow | null>(() => clock.now(), READ_AGAIN_MS);
 
-  return async ({ id, tenant, spec, submittedKey: keyId = '' }, lease) => {
-    const { namedHosts, secrets } = await allowedFor(id, () => checkAccess(services, tenant, spec)).catch((error: unknown) => {
+  return async ({ id, tenant, spec, submittedBy: name, submittedKey: keyId = '' }, lease) => {
+    const { namedHosts, secrets } = await allowedFor(id, () => checkAccess(services, { tenant, name }, spec)).catch((error: unknown) => {
       const isWithdrawn = error instanceof GridError && error.path !== undefined;
       throw isWithdrawn ? new AccessWithdrawn(error.code, error.message, { fix: error.fix ?? '' }) : error;
     });

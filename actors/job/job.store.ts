@@ -24,7 +24,7 @@ type StateMethods =
   | 'seal';
 type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes';
 type OpenJobMethods = 'appendShards' | 'closeJob' | 'appendedShards' | 'appendedDigests';
-type AccessMethods = 'tenantPolicies' | 'findDevice';
+type AccessMethods = 'tenantPolicies' | 'findDevice' | 'listModelServers' | 'findApiKey';
 type ReadMethods = 'shardsOf' | 'attemptsOf' | 'votesOf' | 'checkpointsOf' | 'tallyJobs' | 'historyOf' | 'listDevices' | 'formerKeys';
 type BucketStoreMethods = keyof BucketMethods | 'ownedObjects' | 'saveChunkList' | 'attemptReports';
 

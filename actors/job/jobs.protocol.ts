@@ -155,8 +155,8 @@ export interface JobService extends OpenJobService {
   ): Promise<{ index: number; ref: ObjectRef }[]>;
   /** The receipts of a sealed job in shard order and in portions, or that of one shard. NOT_FOUND before the seal. */
   receipts(job: string, index: number | null, tenant: string | null): Promise<AsyncIterable<readonly Receipt[]>>;
-  /** Writes the accepted results of a sealed job to a bucket of its tenant. CONFLICT before the seal. */
-  exportResults(job: string, order: ExportOrder, tenant: string | null, signal: AbortSignal): Promise<ExportedResults>;
+  /** Writes the accepted results of a sealed job to a bucket, with the keys of `person`. CONFLICT before the seal. */
+  exportResults(job: string, order: ExportOrder & { person: string }, tenant: string | null, signal: AbortSignal): Promise<ExportedResults>;
   /** Newest first. */
   list(tenant: string | null, limit: number, only?: Omit<JobListQuery, 'tenant' | 'limit' | 'arePrivate'>): Promise<JobSummary[]>;
   /** The signed head of the log of manifests; NOT_FOUND while no job was sealed. */

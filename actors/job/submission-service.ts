@@ -131,18 +131,19 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
 export async function admitSpec(
   services: Services,
   spec: JobSpec,
-  claiming: ClaimingTenant,
+  claiming: ClaimingTenant & { readonly owner: string },
   at: number,
   needed = objectsOfSpec(spec),
 ): Promise<JobSpec> {
-  await checkAccess(services, claiming.tenant, spec);
+  const owner = { tenant: claiming.tenant, name: claiming.owner };
+  await checkAccess(services, owner, spec);
   if (policyOf(spec).needsExec && (await services.store.tenantPolicies()).get(claiming.tenant)?.forbidExec === true)
     throw new GridError('FORBIDDEN', `a session needs exec, which an admin has forbidden for the tenant ${claiming.tenant}`, {
       path: 'publish',
       fix: `ask an admin to run \`corpgrid tenants set ${claiming.tenant} --exec allow\``,
     });
   await checkUses(services.store, spec);
-  await checkBuckets(services, claiming.tenant, spec);
+  await checkBuckets(services, owner, spec);
   checkParts(spec);
   await requireObjects(services, claiming, needed, at);
   const checked = await checkModules(spec, services.objects);
@@ -180,7 +181,9 @@ export function createSubmissionService(
     const sent = await withDependenciesChecked(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
     const upload = submission.upload && uploadAtSubmission(sent, submission.upload, clock.wall());
     const needed = upload?.finishedAt === null ? sharedObjectsOf(sent) : objectsOfSpec(sent);
-    const admitted = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall(), needed);
+    // A session with a home folder stays its owner's, also if an admin retries it.
+    const owner = retried?.spec.continue === true ? retried.submittedBy : by.name;
+    const admitted = await admitSpec(services, sent, { tenant, uploader: by.tenant, owner }, clock.wall(), needed);
     const checked = await withWorkspace(services, admitted, { id, owner: { tenant, name: by.name }, retried }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
@@ -198,8 +201,7 @@ export function createSubmissionService(
       {
         id,
         tenant,
-        // A session with a home folder stays its owner's, also if an admin retries it.
-        submittedBy: retried?.spec.continue === true ? retried.submittedBy : by.name,
+        submittedBy: owner,
         submittedKey,
         spec,
         notify,

@@ -10,7 +10,7 @@ import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
 
 import { CLI } from './cli-name.ts';
-import { print, printColumns, printTable } from './print.ts';
+import { onOneLine, print, printColumns, printTable } from './print.ts';
 
 const timeOf = (at: number): string => new Date(at).toISOString().replace(/\.\d+Z$/, 'Z');
 const short = (text: string): string => (text.length > 80 ? `${text.slice(0, 79)}…` : text);
@@ -35,8 +35,8 @@ export function limitsText({ entities, bytes }: DeploymentLimits): string {
 
 export function printDeployments(list: readonly DeploymentSummary[]): void {
   printTable(
-    ['NAME', 'TENANT', 'VERSION', 'KINDS', 'TURNS', 'SET ASIDE', 'NEWEST VERSION'],
-    list.map(({ name, tenant, version, kinds, usage, setAside, versions: [newest] }) => {
+    ['NAME', 'TENANT', 'VERSION', 'KINDS', 'TURNS', 'SET ASIDE', 'NEWEST VERSION', 'OWNER'],
+    list.map(({ name, tenant, owner, version, kinds, usage, setAside, versions: [newest] }) => {
       return [
         name,
         tenant,
@@ -45,6 +45,7 @@ export function printDeployments(list: readonly DeploymentSummary[]): void {
         usage.turns,
         setAside,
         newest && `${newest.state}, ${timeOf(newest.createdAt)}`,
+        owner,
       ];
     }),
   );
@@ -53,6 +54,7 @@ export function printDeployments(list: readonly DeploymentSummary[]): void {
 export function printDeployment(detail: DeploymentDetail, setAside: readonly SetAsideMessage[]): void {
   const { name, version, entities, queued, timers, usage, waiting } = detail;
   print(`${name}: ${version === null ? 'no version has loaded' : `version ${version}`}`);
+  print(onOneLine(`owner: ${detail.owner}`));
   print(`entities: ${entities}, queued messages: ${queued}, timers: ${timers}, set aside: ${detail.setAside}`);
   print(`usage: ${usage.turns} turns, ${usage.seconds.toFixed(1)} s of worker time`);
   print(`state: ${sizeText(detail.stateBytes)}; limits: ${limitsText(detail.limits)}`);

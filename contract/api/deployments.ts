@@ -63,6 +63,8 @@ export type VersionSummary = z.infer<typeof VersionSummary>;
 export const DeploymentSummary = z.strictObject({
   name: DeploymentName,
   tenant: z.string(),
+  /** The person who created it. Colleagues may call it, but neither change it nor read its entities and logs. */
+  owner: z.string(),
   /** The version that handles messages; null until one has loaded. */
   version: z.number().int().nullable(),
   kinds: z.array(EntityKind),

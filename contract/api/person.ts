@@ -1,4 +1,3 @@
-import type { DeploymentDetail } from './deployments.ts';
 import type { JobSummary } from './live.ts';
 
 /** A person is the name of a key within a tenant. All keys with that name belong to the person. */
@@ -20,20 +19,4 @@ export function isSamePerson(a: Person, b: Person): boolean {
 
 export function ownerOf({ tenant, submittedBy }: Pick<JobSummary, 'tenant' | 'submittedBy'>): Person {
   return { tenant, name: personName(submittedBy) };
-}
-
-/** Part of the response to a request that replaced or deleted something. It is empty if that was the caller's own. */
-export interface PreviousOwner {
-  readonly previousOwner?: string | undefined;
-}
-
-/** Only the names are compared, because an admin also owns things in other tenants. */
-export function previousOwner(caller: Pick<Person, 'name'>, name: string | undefined): PreviousOwner {
-  return name === undefined || personName(name) === personName(caller.name) ? {} : { previousOwner: name };
-}
-
-/** Who deployed the version that the current one has replaced. */
-export function replacedOwner({ versions }: DeploymentDetail): PreviousOwner {
-  const [current, replaced] = versions.filter(({ state }) => state === 'current' || state === 'replaced');
-  return previousOwner({ name: current?.createdBy ?? '' }, replaced?.createdBy);
 }

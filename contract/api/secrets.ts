@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { TenantName } from './tenant-policy.ts';
+import { PersonName, TenantName } from './tenant-policy.ts';
 
 /** Shorter text occurs in logs by chance, so it could not be masked. */
 export const MIN_SECRET_BYTES = 4;
@@ -19,12 +19,22 @@ export const SecretValue = z
   .refine((value) => !/[\0\p{Surrogate}]/u.test(value), 'expected text without NUL: encode binary data in base64');
 
 /** The body of `PUT /api/secrets/NAME`. Another tenant's name needs an admin key. */
-export const SecretChange = z.strictObject({ value: SecretValue, tenant: TenantName.optional() });
+export const SecretChange = z.strictObject({
+  value: SecretValue,
+  tenant: TenantName.optional(),
+  owner: PersonName.optional().describe('for admins: the person whose secret it is; default: the caller'),
+  shared: z.boolean().optional().describe('whether the jobs of colleagues may use it; default: as before, and for a new secret false'),
+});
+export type SecretChange = z.infer<typeof SecretChange>;
 
 /** No route returns a secret's value. */
 export const SecretSummary = z.strictObject({
   tenant: z.string(),
   name: z.string(),
+  /** The person who may replace and delete it, and whose jobs get it. */
+  owner: z.string(),
+  /** The jobs of colleagues who have no secret of this name get it too. */
+  shared: z.boolean(),
   updatedAt: z.number(),
   /** The name of the API key that set it. */
   updatedBy: z.string(),

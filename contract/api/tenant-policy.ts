@@ -104,6 +104,9 @@ export const TENANT_SETTINGS = {
   },
 } satisfies Settings;
 
+/** The name of a person's keys. */
+export const PersonName = z.string().regex(/^[^\0]{1,300}$/, 'expected the name of a key');
+
 /** The body of `PUT /api/tenants/NAME`. Omitted fields stay unchanged, null restores a default, and a list replaces the stored one. */
 export const PolicyChange = z.strictObject({
   ...changeShape(TENANT_SETTINGS),

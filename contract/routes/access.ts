@@ -12,7 +12,6 @@ import {
 } from '../api/access.ts';
 import { ACT_KINDS, type AuditActsPage } from '../api/audit-acts.ts';
 import { CLI_SECRET, type CliApproved } from '../api/cli-sign-in.ts';
-import type { PreviousOwner } from '../api/person.ts';
 import { type JobLimits, JobLimitsChange, type ResourceSummary } from '../api/job-limits.ts';
 import { SecretChange, SecretSummary } from '../api/secrets.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '../api/tenant-policy.ts';
@@ -207,7 +206,7 @@ export const ACCESS_ROUTES = {
     roles: SUBMITTERS,
     params: BySecret,
     body: SecretChange,
-    response: SecretSummary.extend({ previousOwner: z.string().optional() }),
+    response: SecretSummary,
     audit: ['access', 'set/set the secret {target}'],
   },
   'DELETE /api/secrets/:name': {
@@ -215,8 +214,8 @@ export const ACCESS_ROUTES = {
     summary: 'Delete a secret',
     roles: SUBMITTERS,
     params: BySecret,
-    query: OfTenant,
-    response: json<{ tenant: string; name: string } & PreviousOwner>(),
+    query: OfTenant.extend({ owner: SecretChange.shape.owner }),
+    response: json<{ tenant: string; name: string }>(),
     audit: ['access', 'delete/deleted the secret {target}'],
   },
   'GET /api/events': {

@@ -18,7 +18,6 @@ import {
   Rollback,
   SetAsideMessage,
 } from '../api/deployments.ts';
-import type { PreviousOwner } from '../api/person.ts';
 import { MAX_ID_LENGTH } from '../deployments/limits.ts';
 import { Name } from '../deployments/turns.ts';
 import { OfTenant, PageSize } from './parameters.ts';
@@ -81,7 +80,7 @@ export const DEPLOYMENT_ROUTES = {
     roles: SUBMITTERS,
     params: ByName,
     query: OfTenant,
-    response: json<{ tenant: string; name: string } & PreviousOwner>(),
+    response: json<{ tenant: string; name: string }>(),
     audit: ['jobs', 'delete/deleted the deployment {target}'],
   },
   'POST /api/deployments/:name/rollback': {

@@ -1,7 +1,6 @@
 import { z } from 'zod';
 
 import { DeploymentName } from '../api/deployments.ts';
-import type { PreviousOwner } from '../api/person.ts';
 import { NewSchedule, ScheduleChange, type ScheduleDetail, type ScheduleSummary } from '../schedules/schedules.ts';
 import { OfTenant } from './parameters.ts';
 import { json, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
@@ -77,7 +76,7 @@ export const SCHEDULE_ROUTES = {
     roles: SUBMITTERS,
     params: ByName,
     query: OfTenant,
-    response: json<{ tenant: string; name: string } & PreviousOwner>(),
+    response: json<{ tenant: string; name: string }>(),
     audit: ['jobs', 'delete/deleted the schedule {target}'],
   },
 } satisfies Routes;

@@ -44,7 +44,7 @@ export type ScheduleChange = z.output<typeof ScheduleChange>;
 /** Times are milliseconds since 1970. */
 export interface ScheduleSummary extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'overlap' | 'keep'> {
   readonly missed: NonNullable<NewSchedule['missed']>;
-  /** The API key that it acts for. */
+  /** The API key that it acts for. Its name is that of the schedule's owner. */
   readonly key: { readonly id: string; readonly name: string; readonly expiresAt: number | null };
   /** A `waiting` schedule is due, but its last run is still going. One whose key has ended is `stopped`. */
   readonly state: 'active' | 'waiting' | 'starting' | 'stopped' | 'paused';
@@ -65,7 +65,7 @@ export interface ScheduleRun {
 }
 
 export interface ScheduleDetail extends ScheduleSummary {
-  /** The jobs of every run, before `{date}` is filled in. */
+  /** The jobs of every run, before `{date}` is filled in. Empty for a colleague of the owner. */
   readonly steps: readonly {
     readonly name: string;
     readonly commandLine: string;

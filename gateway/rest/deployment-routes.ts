@@ -1,13 +1,13 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { ASK, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
+import { ASK, deploymentId, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
 import { type CallOutcomes, type DeploymentDetail, IdempotencyKey } from '#contract/api/deployments.ts';
-import { previousOwner } from '#contract/api/person.ts';
-import { ERRORS, type ErrorCode, GridError, nullIfNotFound } from '#runtime/errors.ts';
-import { currentVersion } from '#store/deployments.ts';
+import { type Caller, mayChange, mayRead, requireOwner } from '#contract/api/owner-check.ts';
+import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
+import { deploymentOwner } from '#store/deployments.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { acceptModelJson } from '../http/limits.ts';
@@ -19,13 +19,23 @@ import { shardsWait } from './shards-wait.ts';
 
 const CallHeaders = z.object({ 'idempotency-key': IdempotencyKey.optional(), 'last-event-id': z.string().optional() });
 
+type Request = Pick<Checked<'GET /api/deployments/:name'>, 'by' | 'params' | 'query'>;
+
 /** A name means the deployment of the key's tenant. An admin names another tenant with `tenant`. */
-function deploymentNameOf({ by, params, query }: Pick<Checked<'GET /api/deployments/:name'>, 'by' | 'params' | 'query'>): Named {
+function deploymentNameOf({ by, params, query }: Request): Named {
   return { tenant: tenantOf(by, query.tenant), name: params.name };
 }
 
-function detailOf(args: GatewayArgs, named: Named): Promise<DeploymentDetail> {
-  return readDeployment(args, named, async (job) => {
+/** As `deploymentNameOf`, for what colleagues may not do. @throws GridError FORBIDDEN */
+async function ownedBy({ services }: GatewayArgs, request: Request, check = mayChange): Promise<Named> {
+  const named = deploymentNameOf(request);
+  const owner = deploymentOwner(await services.store.findDeployment(deploymentId(named)));
+  if (owner !== undefined) requireOwner(request.by, owner, `the deployment ${named.name}`, check);
+  return named;
+}
+
+function detailOf(args: GatewayArgs, named: Named, by: Caller): Promise<DeploymentDetail> {
+  return readDeployment(args, named, by, async (job) => {
     // The job may not exist yet.
     const wait = await shardsWait(args, job).catch(() => undefined);
     const text = wait && [wait, ...(wait.lacks ?? []), ...(wait.queue?.obstacles ?? [])].map((part) => part.text).join('; ');
@@ -39,7 +49,7 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
 
   serve('GET /api/deployments', async ({ query: { tenant }, by, scope }) => {
     const rows = await services.store.listDeployments(tenant === undefined ? scope : tenantOf(by, tenant));
-    return rows.filter(({ versions }) => versions !== null).map(summaryOf);
+    return rows.filter(({ versions }) => versions !== null).map((row) => summaryOf(row, by));
   });
 
   serve('PUT /api/deployments/:name', async ({ params, query, body: version, by }) => {
@@ -51,29 +61,30 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
     return deployments.deploy(named, version, by);
   });
 
-  serve('GET /api/deployments/:name', (checked) => detailOf(args, deploymentNameOf(checked)));
+  serve('GET /api/deployments/:name', (checked) => detailOf(args, deploymentNameOf(checked), checked.by));
 
   serve('DELETE /api/deployments/:name', async ({ params, query, by }) => {
-    const named = deploymentNameOf({ by, params, query });
-    const row = await deployments.find(named).catch(nullIfNotFound);
+    const named = await ownedBy(args, { by, params, query });
     await deployments.remove(named);
-    return { ...named, deleted: true, ...(row && previousOwner(by, currentVersion(row)?.createdBy)) };
+    return { ...named, deleted: true };
   });
 
-  serve('POST /api/deployments/:name/rollback', ({ params, query, body: { id = args.randomId(), version }, by }) => {
-    const named = deploymentNameOf({ by, params, query });
+  serve('POST /api/deployments/:name/rollback', async ({ params, query, body: { id = args.randomId(), version }, by }) => {
+    const named = await ownedBy(args, { by, params, query });
     return deployments.rollback(named, { id, version }, by);
   });
 
-  serve('GET /api/deployments/:name/logs', ({ params, query, by }) => {
-    const named = deploymentNameOf({ by, params, query });
+  serve('GET /api/deployments/:name/logs', async ({ params, query, by }) => {
+    const named = await ownedBy(args, { by, params, query }, mayRead);
     const { after, kind, id } = query;
     if (kind !== undefined && id !== undefined) return readLogs(args, named, after, { kind, id });
     if (kind === undefined && id === undefined) return readLogs(args, named, after);
     throw new GridError('BAD_REQUEST', 'is missing', { path: id === undefined ? 'id' : 'kind', fix: 'name an entity by its kind and id' });
   });
 
-  serve('GET /api/deployments/:name/set-aside', (checked) => listSetAside(args, deploymentNameOf(checked), checked.query.after ?? 0));
+  serve('GET /api/deployments/:name/set-aside', async (checked) =>
+    listSetAside(args, await ownedBy(args, checked, mayRead), checked.query.after ?? 0),
+  );
 
   serve('PUT /api/deployments/:name/limits', async ({ params, query, body: change, by }) => {
     const named = deploymentNameOf({ by, params, query });
@@ -81,10 +92,10 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
     return (await deployments.find(named)).limits;
   });
 
-  serve('PUT /api/deployments/:name/retry', (checked) => deployments.retryAll(deploymentNameOf(checked)));
+  serve('PUT /api/deployments/:name/retry', async (checked) => deployments.retryAll(await ownedBy(args, checked)));
 
   async function resolveSetAside(checked: Checked<'PUT /api/deployments/:name/retry/:number'>, action: 'retry' | 'discard') {
-    const named = deploymentNameOf(checked);
+    const named = await ownedBy(args, checked);
     const { number } = checked.params;
     await deployments.routes((await deployments.find(named)).id).resolve({ number, action }, ASK);
     return { ...named, number };
@@ -99,8 +110,8 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
 function entityRoutes(serve: Serve, args: GatewayArgs): void {
   const { deployments } = args;
 
-  serve('GET /api/deployments/:name/entities', ({ params, query, by }) => {
-    const named = deploymentNameOf({ by, params, query });
+  serve('GET /api/deployments/:name/entities', async ({ params, query, by }) => {
+    const named = await ownedBy(args, { by, params, query }, mayRead);
     const { kind, prefix, afterKind, afterId = '', limit } = query;
     return listEntities(args, named, {
       kind,
@@ -110,10 +121,12 @@ function entityRoutes(serve: Serve, args: GatewayArgs): void {
     });
   });
 
-  serve('GET /api/deployments/:name/entities/:kind/:id', (checked) => readEntity(args, deploymentNameOf(checked), checked.params));
+  serve('GET /api/deployments/:name/entities/:kind/:id', async (checked) =>
+    readEntity(args, await ownedBy(args, checked, mayRead), checked.params),
+  );
 
   serve('DELETE /api/deployments/:name/entities/:kind/:id', async ({ params, query, by }) => {
-    const named = deploymentNameOf({ by, params, query });
+    const named = await ownedBy(args, { by, params, query });
     const { deployment, entity } = await deployments.locate(named, params);
     await deployments.routes(deployment).removeEntity(entity, ASK);
     return { ...named, ...entity, deleted: true };
@@ -145,7 +158,7 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
     let why = '';
     async function send(key?: string): Promise<CallOutcomes> {
       const answer = await deployments.call(named, params, [{ message: params.message, payload, key }], timeoutMs, by.keyId);
-      const detail = answer.outcomes.length === 0 ? await detailOf(args, named).catch(() => undefined) : undefined;
+      const detail = answer.outcomes.length === 0 ? await detailOf(args, named, by).catch(() => undefined) : undefined;
       if (detail?.waiting !== undefined) why = `: ${detail.waiting}`;
       return answer;
     }

@@ -147,10 +147,10 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
     return imported === undefined ? [] : sendOutput(reply, { ref: imported, bytes: null });
   });
 
-  serve('POST /api/jobs/:id/export', ({ params, body, scope, reply }) => {
+  serve('POST /api/jobs/:id/export', ({ params, body, by, scope, reply }) => {
     const left = new AbortController();
     whenClosed(reply.raw, () => left.abort(new GridError('UNREACHABLE', 'the client closed the connection')));
-    return jobs.exportResults(params.id, body, scope, left.signal);
+    return jobs.exportResults(params.id, { ...body, person: by.name }, scope, left.signal);
   });
 
   async function sendOutput(

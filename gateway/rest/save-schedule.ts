@@ -6,7 +6,7 @@ import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { previousOwner } from '#contract/api/person.ts';
+import { mayChange } from '#contract/api/owner-check.ts';
 import { needsOf } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
 import { MAX_SCHEDULES, type NewSchedule, type ScheduleChange } from '#contract/schedules/schedules.ts';
@@ -33,12 +33,10 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const old = others.find((row) => row.name === name);
   if (old === undefined && others.length >= MAX_SCHEDULES)
     throw new GridError('CONFLICT', `the tenant ${tenant} has ${MAX_SCHEDULES} schedules, which is the limit`, { fix: 'delete one' });
-  const colleague = previousOwner(by, old?.key.name).previousOwner;
-  if (colleague !== undefined && !replace)
-    throw new GridError('CONFLICT', `the schedule ${name} exists, and belongs to ${colleague}`, {
-      fix: 'choose another name, or replace theirs (--replace)',
-    });
-  if (old !== undefined && !replace) throw new GridError('CONFLICT', `the schedule ${name} exists`, { fix: 'replace it (--replace)' });
+  if (old !== undefined && !(replace && mayChange(by, old.key.name))) {
+    const fix = `choose another name${mayChange(by, old.key.name) ? ', or replace it (--replace)' : ''}`;
+    throw new GridError(replace ? 'FORBIDDEN' : 'CONFLICT', `the schedule ${name} exists, and belongs to ${old.key.name}`, { fix });
+  }
   // Of equal notification targets the last is kept. Those with `on: 'end'` also cover failures, so they are sorted last.
   const named = steps.flatMap((step) => step.targets).toSorted((a, b) => Number(a.on === 'end') - Number(b.on === 'end'));
   const targets = [...new Map(named.map((each) => [each.digest, each])).values()];
@@ -49,10 +47,9 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const warnings = steps.flatMap(({ spec }) => stepWarnings(spec, timeZone));
   if (old?.isLiteral)
     warnings.push(`unlike the schedule that it replaced, it fills in {date}, and its commands have the time zone ${timeZone}`);
-  const replaced = colleague === undefined ? [] : [`the replaced schedule ${name} belonged to ${colleague}`];
   const derived = { cron, timeZone, missed, warnings, isPaused, needsTrim: order.keep !== undefined, rewound: old?.rewound };
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
-  if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return { ...row, warnings: [...warnings, ...replaced] };
+  if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return row;
   throw busy(name);
 }
 
@@ -109,7 +106,7 @@ async function checkSteps(services: Services, { jobs, tenant }: Order, by: Princ
     if (spec.open !== undefined) throw refusal('open', 'a schedule has no client that would append shards');
     if ((spec.tenant ?? tenant) !== tenant) throw refusal('tenant', `remove it, because the schedule belongs to ${tenant}`);
     await checkPools(services.store, tenant, spec.constraints?.pools);
-    await admitSpec(services, spec, { tenant, uploader: by.tenant }, at);
+    await admitSpec(services, spec, { tenant, uploader: by.tenant, owner: by.name }, at);
     steps.push({ id, spec, targets: await storeTargets(services, tenant, notify, at) });
   }
   return steps;

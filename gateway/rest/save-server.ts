@@ -34,7 +34,7 @@ export async function saveServer(
   const createdAt = host.clock.wall();
   await checkPools(store, tenant, spec.constraints?.pools);
   await checkLocalSandbox(services, { ...spec, server: { order, purpose: { claimant: 'job', limits: {} } } });
-  await admitSpec(services, spec, { tenant, uploader: by.tenant }, createdAt);
+  await admitSpec(services, spec, { tenant, uploader: by.tenant, owner: by.name }, createdAt);
 
   const aliased = (await store.listModelSettings()).find(({ settings }) => settings.aliases.includes(name));
   if (aliased !== undefined)

@@ -4,7 +4,7 @@ import { cronWarnings } from '#actors/schedule/due-times.ts';
 import { type ScheduleContext, latestRuns } from '#actors/schedule/schedule-runs.ts';
 import { isOver, type JobStatus, jobStatus } from '#contract/api/job-status.ts';
 import { shownTargets } from '#contract/api/notices.ts';
-import { previousOwner } from '#contract/api/person.ts';
+import { type Caller, mayChange, mayRead, requireOwner } from '#contract/api/owner-check.ts';
 import { awaitedUrls } from '#contract/jobs/job-sources.ts';
 import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -30,7 +30,7 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
   const { store } = services;
   const parts = (): ScheduleContext => ({ store, jobs, now: clock.wall() });
 
-  async function summaryOf(row: ScheduleRow): Promise<ScheduleSummary> {
+  async function summaryOf(row: ScheduleRow, by: Caller): Promise<ScheduleSummary> {
     const {
       id: _id,
       revision: _revision,
@@ -46,62 +46,74 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     const last = await store.listJobs({ tenant: row.tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, clock.wall());
     const state = isPaused === true && row.state === 'active' ? 'paused' : row.state;
     const warnings = [...cronWarnings(row.cron), ...(row.warnings ?? [])];
-    return { ...shown, state, warnings, notify: shownTargets(targets), lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };
+    // Warnings and reasons quote commands, paths and URLs.
+    const details = mayRead(by, row.key.name) ? { warnings, notify: shownTargets(targets) } : { warnings: [], notify: [], reason: null };
+    return { ...shown, state, ...details, lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };
   }
 
-  async function rowOf({ by, params: { name }, query }: Omit<Checked<'GET /api/schedules/:name'>, 'body'>): Promise<ScheduleRow> {
+  async function rowOf(
+    { by, params: { name }, query }: Omit<Checked<'GET /api/schedules/:name'>, 'body'>,
+    check = mayChange,
+  ): Promise<ScheduleRow> {
     const tenant = tenantOf(by, query.tenant);
     const row = (await store.listSchedules({ tenant })).find((each) => each.name === name);
-    if (row !== undefined) return row;
-    throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
+    if (row === undefined)
+      throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
+    requireOwner(by, row.key.name, `the schedule ${name}`, check);
+    return row;
   }
 
   serve('GET /api/schedules', async ({ query: { tenant }, by, scope }) => {
-    return mapBounded(await store.listSchedules({ tenant: tenant === undefined ? scope : tenantOf(by, tenant) }), 2, summaryOf);
+    return mapBounded(await store.listSchedules({ tenant: tenant === undefined ? scope : tenantOf(by, tenant) }), 2, (row) =>
+      summaryOf(row, by),
+    );
   });
 
   serve('PUT /api/schedules/:name', async ({ params, query, body, by }) => {
     const tenant = await existingTenantOf(store, by, query.tenant);
     const order = { ...params, ...body, id: randomId(), tenant };
-    return summaryOf(await saveSchedule(services, order, by, clock.wall()));
+    return summaryOf(await saveSchedule(services, order, by, clock.wall()), by);
   });
 
   serve('PUT /api/schedules/:name/settings', async (checked) =>
-    summaryOf(await changeSchedule(services, await rowOf(checked), checked.body, clock.wall())),
+    summaryOf(await changeSchedule(services, await rowOf(checked), checked.body, clock.wall()), checked.by),
   );
 
   serve('GET /api/schedules/:name', async (checked) => {
-    let row = await rowOf(checked);
+    const read = (): Promise<ScheduleRow> => rowOf(checked, () => true);
+    let row = await read();
     let stored;
-    while ((stored = await store.scheduleSteps(row)) === null) row = await rowOf(checked);
-    const steps = stored.map(({ spec }) => ({
+    while ((stored = await store.scheduleSteps(row)) === null) row = await read();
+    const isReadable = mayRead(checked.by, row.key.name);
+    const steps = (isReadable ? stored : []).map(({ spec }) => ({
       name: spec.name,
       commandLine: commandLineOf(spec),
       reads: awaitedUrls(spec),
       out: spec.buckets?.out ?? null,
     }));
     const runs = (await latestRuns(parts(), row, SHOWN_RUNS)).map(([dueAt, listed]) => {
-      const warnings = listed.flatMap((job) => listedSummary(job).warnings ?? []).map(({ text }) => text);
+      const readable = listed.filter((job) => mayRead(checked.by, job.submittedBy));
+      const warnings = readable.flatMap((job) => listedSummary(job).warnings ?? []).map(({ text }) => text);
       return { dueAt, jobs: listed.map(({ id }) => id).toReversed(), status: statusOfRun(listed), warnings };
     });
-    return { ...(await summaryOf(row)), steps, runs };
+    return { ...(await summaryOf(row, checked.by)), steps, runs };
   });
 
   for (const action of ['run', 'pause', 'resume'] as const) {
     serve(`POST /api/schedules/:name/${action}`, async (checked) => {
       let row: ScheduleRow | null = null;
       while (row === null) row = await controlSchedule(parts(), await rowOf(checked), action);
-      if (action !== 'run') return summaryOf(row);
+      if (action !== 'run') return summaryOf(row, checked.by);
       // The actor of any coordinator may make this transition first, and makes it later if this request fails.
       while (row.state === 'starting') row = (await advanceSchedule(parts(), row)) ?? (await rowOf(checked));
       if (row.lastRun?.jobs.length === 0) throw new GridError('CONFLICT', row.reason ?? 'the run did not start');
-      return summaryOf(row);
+      return summaryOf(row, checked.by);
     });
   }
 
   serve('DELETE /api/schedules/:name', async (checked) => {
-    const { tenant, name, key } = await rowOf(checked);
+    const { tenant, name } = await rowOf(checked);
     await store.deleteSchedule(tenant, name);
-    return { tenant, name, ...previousOwner(checked.by, key.name) };
+    return { tenant, name };
   });
 }

@@ -1,5 +1,6 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { type PreviousOwner, previousOwner } from '#contract/api/person.ts';
+import { requireOwner } from '#contract/api/owner-check.ts';
+import { personName } from '#contract/api/person.ts';
 import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -23,24 +24,37 @@ export async function existingTenantOf(store: GatewayArgs['services']['store'], 
 
 /** The secrets of a tenant, for the roles that can submit its jobs. */
 export function secretRoutes(serve: Serve, { services: { secrets, store }, host }: GatewayArgs): void {
-  async function ownerBefore(by: Principal, tenant: string, name: string): Promise<PreviousOwner> {
-    return previousOwner(by, (await store.listSecrets(tenant)).find((secret) => secret.name === name)?.updatedBy);
-  }
-
   serve('GET /api/secrets', ({ query: { tenant }, by, scope }) => secrets.list(tenant === undefined ? scope : tenantOf(by, tenant)));
 
-  serve('PUT /api/secrets/:name', async ({ params: { name }, body: { value, tenant: named }, by }) => {
-    const tenant = await existingTenantOf(store, by, named);
-    const parsed = isBucketSecret(name) && parseBucketSecret(value);
+  serve('PUT /api/secrets/:name', async ({ params: { name }, body, by }) => {
+    const tenant = await existingTenantOf(store, by, body.tenant);
+    const parsed = isBucketSecret(name) && parseBucketSecret(body.value);
     if (typeof parsed === 'string') throw new GridError('BAD_REQUEST', `value: ${parsed}`, { path: 'value' });
-    const owner = await ownerBefore(by, tenant, name);
-    return { ...(await secrets.set({ tenant, name, updatedAt: host.clock.wall(), updatedBy: by.name }, value)), ...owner };
+    const person = personName(body.owner ?? by.name);
+    requireOwner(by, person, `the secret ${name}`);
+    const named = (await store.listSecrets(tenant)).filter((row) => row.name === name);
+    const own = named.find((row) => row.owner === person);
+    // A secret that an admin sets for another tenant is meant for its members.
+    const isForAll = body.owner === undefined && (by.sharesWork === true || tenant !== by.tenant);
+    const shared = body.shared ?? own?.shared ?? isForAll;
+    // A name has one shared secret, which keeps its owner.
+    const owner = named.find((row) => shared && row.shared)?.owner ?? person;
+    requireOwner(by, owner, `the shared secret ${name}`);
+    const saved = await secrets.set({ tenant, name, owner, shared, updatedAt: host.clock.wall(), updatedBy: by.name }, body.value);
+    // The person's jobs would otherwise keep the old value.
+    if (own !== undefined && owner !== person) await store.deleteSecret(own);
+    return saved;
   });
 
   serve('DELETE /api/secrets/:name', async ({ params: { name }, query, by }) => {
     const tenant = tenantOf(by, query.tenant);
-    const owner = await ownerBefore(by, tenant, name);
-    if (await store.deleteSecret(tenant, name)) return { tenant, name, ...owner };
-    throw new GridError('NOT_FOUND', `the tenant ${tenant} has no secret ${name}`, { fix: '`corpgrid secrets` lists them' });
+    const named = (await store.listSecrets(tenant)).filter((row) => row.name === name);
+    const candidates =
+      query.owner === undefined ? await secrets.usableBy({ tenant, name: by.name }) : named.filter(({ owner }) => owner === query.owner);
+    const secret = candidates.find((row) => row.name === name);
+    if (secret !== undefined) requireOwner(by, secret.owner, `the secret ${name}`);
+    if (secret !== undefined && (await store.deleteSecret(secret))) return { tenant, name };
+    const fix = named.length === 0 ? '`corpgrid secrets` lists them' : 'an admin deletes the secret of another person with --owner NAME';
+    throw new GridError('NOT_FOUND', `${query.owner ?? personName(by.name)} has no secret ${name} in the tenant ${tenant}`, { fix });
   });
 }

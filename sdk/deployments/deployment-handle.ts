@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
 import type { DeploymentDetail } from '#contract/api/deployments.ts';
-import { replacedOwner } from '#contract/api/person.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { DeploymentAddress } from '../client/api/deployments.ts';
@@ -88,8 +87,8 @@ export function deploymentHandle(client: GridClient, at: DeploymentAddress, onWa
 export function deploymentsOf(client: GridClient): Deployments {
   return {
     async deploy(options) {
-      const owner = replacedOwner(await deployModule(client, options));
-      return { ...deploymentHandle(client, { name: options.name, tenant: options.tenant }, options.onWaiting), ...owner };
+      await deployModule(client, options);
+      return deploymentHandle(client, { name: options.name, tenant: options.tenant }, options.onWaiting);
     },
     deployments: {
       list: () => client.deployments(),

@@ -9,7 +9,6 @@ import type {
   Retried,
   SetAsideMessage,
 } from '#contract/api/deployments.ts';
-import type { PreviousOwner } from '#contract/api/person.ts';
 import type { Ask, Declaration, Stream, Tell } from '#runtime/actor/declarations.ts';
 import type { Protocol } from '#runtime/actor/protocol.ts';
 
@@ -130,7 +129,7 @@ export interface Deployments {
    * console.log(await support.get(Ticket, 'T-17').write('The printer is on fire'));
    * @throws GridError BAD_SPEC with the option in `path`; WORKER_FAILED if it does not load or fails its trial, which leaves the earlier version running
    */
-  deploy(options: DeployOptions): Promise<Deployment & PreviousOwner>;
+  deploy(options: DeployOptions): Promise<Deployment>;
   readonly deployments: {
     list(): Promise<DeploymentSummary[]>;
     /** Returns a handle without sending a request. An admin may name another tenant. */

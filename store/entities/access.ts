@@ -160,6 +160,9 @@ export const Secret = defineEntity({
   properties: {
     tenant: p.text().primary(),
     name: p.text().primary(),
+    /** The person to whom it belongs. Empty for a key that the grid has generated. */
+    owner: p.text().primary(),
+    shared: p.boolean(),
     ciphertext: p.text(),
     updatedAt: p.bigint('number'),
     updatedBy: p.text(),

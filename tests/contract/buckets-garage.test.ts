@@ -53,9 +53,15 @@ async function using<T>(use: (bucket: Bucket) => Promise<T>, setup: Setup = {}):
   const { tenant = 'physics', allowHosts = [front.target], bucketHosts = [front.target], network } = setup;
   const secrets = testVault(store);
   for (const [name, value] of Object.entries(setup.secrets ?? { 's3:grid': front.secret() }))
-    await secrets.set({ tenant, name, updatedAt: 1, updatedBy: 'ann' }, value);
+    await secrets.set({ tenant, name, owner: 'ann', shared: false, updatedAt: 1, updatedBy: 'ann' }, value);
   await store.setTenantPolicy(tenant, { weight: 1, maxRunning: null, maxGpus: null, allowHosts }, 1);
-  const options = { tenant, url: 's3://grid', signal: new AbortController().signal, tries: 2, ...(network && { network }) };
+  const options = {
+    user: { tenant, name: 'ann' },
+    url: 's3://grid',
+    signal: new AbortController().signal,
+    tries: 2,
+    ...(network && { network }),
+  };
   return withBucket({ store, secrets, bucketHosts }, options, use);
 }
 

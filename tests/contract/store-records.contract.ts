@@ -86,7 +86,15 @@ export function storeRecordsContract(open: OpenStore): void {
 
     it('keeps secrets by tenant, and does not undo a change by encrypting the earlier value again', async () => {
       const { store } = await Scene.open(open);
-      const secret = { tenant: 'physics', name: 'TOKEN', ciphertext: 'first', updatedAt: 2 ** 40, updatedBy: 'ann' };
+      const secret = {
+        tenant: 'physics',
+        name: 'TOKEN',
+        owner: 'ann',
+        shared: false,
+        ciphertext: 'first',
+        updatedAt: 2 ** 40,
+        updatedBy: 'ann',
+      };
       const [other, changed] = [
         { ...secret, tenant: 'art' },
         { ...secret, ciphertext: 'second' },
@@ -94,7 +102,7 @@ export function storeRecordsContract(open: OpenStore): void {
       for (const row of [secret, other, changed]) await store.saveSecret(row);
       for (const row of [secret, other]) await store.reencryptSecret(row, 'again');
       expect(await store.listSecrets(null)).toEqual([{ ...other, ciphertext: 'again' }, changed]);
-      expect([await store.deleteSecret('art', 'TOKEN'), await store.deleteSecret('art', 'TOKEN')]).toEqual([true, false]);
+      expect([await store.deleteSecret(other), await store.deleteSecret(other)]).toEqual([true, false]);
       expect([await store.listSecrets('art'), await store.listSecrets('physics')]).toEqual([[], [changed]]);
     });
 

@@ -25,6 +25,8 @@ const CHECKED_AT_ONCE = 16;
 type Exported = Omit<ExportedResults, 'warnings'> & { readonly warnings?: readonly JobWarning[] };
 
 export interface Export extends BucketOptions, ExportOrder {
+  /** Whose secret has the keys of the bucket. Default: the job's owner. */
+  readonly person?: string;
   /** The wall clock, ms. */
   readonly now: () => number;
   readonly onProgress?: (text: string) => void;
@@ -52,11 +54,11 @@ export async function exportResults(services: Services<JobStoreMethods>, job: Jo
 function exportOnce(
   services: Services<JobStoreMethods>,
   job: JobRow,
-  { onProgress, now, prune = false, ...options }: Export,
+  { onProgress, now, prune = false, person = job.submittedBy, ...options }: Export,
 ): Promise<Exported> {
   const { spec, tenant } = job;
   const out = prefixUrl(options.out);
-  return withBucket(services, { ...options, tenant, url: out }, async (bucket) => {
+  return withBucket(services, { ...options, user: { tenant, name: person }, url: out }, async (bucket) => {
     const prefix = splitBucketUrl(out).key;
     const writer = new PrefixWriter(services.store, bucket, prefix, { job: job.id, now });
     const since = job.finishedAt === null ? job.submittedAt : now();

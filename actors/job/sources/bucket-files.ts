@@ -34,6 +34,7 @@ const EMPTY: ObjectRef = { sha256: sha256Hex(new Uint8Array()), size: 0 };
 export interface Import {
   readonly services: JobServices;
   readonly tenant: string;
+  readonly submittedBy: string;
   /** The job's id. It stands for the hash in the reservation of storage, which the caller releases. */
   readonly id: string;
   readonly bytes: SourceBytes;
@@ -54,12 +55,12 @@ type Copy = Omit<BucketRead, 'object'> & { readonly object: ObjectRef };
 
 /** @throws BucketError, UnusableSources */
 export async function importObjects(work: Import, buckets: JobBuckets): Promise<BucketFiles> {
-  const { services, tenant, signal } = work;
+  const { services, tenant, submittedBy, signal } = work;
   const named = (['inputs', 'each'] as const).flatMap((field) => (buckets[field] ?? []).map((url) => ({ field, ...splitBucketUrl(url) })));
   const files = { inputs: new Map<string, PlacedFile>(), each: new Map<string, PlacedFile>() };
   const imported = new Map<string, ImportedObject>();
   for (const [name, urls] of Map.groupBy(named, ({ bucket }) => bucket)) {
-    await withBucket(services, { tenant, url: `s3://${name}`, signal }, async (bucket) => {
+    await withBucket(services, { user: { tenant, name: submittedBy }, url: `s3://${name}`, signal }, async (bucket) => {
       work.onProgress(`lists s3://${name}`);
       const listed = new Map<string, BucketObject>();
       const keys = { inputs: new Set<string>(), each: new Set<string>() };

@@ -35,7 +35,7 @@ const MAX_BUNDLE_BYTES = SINGLE_UPLOAD_LIMIT - LISTING_BYTES;
 /** Call this when the sources are done. The same outputs always give the same objects, so a repetition after a crash stores nothing new. */
 export async function receiveSources(
   services: JobServices,
-  { id: jobId, spec, tenant }: JobRow,
+  { id: jobId, spec, tenant, submittedBy }: JobRow,
   options: Pick<Import, 'at' | 'signal' | 'onProgress'>,
 ): Promise<Reception> {
   const { store, objects } = services;
@@ -56,7 +56,9 @@ export async function receiveSources(
   const bytes = new SourceBytes(objects, (source, size) => keepListed(services, tenant, source, at, size));
   try {
     const files = await listSourceFiles(store, bytes, jobs);
-    const read = hasUrls ? await importObjects({ ...options, services, tenant, id: jobId, bytes }, spec.buckets ?? {}) : undefined;
+    const read = hasUrls
+      ? await importObjects({ ...options, services, tenant, submittedBy, id: jobId, bytes }, spec.buckets ?? {})
+      : undefined;
     const each = 'each' in spec.shards ? spec.shards.each : undefined;
     const keys = spec.buckets?.each?.map((url) => splitBucketUrl(url).key);
     const items = each === undefined ? [] : matchSources(keys && read ? read.each : files, keys ?? each);

@@ -1,4 +1,5 @@
 import type { Services } from '#actors/services.ts';
+import { type Person, personName } from '#contract/api/person.ts';
 import { parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { splitBucketUrl } from '#contract/data/buckets.ts';
 import { scopeFor } from '#contract/jobs/host-pattern.ts';
@@ -10,7 +11,7 @@ import type { Bucket, BucketOptions } from './bucket.ts';
 import { BucketError } from './bucket-error.ts';
 import type { BucketAccess } from './s3-connection.ts';
 
-/** Finds a tenant's credentials for a bucket, and checks the endpoint against the tenant's hosts. */
+/** Finds a person's credentials for a bucket, and checks the endpoint against the tenant's hosts. */
 
 type BucketServices = Pick<Services<'tenantPolicies'>, 'store' | 'secrets' | 'bucketHosts'>;
 
@@ -18,12 +19,14 @@ type BucketServices = Pick<Services<'tenantPolicies'>, 'store' | 'secrets' | 'bu
 const PROBE_MS = 3_000;
 
 /** @throws BucketError */
-async function accessTo({ store, secrets, bucketHosts = [] }: BucketServices, tenant: string, name: string): Promise<BucketAccess> {
+async function accessTo({ store, secrets, bucketHosts = [] }: BucketServices, user: Person, name: string): Promise<BucketAccess> {
+  const { tenant } = user;
   const fix = `store its endpoint and keys with \`corpgrid secrets set s3:${name}\``;
-  const known = new Set((await secrets.list(tenant)).map((secret) => secret.name));
-  const secret = [`s3:${name}`, 's3:*'].find((each) => known.has(each));
-  if (secret === undefined) throw new BucketError('NOT_FOUND', `the tenant ${tenant} has no credentials for s3://${name}`, { fix });
-  const [[, value] = ['', '']] = await secrets.read(tenant, [secret]).catch((error: unknown) => {
+  const usable = (await secrets.usableBy(user)).filter((row) => row.name === `s3:${name}` || row.name === 's3:*');
+  // A shared secret for the bucket does not override the person's own `s3:*`, or a colleague could redirect the results.
+  const secret = usable.find((row) => row.name !== 's3:*' && row.shared === usable[0]?.shared)?.name ?? usable[0]?.name;
+  if (secret === undefined) throw new BucketError('NOT_FOUND', `${personName(user.name)} has no credentials for s3://${name}`, { fix });
+  const [[, value] = ['', '']] = await secrets.read(user, [secret]).catch((error: unknown) => {
     throw error instanceof GridError && error.status < 500 ? new BucketError(error.code, error.message, { fix: error.fix ?? fix }) : error;
   });
   const credentials = parseBucketSecret(value);
@@ -40,24 +43,22 @@ async function accessTo({ store, secrets, bucketHosts = [] }: BucketServices, te
 /** Calls `use` with the bucket of this URL, and closes its connections afterwards. @throws BucketError */
 export async function withBucket<T>(
   services: BucketServices,
-  { tenant, url, ...options }: BucketOptions & { readonly tenant: string; readonly url: string },
+  { user, url, ...options }: BucketOptions & { readonly user: Person; readonly url: string },
   use: (bucket: Bucket) => Promise<T>,
 ): Promise<T> {
-  const access = await accessTo(services, tenant, splitBucketUrl(url).bucket);
+  const access = await accessTo(services, user, splitBucketUrl(url).bucket);
   const bucket = new (await import('./bucket.ts')).Bucket(access, options);
   return use(bucket).finally(() => bucket.close());
 }
 
-/** Refuses a job whose buckets are closed to its tenant. It also probes the output prefix, which the job would first use at its end. */
-export async function checkBuckets(services: BucketServices, tenant: string, spec: JobSpec): Promise<void> {
-  for (const name of new Set(awaitedUrls(spec).map((url) => splitBucketUrl(url).bucket))) await accessTo(services, tenant, name);
+/** Refuses a job whose buckets are closed to its owner. It also probes the output prefix, which the job would first use at its end. */
+export async function checkBuckets(services: BucketServices, user: Person, spec: JobSpec): Promise<void> {
+  for (const name of new Set(awaitedUrls(spec).map((url) => splitBucketUrl(url).bucket))) await accessTo(services, user, name);
   const url = spec.buckets?.out;
   if (url === undefined) return;
   const signal = AbortSignal.timeout(PROBE_MS);
-  await withBucket(services, { tenant, url, signal, tries: 1 }, (bucket) => bucket.probe(splitBucketUrl(url).key)).catch(
-    (error: unknown) => {
-      const isOutage = error === signal.reason || (error instanceof BucketError && error.code === 'UNREACHABLE');
-      if (!isOutage) throw error;
-    },
-  );
+  await withBucket(services, { user, url, signal, tries: 1 }, (bucket) => bucket.probe(splitBucketUrl(url).key)).catch((error: unknown) => {
+    const isOutage = error === signal.reason || (error instanceof BucketError && error.code === 'UNREACHABLE');
+    if (!isOutage) throw error;
+  });
 }

@@ -1,9 +1,11 @@
 import { randomBytes } from 'node:crypto';
 
+import { type Person, personName } from '#contract/api/person.ts';
 import type { SecretSummary } from '#contract/api/secrets.ts';
 import { GridError } from '#runtime/errors.ts';
 import { decrypt, encrypt } from '#runtime/identity/encryption.ts';
 import type { SecretMethods, SecretRow } from '#store/secrets.ts';
+import type { TenantMethods } from '#store/tenant-policy.ts';
 
 export const MAX_TENANT_SECRETS = 256;
 
@@ -21,19 +23,21 @@ export interface SecretKeys {
   create(): Promise<Uint8Array>;
 }
 
+export type VaultStore = SecretMethods & Pick<TenantMethods, 'tenantPolicies'>;
+
 /** Encrypts and decrypts the secrets in the store. A ciphertext is bound to its tenant and name, so it cannot be moved to another row. */
 export class SecretVault {
-  readonly #store: SecretMethods;
+  readonly #store: VaultStore;
   readonly #keys: SecretKeys;
 
-  constructor(store: SecretMethods, keys: SecretKeys) {
+  constructor(store: VaultStore, keys: SecretKeys) {
     this.#store = store;
     this.#keys = keys;
   }
 
   /** @throws GridError CONFLICT if the tenant has too many secrets */
   async set(secret: Omit<SecretRow, 'ciphertext'>, value: string): Promise<SecretSummary> {
-    const others = (await this.#ofUsers(secret.tenant)).filter(({ name }) => name !== secret.name);
+    const others = (await this.#ofUsers(secret.tenant)).filter(({ name, owner }) => name !== secret.name || owner !== secret.owner);
     if (others.length >= MAX_TENANT_SECRETS) {
       throw new GridError('CONFLICT', `a tenant may have at most ${MAX_TENANT_SECRETS} secrets`, {
         fix: 'delete one with `corpgrid secrets delete`',
@@ -52,17 +56,24 @@ export class SecretVault {
     });
   }
 
-  /** @throws GridError NOT_FOUND if one of them does not exist; CONFLICT if it cannot be decrypted */
-  async read(tenant: string, names: readonly string[]): Promise<[name: string, value: string][]> {
-    const rows = await this.#store.listSecrets(tenant);
+  /** The secrets that a person's jobs may use. Private ones come first, so that no colleague can override them by sharing one. */
+  async usableBy({ tenant, name }: Person): Promise<SecretRow[]> {
+    const [rows, policies] = await Promise.all([this.#ofUsers(tenant), this.#store.tenantPolicies()]);
+    const own = rows.filter((row) => !row.shared && row.owner === personName(name));
+    return [...new Set([...own, ...rows.filter((row) => row.shared), ...(policies.get(tenant)?.shareWork === true ? rows : [])])];
+  }
+
+  /** @throws GridError NOT_FOUND if the person may use no secret of one of these names; CONFLICT if it cannot be decrypted */
+  async read(user: Person, names: readonly string[]): Promise<[name: string, value: string][]> {
+    const rows = await this.usableBy(user);
     const keys = this.#keys.list();
     return names.map((name, n) => {
       const path = `secrets[${n}]`;
       const row = rows.find((each) => each.name === name);
       if (row === undefined) {
-        throw new GridError('NOT_FOUND', `the tenant ${tenant} has no secret ${name}`, {
+        throw new GridError('NOT_FOUND', `${personName(user.name)} has no secret ${name}, and the tenant ${user.tenant} shares none`, {
           path,
-          fix: `set it with \`corpgrid secrets set ${name}\``,
+          fix: `set your own with \`corpgrid secrets set ${name}\`, or ask a colleague to set theirs with --shared`,
         });
       }
       const value = valueOf(row, keys);
@@ -81,7 +92,7 @@ export class SecretVault {
       const key = this.#keys.list()[0] ?? (await this.#keys.create());
       const ciphertext = ciphertextOf({ tenant, name }, randomBytes(32).toString('base64'), key);
       // Another request may be first.
-      await this.#store.saveSecret({ tenant, name, ciphertext, updatedAt, updatedBy: 'the grid' }, true);
+      await this.#store.saveSecret({ tenant, name, owner: '', shared: true, ciphertext, updatedAt, updatedBy: 'the grid' }, true);
       return this.generated(tenant, name, updatedAt);
     }
     const value = valueOf(row, this.#keys.list());
@@ -95,7 +106,7 @@ export class SecretVault {
   async discardGenerated(tenant: string, name: string): Promise<void> {
     for (const row of await this.#store.listSecrets(tenant)) {
       const isLost = row.name.startsWith(GENERATED) && valueOf(row, this.#keys.list()) === null;
-      if (row.name === name || isLost) await this.#store.deleteSecret(tenant, row.name);
+      if (row.name === name || isLost) await this.#store.deleteSecret(row);
     }
   }
 

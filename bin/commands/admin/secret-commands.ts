@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
@@ -12,7 +11,9 @@ import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
-type Options = GridOptions & { readonly tenant?: string };
+type Options = GridOptions & { readonly tenant?: string; readonly owner?: string; readonly shared?: boolean };
+
+const OWNER = ['--owner <name>', 'for admins: the person whose secret it is'] as const;
 
 export function secretCommands(program: Command): void {
   const secrets = program
@@ -29,6 +30,8 @@ export function secretCommands(program: Command): void {
       printColumns(list, {
         NAME: (s) => s.name,
         TENANT: (s) => s.tenant,
+        OWNER: (s) => s.owner,
+        SHARED: (s) => (s.shared ? 'yes' : 'no'),
         UPDATED: (s) => new Date(s.updatedAt).toISOString(),
         BY: (s) => s.updatedBy,
         STATE: (s) => (s.readable ? 'ok' : 'encrypted with an unknown key'),
@@ -37,24 +40,33 @@ export function secretCommands(program: Command): void {
   );
 
   ofTenant(
-    secrets.command('set').argument('<name>').description('create or replace a secret; the value comes from a prompt or standard input'),
+    secrets
+      .command('set')
+      .argument('<name>')
+      .description('create or replace your secret; the value comes from a prompt or standard input')
+      .option('--shared', 'let the jobs of the tenant’s other submitters use it')
+      .option('--no-shared', 'stop sharing it')
+      .option(...OWNER),
   ).action(async (name: string, options: Options) => {
     const client = clientOf(options);
     const checked = checkedName(name);
     const value = await (process.stdin.isTTY ? promptFor(name) : readPipedSecret(process.stdin));
-    const secret = await client.setSecret(checked, value, options.tenant);
-    notePreviousOwner(`the replaced secret ${name}`, secret, '; all jobs of the tenant now get your value');
+    const secret = await client.setSecret(checked, value, options.tenant, { owner: options.owner, shared: options.shared });
     const use = isBucketSecret(name) ? 'only the coordinator uses it, for s3:// URLs' : `a job gets it with --secret ${name}`;
-    printResult(options, secret, `stored ${name} for the tenant ${secret.tenant}; ${use}`);
+    const users = secret.shared ? `the tenant ${secret.tenant}` : `${secret.owner} only`;
+    printResult(options, secret, `stored ${name} for ${users}; ${use}`);
   });
 
-  ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
-    async (name: string, options: Options) => {
-      const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant);
-      notePreviousOwner(`the secret ${name}`, deleted);
-      printResult(options, deleted, `deleted ${name} of the tenant ${deleted.tenant}`);
-    },
-  );
+  ofTenant(
+    secrets
+      .command('delete')
+      .argument('<name>')
+      .description('delete a secret; jobs that still need it fail')
+      .option(...OWNER),
+  ).action(async (name: string, options: Options) => {
+    const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant, options.owner);
+    printResult(options, deleted, `deleted ${name} of the tenant ${deleted.tenant}`);
+  });
 }
 
 async function promptFor(name: string): Promise<string> {

@@ -1,10 +1,8 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import type { DeploymentDetail } from '#contract/api/deployments.ts';
-import { replacedOwner } from '#contract/api/person.ts';
 import { MAX_RETRY_DAYS } from '#contract/deployments/limits.ts';
 import { GridError } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
@@ -30,9 +28,7 @@ Examples:
   corpgrid deploy ./tickets.js --name support --grid-models
   corpgrid deployments call support ticket T-17 write '"The printer is on fire"'`;
 
-export function printDeployed(detail: DeploymentDetail, { json, tenant }: Pick<DeployFlags, 'json' | 'tenant'>): void {
-  const rollback = `${CLI} deployments rollback ${detail.name}${tenant === undefined ? '' : ` --tenant ${shellWord(tenant)}`}`;
-  notePreviousOwner(`the replaced version of ${detail.name}`, replacedOwner(detail), `; to restore it: ${rollback}`);
+export function printDeployed(detail: DeploymentDetail, { json }: Pick<DeployFlags, 'json'>): void {
   if (json) return printJson(detail);
   const restored = detail.versions.find(({ version }) => version === detail.version)?.copyOf;
   print(`${detail.name} runs version ${detail.version}${restored === undefined ? '' : `, which restores version ${restored}`}`);

@@ -4,8 +4,8 @@ import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { limitsText, printDeployment, printDeployments, printEntities, printEntity } from '#bin/terminal/deployment-lines.ts';
-import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { EXIT, note, print, printError, printJson, withoutControls } from '#bin/terminal/print.ts';
+import { mayRead } from '#contract/api/owner-check.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { retrying } from '#sdk/client/follow.ts';
@@ -146,7 +146,8 @@ export function deploymentCommands(program: Command): void {
   add('show <name>', 'show its versions, its workers and the messages that were set aside').action(
     async (name: string, options: Options) => {
       const deployment = handleOf(name, options);
-      const [detail, setAsideMessages] = await Promise.all([deployment.status(), deployment.setAside()]);
+      const [detail, caller] = await Promise.all([deployment.status(), clientOf(options).whoami()]);
+      const setAsideMessages = mayRead(caller, detail.owner) ? await deployment.setAside() : [];
       printResult(options, { ...detail, setAsideMessages }, () => printDeployment(detail, setAsideMessages));
     },
   );
@@ -206,7 +207,7 @@ export function deploymentCommands(program: Command): void {
     .action(setLimits);
 
   add('delete <name>', 'delete a deployment with the state of all its entities').action(async (name: string, options: Options) => {
-    notePreviousOwner(`the deployment ${name}`, await clientOf(options).deleteDeployment({ name, tenant: options.tenant }));
+    await handleOf(name, options).delete();
     printOutcome(options, { name, deleted: true }, `deleted ${name}`);
   });
 

@@ -1,6 +1,5 @@
 import { type Command, Option } from 'commander';
 
-import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { targetsText } from '#contract/api/notices.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -85,7 +84,6 @@ export function scheduleCommands(program: Command): void {
 
   command('delete <name>', 'delete a schedule; its jobs stay').action(async (name: string, options: Options) => {
     const deleted = await clientOf(options).deleteSchedule(name, options.tenant);
-    notePreviousOwner(`the schedule ${name}`, deleted);
     return options.json ? printJson(deleted) : print(`deleted the schedule ${name} of the tenant ${deleted.tenant}`);
   });
 }
@@ -93,13 +91,16 @@ export function scheduleCommands(program: Command): void {
 function printSchedule(schedule: ScheduleDetail): void {
   const { missed, overlap, keep = 'all', key, notify, steps, runs, warnings, timeZone } = schedule;
   printSchedules([schedule]);
-  print(onOneLine(`missed: ${missed}; overlap: ${overlap}; keep: ${keep}; key: ${key.name}; notifies: ${targetsText(notify) || 'nobody'}`));
+  const notifies = steps.length === 0 ? '' : `; notifies: ${targetsText(notify) || 'nobody'}`;
+  print(onOneLine(`missed: ${missed}; overlap: ${overlap}; keep: ${keep}; key: ${key.name}${notifies}`));
   for (const text of warnings) print(`warning: ${onOneLine(text)}`);
   print('');
-  printTable(
-    ['STEP', 'READS', 'WRITES', 'COMMAND'],
-    steps.map(({ name, reads, out, commandLine }) => [name, reads.join(' ') || null, out, commandLine]),
-  );
+  if (steps.length === 0) print(onOneLine(`its steps are private to ${key.name}`));
+  else
+    printTable(
+      ['STEP', 'READS', 'WRITES', 'COMMAND'],
+      steps.map(({ name, reads, out, commandLine }) => [name, reads.join(' ') || null, out, commandLine]),
+    );
   print('');
   if (runs.length === 0) return print('no runs');
   printTable(

@@ -1,4 +1,5 @@
 import type { JobLimitsChange } from '#contract/api/job-limits.ts';
+import type { SecretChange } from '#contract/api/secrets.ts';
 import type { PolicyChange } from '#contract/api/tenant-policy.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 
@@ -27,9 +28,10 @@ export function accessRoutes({ call }: RouteCalls) {
     /** Creates the tenant if it does not exist. */
     setTenant: (name: string, change: PolicyChange) => call('PUT /api/tenants/:name', { params: { name }, body: change }),
     secrets: (tenant?: string) => call('GET /api/secrets', { query: { tenant } }),
-    setSecret: (name: string, value: string, tenant?: string) =>
-      call('PUT /api/secrets/:name', { params: { name }, body: { value, tenant } }),
-    deleteSecret: (name: string, tenant?: string) => call('DELETE /api/secrets/:name', { params: { name }, query: { tenant } }),
+    setSecret: (name: string, value: string, tenant?: string, access: Pick<SecretChange, 'owner' | 'shared'> = {}) =>
+      call('PUT /api/secrets/:name', { params: { name }, body: { value, tenant, ...access } }),
+    deleteSecret: (name: string, tenant?: string, owner?: string) =>
+      call('DELETE /api/secrets/:name', { params: { name }, query: { tenant, owner } }),
     /** Newest first. */
     events: (query: Query) => call('GET /api/events', { query }),
     /** The audit log as "acts": events with a readable description of who did what. */

@@ -5,7 +5,7 @@ import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-const SECRET = { tenant: 'art', name: 'TOKEN', updatedAt: 1, updatedBy: 'ann' };
+const SECRET = { tenant: 'art', name: 'TOKEN', owner: 'ann', shared: false, updatedAt: 1, updatedBy: 'ann' };
 const [OLD, NEW] = ['o'.repeat(32), 'n'.repeat(32)];
 
 /** Each call of `open` starts a coordinator on the same store, with a new data folder unless it is given one. */
@@ -28,13 +28,13 @@ describe('secrets', () => {
     const { store, open } = grid();
     const vault = await open();
     await vault.set(SECRET, 'hunter2');
-    expect(await vault.read('art', ['TOKEN'])).toEqual([['TOKEN', 'hunter2']]);
+    expect(await vault.read({ tenant: 'art', name: 'ann' }, ['TOKEN'])).toEqual([['TOKEN', 'hunter2']]);
     const other = await open();
     expect(await other.list(null)).toEqual([{ ...SECRET, readable: false }]);
-    await expect(other.read('art', ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
-    await expect(vault.read('physics', ['TOKEN'])).rejects.toMatchObject({ code: 'NOT_FOUND' });
+    await expect(other.read({ tenant: 'art', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
+    await expect(vault.read({ tenant: 'physics', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'NOT_FOUND' });
     for (const row of await store.listSecrets(null)) await store.saveSecret({ ...row, tenant: 'physics' });
-    await expect(vault.read('physics', ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
+    await expect(vault.read({ tenant: 'physics', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
   });
 
   it('move from the key file to a given key, and from that to the next', async () => {
@@ -43,7 +43,7 @@ describe('secrets', () => {
     await (await open({ dataFolder })).set(SECRET, 'hunter2');
     await open({ dataFolder, given: OLD });
     await open({ given: `${NEW},${OLD}` });
-    expect(await (await open({ given: NEW })).read('art', ['TOKEN'])).toEqual([['TOKEN', 'hunter2']]);
+    expect(await (await open({ given: NEW })).read({ tenant: 'art', name: 'ann' }, ['TOKEN'])).toEqual([['TOKEN', 'hunter2']]);
     expect(await (await open({ dataFolder, given: OLD })).list('art')).toMatchObject([{ readable: false }]);
   });
 
