@@ -1,9 +1,10 @@
 import { hasProgramOf, missingProgramAdvice } from '#bin/advice/missing-program.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { headlineOf, plainFailure } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
+import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { recallOrigin } from '#sdk/client/missed/job-misses.ts';
@@ -16,6 +17,9 @@ import { onOneLine } from './print.ts';
 /** What a user needs after a job has failed: which shards, what their programs said, and the commands that help. */
 
 const MAX_NAMED_FAILURES = 20;
+const MAX_NAMED_SHARDS = 5;
+/** Distinct failures are sought among this many. */
+const MAX_READ_FAILURES = 5_000;
 const TAIL = { lines: 5, bytes: 4_096, lineLength: 300 };
 
 /** The flag that raises each limit, with its unit and its maximum. */
@@ -73,9 +77,16 @@ async function firstFailures(client: GridClient, job: JobSummary): Promise<Shard
   const failed: ShardReport[] = [];
   for await (const page of shardReportsOf(client, job)) {
     failed.push(...page.filter(({ state }) => state === 'failed'));
-    if (failed.length >= Math.min(count, MAX_NAMED_FAILURES)) break;
+    if (failed.length >= Math.min(count, MAX_READ_FAILURES)) break;
   }
   return failed;
+}
+
+/** Names shards that failed in the same way, with their device if they share it. */
+function shardsText(shards: readonly ShardReport[]): string {
+  const [device, other] = new Set(shards.map(({ deviceName }) => deviceName));
+  const more = shards.length > MAX_NAMED_SHARDS ? ` and ${shards.length - MAX_NAMED_SHARDS} more` : '';
+  return `${shards.slice(0, MAX_NAMED_SHARDS).map(shardLabel).join(', ')}${more}${other === undefined ? ` on ${device}` : ''}`;
 }
 
 export interface FailureSummary {
@@ -107,12 +118,13 @@ export async function failureSummary(
   if (first === undefined) return { lines: [], hasFiles: false };
   const count = Math.max(job.counts.failed, 1);
   const failure = first.failure ?? plainFailure(first.reason ?? '');
-  const named = failed.slice(0, MAX_NAMED_FAILURES).map(({ shard, input, deviceName, reason }) => {
-    const label = inputLabel(input);
-    return onOneLine(
-      `  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${quotesLog && shard === first.shard ? headlineOf(failure) : reason}`,
-    );
-  });
+  const groups = [...groupBy(failed, ({ reason }) => reason)].slice(0, MAX_NAMED_FAILURES);
+  // The job's reason or the quoted log has the first failure's error already.
+  const isQuoted = quotesLog || job.failure?.shard === first.shard;
+  const named = groups.map(([reason, shards], n) =>
+    onOneLine(`  ${shardsText(shards)}: ${n === 0 && isQuoted ? headlineOf(failure) : reason}`),
+  );
+  const unnamed = count - groups.flatMap(([, shards]) => shards).length;
   const words = await logTailLines(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
@@ -121,8 +133,8 @@ export async function failureSummary(
   const lines = [
     // The reason of the job already names a single failed shard.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
-    count > named.length && count > 1
-      ? `  and ${count - named.length} more; all: ${CLI} results ${shortId(job.id)} --partial --table -`
+    unnamed > 0 || groups.some(([, shards]) => shards.length > MAX_NAMED_SHARDS)
+      ? `  ${unnamed > 0 ? `and ${unnamed} more; ` : ''}all: ${CLI} results ${shortId(job.id)} --partial --table -`
       : [],
     quote === '' ? words : `  the output of shard ${first.shard} ends: ${onOneLine(quote)}`,
     advice === null ? [] : `  ${onOneLine(advice)}`,

@@ -1,6 +1,6 @@
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { inOrderWithBytes } from '#sdk/client/results/output-batches.ts';
-import { isAccepted, type OpenOutput, outputBytes } from '#sdk/client/results/shard-output.ts';
+import { type OpenOutput, outputBytes, partOf } from '#sdk/client/results/shard-output.ts';
 
 import { safeForTerminal, writeTo } from './log-printer.ts';
 
@@ -20,12 +20,15 @@ export class OutputPrinter {
     this.#signal = signal;
   }
 
-  /** Prints the output of each shard that has a result, in the given order. @throws what `outputBytes` throws */
+  /** Prints the stdout of each shard that has kept it, in the given order. @throws what `outputBytes` throws */
   async print(reports: readonly ShardReport[]): Promise<void> {
     const block: Uint8Array[] = [];
     let size = 0;
     try {
-      for await (const report of inOrderWithBytes(reports.filter(isAccepted), this.#open)) {
+      for await (const report of inOrderWithBytes(
+        reports.flatMap((each) => partOf(each, 'stdout') ?? []),
+        this.#open,
+      )) {
         for await (const chunk of outputBytes(report, this.#open)) {
           block.push(chunk);
           if ((size += chunk.length) < BLOCK_BYTES) continue;

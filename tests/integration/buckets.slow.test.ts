@@ -195,7 +195,7 @@ it('runs a pipeline from a bucket to a bucket', async () => {
   };
   const { corpgrid } = await userFolder(grid, { 'job.json': JSON.stringify({ version: 1, jobs }) });
   const ran = await corpgrid('submit', 'job.json', '--out', 's3://grid/steps');
-  expect(ran).toMatchObject({ code: 0, stdout: expect.stringContaining('results of report: s3://grid/steps/report/') });
+  expect(ran).toMatchObject({ code: 0, stderr: expect.stringContaining('results of report: s3://grid/steps/report/') });
   expect(await front.texts('steps/')).toMatchObject({
     'report/report': 'head\n123',
     'count/shard-000000': '2\n',

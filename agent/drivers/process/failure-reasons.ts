@@ -4,6 +4,7 @@ import { headlineOf, mapTexts, quoteNote } from '#contract/jobs/failure-words.ts
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
+import { errorLines } from '../error-lines.ts';
 import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { MAX_BACKGROUND_SECONDS } from './background-work.ts';
@@ -108,6 +109,12 @@ export function startFailure(errno: string, command: string | undefined, context
   return command === '/bin/sh' ? failure('Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]') : missing(INSTALL_ADVICE);
 }
 
+/** A long line must leave room for the others, and its error may be at either end. */
+function withoutMiddle(line: string, _index: number, lines: readonly string[]): string {
+  const half = Math.floor(MAX_STDERR_LENGTH / lines.length / 2) - 2;
+  return line.length <= 2 * half ? line : `${line.slice(0, half)}…${line.slice(-half)}`.toWellFormed();
+}
+
 function lastLines(text: string): string {
   const lines = text.split(/[\r\n]+/).filter((line) => line.trim() !== '' && !line.startsWith(JAVA_NOTICE));
   return oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
@@ -123,7 +130,8 @@ export function exitFailure(
   const layout = context.environment?.layout;
   const { code, signal } = exit;
   const last = lastLines(stderr);
-  const text = last !== '' || stdout.includes('\0') ? last : lastLines(stdout);
+  const quoted = last !== '' || stdout.includes('\0') ? stderr : stdout;
+  const text = oneLine(errorLines(quoted).map(withoutMiddle).join(' '), MAX_STDERR_LENGTH) || last;
   const failure = (hint: string | null): ShardFailure => ({
     ...(signal === null ? { cause: 'exit', ...(code !== null && { exitCode: code }) } : { cause: 'signal', signal }),
     message: `the program ended with ${signal ?? `exit code ${code}`}${hint === null ? '' : ` (${hint})`}`,

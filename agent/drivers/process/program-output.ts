@@ -22,7 +22,8 @@ import type { ProgramLimits } from './program-limits.ts';
  * Secrets are masked in the log, and never in the result.
  */
 
-const TAIL_BYTES = 4096;
+/** An error may come before a long stack trace. */
+const TAIL_BYTES = 16 * 1024;
 const READ_BYTES = 256 * 1024;
 
 export interface ProgramOutput {

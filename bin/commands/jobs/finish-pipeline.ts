@@ -25,17 +25,17 @@ import { EarlyDownloads } from './early-downloads.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
+import { printStreams, type StreamOptions } from './print-streams.ts';
 import type { Repairer } from './run/repair-run.ts';
 import { noteFields } from './submit-packed.ts';
 import { returnCommand } from './way-back.ts';
 
-export interface PipelineDelivery {
+export interface PipelineDelivery extends StreamOptions {
   /** The job file, as it was typed. */
   readonly file: string;
   readonly out?: string | undefined;
   /** In place of `out`: the prefix in a bucket that the last steps were submitted with. */
   readonly prefix?: string | undefined;
-  readonly json?: boolean | undefined;
   readonly wait: boolean;
   readonly upload?: BackgroundUpload | undefined;
   readonly repairer?: Repairer | undefined;
@@ -71,7 +71,8 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       await options.upload?.finish(ended, signal);
       await early.ended;
       const steps = await withMissed(client, (await options.repairer?.followRepairs(ended, signal)) ?? ended, options.repairer?.known);
-      const say = options.json === true ? note : print;
+      await printStreams(client, steps, options, signal);
+      const say = options.json === true || options.commands?.length ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
       noteFields(steps.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
       const results = new Map<string, FetchedResults>();

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import path from 'node:path';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
@@ -9,6 +10,7 @@ import { showCompared } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
+import { stderrLines } from '#bin/terminal/stderr-lines.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
@@ -19,7 +21,7 @@ import { follow } from '#sdk/client/follow.ts';
 import { missedBy } from '#sdk/client/missed/job-misses.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
-import { logReader } from '#sdk/client/read-logs.ts';
+import { logReader, readLogs } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener } from '#sdk/client/results/fetch-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
@@ -85,7 +87,7 @@ async function deliverOne(
   const folder = path.resolve(options.out ?? DEFAULT_OUT);
   const isStdout = submitted.hasOutputs !== true && options.json !== true;
   const prefix = prefixOf(options);
-  const prints = isStdout && prefix === undefined && options.table !== TO_STDOUT;
+  const prints = options.json !== true && options.table !== TO_STDOUT && (prefix === undefined || submitted.hasOutputs === true);
   const staging =
     prefix === undefined && (!isStdout || options.out !== undefined) ? (delivered.staging ??= new Staging(folder)) : undefined;
   const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
@@ -105,7 +107,7 @@ async function deliverOne(
       if (!isOver(job)) await early.add(staging?.addEarly(reports, open, early.signal));
     }
     try {
-      const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
+      const followed = await followToEnd(client, submitted, { signal, onReports, prints, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
       await options.upload?.finish([job], signal);
       await early.ended;
@@ -115,7 +117,12 @@ async function deliverOne(
           : await repairer?.next(job, signal, repairer.holdsOutput ? delivered.printedShards : 0);
       if (repair !== undefined) return;
       await printer?.print(held);
-      const compared = await missedBy(client, job, undefined, repairer?.known);
+      const [compared, errors] = await Promise.all([
+        missedBy(client, job, undefined, repairer?.known),
+        isSingle(submitted) ? [] : stderrLines(client, job),
+      ]);
+      if (errors.length > 0 && printer?.isMidLine === true) note('');
+      for (const line of errors) note(line);
       const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: compared.needsCapture === true });
       if (compared.needsCapture ?? failures.needsCapture) options.onNeedsCapture?.();
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
@@ -191,7 +198,11 @@ function isSingle({ shards, shardsUnknown }: JobSummary): boolean {
   return shards === 1 && shardsUnknown !== true;
 }
 
-type Progress = ProgressOptions & { readonly signal: AbortSignal };
+interface Progress extends ProgressOptions {
+  readonly signal: AbortSignal;
+  /** `onReports` prints the stdout of the results. */
+  readonly prints?: boolean;
+}
 
 async function followToEnd(client: GridClient, job: JobSummary, options: Progress): Promise<JobSummary | ResultsChanged> {
   try {
@@ -202,8 +213,8 @@ async function followToEnd(client: GridClient, job: JobSummary, options: Progres
   }
 }
 
-/** A single shard shows its messages as a local program would. Its stdout is among them unless that is the result. */
-export async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Progress): Promise<JobSummary> {
+/** A single shard shows its messages as a local program would. Beside declared outputs, a terminal also shows its stdout as it grows. */
+export async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports, prints }: Progress): Promise<JobSummary> {
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
   // A colleague gets the results of a private session, but not its logs.
   const isRefused =
@@ -212,14 +223,24 @@ export async function followWithLogs(client: GridClient, job: JobSummary, { sign
       () => false,
       (error: unknown) => statusOf(error) === 403,
     ));
+  const isLive =
+    job.hasOutputs === true && (prints !== true || job.session !== undefined || (process.stdout.isTTY && process.stderr.isTTY));
+  const shown = createHash('sha256');
   const logs = isRefused
     ? undefined
-    : logReader(client, job.id, { stream: job.hasOutputs === true ? undefined : 'stderr' }, (entry) => printer.print(entry));
+    : logReader(client, job.id, { stream: isLive ? undefined : 'stderr' }, (entry) => {
+        if (entry.stream === 'stdout') shown.update(entry.base64, 'base64');
+        return printer.print(entry);
+      });
   const reports: ShardReport[] = [];
   const keep = async (page: readonly ShardReport[]): Promise<void> => void reports.push(...page);
   const show = (): Promise<JobSummary> => showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
   const summary = await (job.session ? follow(show, isOver, {}, { maxOutageMs: Infinity, signal }) : show());
+  const [report] = reports;
+  // Of a failed shard, only the log has the stdout.
+  if (job.hasOutputs === true && !isLive && report?.output === null && report.attachment === undefined)
+    await readLogs(client, job.id, { stream: 'stdout' }, (entry) => printer.print(entry));
   // The shard's output is printed after its log, so that the two do not mix on a terminal.
-  await onReports?.(reports, summary);
+  if (!isLive || report?.attachment?.sha256 !== shown.digest('hex')) await onReports?.(reports, summary);
   return summary;
 }

@@ -4,9 +4,9 @@ import path from 'node:path';
 
 import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
+import { exitFor, jobLines } from '#bin/terminal/job-summary.ts';
 import { withMissed } from '#bin/terminal/missed-lines.ts';
-import { note, onOneLine, printJson } from '#bin/terminal/print.ts';
+import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -17,6 +17,7 @@ import { type BackgroundUpload, whileUploading } from './background-upload.ts';
 import { finishPipeline, type PipelineDelivery } from './finish-pipeline.ts';
 import { finishRun } from './finish-run.ts';
 import { interruptible } from '../interruptible.ts';
+import { printStreams, type StreamOptions } from './print-streams.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { captureHost } from './run/capture-host.ts';
 import { gridBuilder } from './run/grid-builder.ts';
@@ -27,7 +28,7 @@ import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { noteFields, showPacking, showSubmission } from './submit-packed.ts';
 import { prefixOf } from './way-back.ts';
 
-export interface SubmitOptions extends GridOptions {
+export interface SubmitOptions extends GridOptions, Pick<StreamOptions, 'commands'> {
   readonly name?: string;
   readonly quorum?: string;
   readonly root?: string;
@@ -79,9 +80,10 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
   const out = prefix === undefined ? options.out : undefined;
   const client = clientOf(options);
   if (out !== undefined && options.wait) checkWritable({ out }, true);
-  await withRepairer(client, await packFile(file, options, prefix, out), (jobs, repairerOf) =>
-    submitJobs(client, jobs, { ...options, file, prefix, out }, repairerOf),
-  );
+  await withRepairer(client, await packFile(file, options, prefix, out), (jobs, repairerOf) => {
+    const commands = jobs.flatMap(({ spec }, n) => (spec.run === undefined ? [] : n));
+    return submitJobs(client, jobs, { ...options, file, prefix, out, commands }, repairerOf);
+  });
 }
 
 async function submitJobs(
@@ -110,7 +112,7 @@ async function submitJobs(
 export async function followJobs(
   client: GridClient,
   submitted: readonly JobSummary[],
-  options: Pick<SubmitOptions, 'wait' | 'json'>,
+  options: Pick<SubmitOptions, 'wait' | 'json' | 'commands'>,
   uploading?: { readonly upload: BackgroundUpload | undefined; readonly signal: AbortSignal; readonly repairer?: Repairer | undefined },
 ): Promise<void> {
   const followed: JobSummary[] = [];
@@ -118,12 +120,14 @@ export async function followJobs(
   await uploading?.upload?.finish(followed, uploading.signal);
   const repaired = await uploading?.repairer?.followRepairs(followed, uploading.signal);
   const summaries = await withMissed(client, repaired ?? followed, uploading?.repairer?.known);
+  if (options.wait) await printStreams(client, summaries, options, uploading?.signal);
+  const say = options.wait && options.commands?.length ? note : print;
   if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
   else {
     for (const summary of summaries) {
       // The results of a sequence of jobs are those of its last job.
-      if (summary.state === 'done' && summary !== summaries.at(-1)) printJob(summary);
-      else await printOutcome(client, summary);
+      if (summary.state === 'done' && summary !== summaries.at(-1)) for (const line of jobLines(summary)) say(line);
+      else await printOutcome(client, summary, say);
     }
   }
   noteFields(summaries.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
