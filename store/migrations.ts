@@ -86,6 +86,7 @@ import * as history from './migrations/2027-01-04-history-indexes.ts';
 import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
 import { UnusedTables } from './migrations/2027-01-05-unused-tables.ts';
 import { StoredContexts } from './migrations/2027-01-05-stored-contexts.ts';
+import { StoredDrains } from './migrations/2027-01-05-stored-drains.ts';
 import { SharedWork } from './migrations/2027-01-05-shared-work.ts';
 import { BatchOwners } from './migrations/2027-01-05-batch-owners.ts';
 import { SecretOwners } from './migrations/2027-01-05-secret-owners.ts';
@@ -189,4 +190,5 @@ export const migrations = [
   { name: '2027-01-05-shared-work', class: SharedWork },
   { name: '2027-01-05-batch-owners', class: BatchOwners },
   { name: '2027-01-05-secret-owners', class: SecretOwners },
+  { name: '2027-01-05-stored-drains', class: StoredDrains },
 ];

@@ -139,6 +139,8 @@ export interface DeviceRow {
   readonly pools?: readonly string[];
   readonly sleep?: SleepNote;
   readonly pendingUpdate?: PendingUpdate;
+  /** Present while an admin has drained it: the end of the grace period, in ms since 1970. Its state is then `draining` instead of `present`. */
+  readonly drainEndsAt?: number;
 }
 
 /** What the grid needs to wake a sleeping device with Wake-on-LAN. Its session writes it; waking adds `tries` and `bar`. */

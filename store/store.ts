@@ -168,7 +168,9 @@ export interface Store
   /** Renews sessions in one statement. Returns the devices whose session epoch is still the given one. */
   renewSessions(sessions: readonly { device: string; sessionEpoch: number }[], at: number): Promise<ReadonlySet<string>>;
   /** Returns false if the session was fenced or the device was revoked. An administrator passes null as `sessionEpoch`. */
-  setDeviceState(device: string, sessionEpoch: number | null, state: DeviceState, at: number): Promise<boolean>;
+  setDeviceState(device: string, sessionEpoch: number | null, state: Exclude<DeviceState, 'draining'>, at: number): Promise<boolean>;
+  /** Stores an admin's drain, or ends it with null. Of two grace periods, the earlier end applies. Returns false for a revoked device. */
+  setDrain(device: string, endsAt: number | null): Promise<boolean>;
 
   /**
    * Creates the job and all its shards in one transaction. Repeating an id returns the existing job.

@@ -6,6 +6,7 @@ import type { DeviceParts } from './device-parts.ts';
 import { DeviceUpdate } from './device-update.ts';
 import { showsOtherVitals } from './device-view.ts';
 import { SUSPECT_MS } from './device.state.ts';
+import { graceLeft } from './draining.ts';
 import { ResourceSeries } from './resource-series.ts';
 import { SleepRecord } from './sleep-record.ts';
 
@@ -86,11 +87,10 @@ export class Availability {
     if (wasTooHot !== status.condition.tooHot) status.changed();
   }
 
-  drain(on: boolean, graceSeconds: number): void {
-    const { args, id, status } = this.#parts;
-    status.setState(on ? 'draining' : 'present');
-    args.devices.drainOrdered({ ...id, graceSeconds: on ? graceSeconds : null });
-    this.#drainChanged(on ? graceSeconds : this.update.graceSeconds);
+  drain(endsAt: number | undefined): void {
+    const { context, status } = this.#parts;
+    status.setDrain(endsAt);
+    this.#drainChanged(graceLeft(endsAt, context.clock.wall()) ?? this.update.graceSeconds);
   }
 
   suspended(): void {

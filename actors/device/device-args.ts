@@ -19,8 +19,6 @@ export interface DeviceArgs {
   readonly session: Session;
   readonly link: LinkSession<unknown, ToAgent>;
   readonly hello: AgentHello;
-  /** The rest of the grace period, if the device is draining. */
-  readonly graceSeconds: number;
   /** The device's settings and the rules of the pools at the start of the session. Changes arrive in the message `assigned`. */
   readonly assignment: PoolAssignment;
   readonly pools: Pick<PoolWatch, 'hasChanges' | 'scopeOf'>;

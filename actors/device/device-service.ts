@@ -95,16 +95,13 @@ export function createDeviceService({ store, objects, devices, placement, clock 
       return clusterReport(rows, ledgers);
     },
     async drain(id, on, graceSeconds = GRACE_SECONDS) {
-      const row = await rowOf(id);
-      if (row.state === 'revoked') throw revoked(id);
+      await rowOf(id);
+      const endsAt = on ? Math.floor(clock.wall()) + graceSeconds * 1_000 : undefined;
+      // A session that opens meanwhile either reads the stored drain, or is found here.
+      if (!(await store.setDrain(id, endsAt ?? null))) throw revoked(id);
       const ref = await devices.find(id, ASK);
-      if (ref === null) {
-        throw new GridError('CONFLICT', `${id} is not connected, so it cannot be ${on ? 'drained' : 'undrained'}`, {
-          fix: 'try again once its agent is connected',
-        });
-      }
-      if (!(await store.setDeviceState(id, null, on ? 'draining' : 'present', clock.wall()))) throw revoked(id);
-      ref.drain({ on, graceSeconds });
+      if (ref === null) devices.changed(id);
+      else ref.drain({ endsAt });
       return find(id);
     },
     async update(id, request, isStored) {

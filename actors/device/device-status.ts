@@ -45,9 +45,14 @@ export class DeviceStatus {
     return this.#gate;
   }
 
-  /** An admin has drained the device, or its agent is outdated or only tests its connection. The drain for an agent update is not included. */
+  /** False if the agent is outdated or only tests its connection. */
+  get canWork(): boolean {
+    return !this.isOutdated && !this.#isCheckOnly;
+  }
+
+  /** An admin has drained the device, or its agent cannot work. The drain for an agent update is not included. */
   get mustDrain(): boolean {
-    return this.#row.state === 'draining' || this.isOutdated || this.#isCheckOnly;
+    return this.#row.state === 'draining' || !this.canWork;
   }
 
   assign(assignment: PoolAssignment): void {
@@ -56,8 +61,13 @@ export class DeviceStatus {
     this.limits.assign(this.#gate.membership);
   }
 
-  setState(state: DeviceRow['state']): void {
-    this.#row = { ...this.#row, state };
+  revoked(): void {
+    this.#row = { ...this.#row, state: 'revoked' };
+  }
+
+  setDrain(endsAt: number | undefined): void {
+    const { drainEndsAt: _before, ...row } = this.#row;
+    this.#row = endsAt === undefined ? { ...row, state: 'present' } : { ...row, state: 'draining', drainEndsAt: endsAt };
   }
 
   /** Publishes the summary and sends the pending commands after the messages that are already queued, so that they go out together. */

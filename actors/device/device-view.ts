@@ -77,9 +77,9 @@ function installationOf(capabilities: Capabilities | null, session: SessionView)
 const WAKE_FAILED_ADVICE =
   'wake packets had no effect; check the power and the cable, and enable wake-on-LAN in the firmware and the adapter';
 
-/** Undefined unless the device is taken to be asleep. */
-export function sleepOf({ state, sleep }: DeviceRow): Pick<DeviceSummary, 'sleep' | 'whyNotWoken'> | undefined {
-  if (state !== 'absent' || sleep?.maySleep !== true) return undefined;
+/** Undefined unless the device is taken to be asleep. A drained one may have been switched off, and is not woken. */
+export function sleepOf({ state, sleep, drainEndsAt }: DeviceRow): Pick<DeviceSummary, 'sleep' | 'whyNotWoken'> | undefined {
+  if (state !== 'absent' || sleep?.maySleep !== true || drainEndsAt !== undefined) return undefined;
   if (sleep.tries?.hasFailed) return { sleep: 'does not wake', whyNotWoken: WAKE_FAILED_ADVICE };
   return { sleep: sleep.tries ? 'waking' : 'asleep', ...(sleep.bar && { whyNotWoken: sleep.bar }) };
 }
@@ -123,6 +123,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     enrolledAt: row.enrolledAt,
     trusted: row.trusted,
     // The optional fields come last, because V8 adds each field after a spread with a separate runtime call.
+    ...(row.drainEndsAt !== undefined && row.state !== 'revoked' && { drainOrdered: true }),
     ...(session.drained ? { drained: true } : {}),
     ...(paused && (outsideHours === true ? { outsideHours: paused } : { paused })),
     ...pickFields(ShownVitals, session.vitals),

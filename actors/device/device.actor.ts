@@ -1,4 +1,4 @@
-import type { FromAgent } from '#contract/agent/agent-link.ts';
+import { type FromAgent, MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -12,7 +12,7 @@ import type { DeviceArgs } from './device-args.ts';
 import { createParts, type DeviceParts } from './device-parts.ts';
 import { deviceSummary } from './device-view.ts';
 import { DeviceProtocol } from './device.protocol.ts';
-import { OUTDATED_GRACE_SECONDS } from './draining.ts';
+import { graceLeft, OUTDATED_GRACE_SECONDS } from './draining.ts';
 import { generationHandlers } from './models/generation-commands.ts';
 import { evictAdopted, reassign } from './reassign.ts';
 
@@ -133,13 +133,13 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   modelStanding: ({ inference }, { model, standing, isStage }) => inference.models.setEvictionTerms(model, standing, isStage),
   reportHeld: ({ attempts }, job) => attempts.reportTo(job),
   recall: ({ attempts }, fences) => attempts.recall(fences),
-  drain: ({ availability }, { on, graceSeconds }) => availability.drain(on, graceSeconds),
+  drain: ({ availability }, { endsAt }) => availability.drain(endsAt),
   assigned: (session, assignment) =>
     session.context.answerLater<void>((reply) => reassign(session, session.availability, assignment, () => reply.resolve())),
   update: ({ availability }, order) => availability.update.start(order),
   wake: ({ status, downlink }, { mac, subnet }) => void (status.condition.vitals.wake && downlink.send({ type: 'wake', mac, subnet })),
   revoke({ args, status }) {
-    status.setState('revoked');
+    status.revoked();
     args.link.close('the device was revoked');
   },
   summary: (session) => summaryOf(session),
@@ -181,7 +181,7 @@ function open(parts: DeviceParts): void {
   renewLease();
   inference.open();
   // The drain may have started or ended while the agent was disconnected.
-  downlink.send(draining.set(draining.on, args.graceSeconds));
+  downlink.send(draining.set(draining.on, graceLeft(row.drainEndsAt, context.clock.wall()) ?? MAX_GRACE_SECONDS));
   for (const generation of hello.generations) downlink.send({ type: 'reattach', generation });
   attempts.recall(session.attempts.map(({ fence }) => fence));
   attempts.stopUnleased();

@@ -174,7 +174,8 @@ export const DeviceProtocol = protocol('device', {
   reportHeld: tell<string>(),
   /** From a restarted job: leases of this device for which the store has no vote. */
   recall: tell<readonly Fence[]>(),
-  drain: tell<{ on: boolean; graceSeconds: number }>(),
+  /** An admin has stored a drain whose grace period ends at this time, or has ended the drain. */
+  drain: tell<{ endsAt?: number | undefined }>(),
   /**
    * An admin has changed the device or the pools. The reply comes when the agent has been told to stop the work that it may no longer have.
    */

@@ -4,6 +4,7 @@
  *   enrolled ──first session──▶ present
  *   present ──session ended──▶ absent ──session──▶ present
  *   present ⇄ draining            by an operator: it gets no new work, and finishes or releases the rest within a grace period
+ *                                 The drain is stored apart from the state, so `draining` replaces `present` in every later session.
  *   any ──operator──▶ revoked     its key is refused from then on
  *
  * Its session has states of its own: live ⇄ suspended (the socket is lost, the session may be resumed) ──▶ ended.

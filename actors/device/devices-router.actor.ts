@@ -21,7 +21,6 @@ export const devicesRouterActor = defineActor({
     return {
       opened: (opened) => void local.opened(opened),
       beat: (beat) => void local.beat(beat),
-      drainOrdered: (order) => void local.drainOrdered(order),
       updateTried: (tried) => void local.updateTried(tried),
       erased: (confirmed) => void local.erased(confirmed),
       mustErase: (held) => void local.mustErase(held),

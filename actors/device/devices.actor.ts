@@ -9,7 +9,6 @@ import type { DeviceArgs } from './device-args.ts';
 import { scopeErasureId } from './device-erasures.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
-import { DrainOrders } from './draining.ts';
 import type { LinkListener } from './buffered-link.ts';
 import { type AccessServices, objectAccess } from './peers/object-access.ts';
 import { PeerTracker } from './peers/peer-tracker.ts';
@@ -49,7 +48,6 @@ export const devicesActor = defineActor({
     /** The newest session of each device, by its epoch. */
     const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link'] }>();
     const records = linkRecords(context, services, feed);
-    const drains = new DrainOrders();
     const pools = new PoolWatch(services, async (assignmentOf) => {
       const applying = [...live].flatMap(([device, { ref, link }]) => {
         const assignment = assignmentOf(device);
@@ -105,13 +103,12 @@ export const devicesActor = defineActor({
           }
           if (result.value === null) return link.close('the device is unknown or revoked');
           const { sessionEpoch, device } = result.value;
-          const graceSeconds = drains.left(device.id, sessionEpoch, context.clock.now());
           const assignment = pools.assignmentOf(device.id);
           const ref = context.spawn({
             id: `${device.id}.${sessionEpoch}`,
             actor: args.device,
             restart: 'temporary',
-            args: { ...args, session: result.value, link, hello, graceSeconds, assignment, ...shared },
+            args: { ...args, session: result.value, link, hello, assignment, ...shared },
           });
           live.set(device.id, { ref, sessionEpoch, link });
           session.attach(listenerOf(ref, link));
@@ -166,9 +163,6 @@ export const devicesActor = defineActor({
             if (!result.ok) live.get(device)?.link.close('the grid cannot order an erasure right now');
           },
         );
-      },
-      drainOrdered(order) {
-        drains.given(order, context.clock.now());
       },
       changed: (device) => records.publish(device),
       retire: (device) => records.retire(device),

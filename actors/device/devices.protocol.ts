@@ -17,8 +17,6 @@ export const DevicesProtocol = protocol('devices', {
   opened: tell<{ session: BufferedLink; hello: AgentHello }>(),
   /** A heartbeat of a live session. Heartbeats are written in one statement every few seconds. */
   beat: tell<{ device: string; sessionEpoch: number }>(),
-  /** A session was ordered to drain, or with null to accept work again. */
-  drainOrdered: tell<{ device: string; sessionEpoch: number; graceSeconds: number | null }>(),
   /** A device has refused this package or starts it now, and must not be offered it again. */
   updateTried: tell<{ device: string; release: string }>(),
   /** The agent of a live session has confirmed these erasures. */

@@ -5,6 +5,11 @@ export const GRACE_SECONDS = 120;
 /** The grace period of an outdated agent: the time that an agent allows for a last checkpoint, with its handler and its upload. */
 export const OUTDATED_GRACE_SECONDS = 50;
 
+/** The seconds that remain of an admin's grace period, or undefined without a drain. Times are in ms since 1970. */
+export function graceLeft(endsAt: number | undefined, now: number): number | undefined {
+  return endsAt === undefined ? undefined : Math.min(MAX_GRACE_SECONDS, Math.max(0, Math.ceil((endsAt - now) / 1_000)));
+}
+
 /** The drain state of one session. */
 export class Draining {
   #on: boolean;
@@ -33,41 +38,5 @@ export class Draining {
   /** Whether the drain is complete. `left` is the number of attempts and completions that the coordinator still counts. */
   isDrained(left: number): boolean {
     return this.#on && left === 0 && this.#answered;
-  }
-}
-
-interface DrainOrder {
-  readonly device: string;
-  /** The epoch of the session that received the order. */
-  readonly sessionEpoch: number;
-  /** Null ends the drain. */
-  readonly graceSeconds: number | null;
-}
-
-/**
- * The ends of the grace periods that this coordinator has ordered. An order can be lost with the connection, so the next session receives
- * the remaining time. `now` is monotonic, in ms.
- */
-export class DrainOrders {
-  readonly #orders = new Map<string, { sessionEpoch: number; readonly endsAt: number }>();
-
-  given({ device, sessionEpoch, graceSeconds }: DrainOrder, now: number): void {
-    if (graceSeconds === null) this.#orders.delete(device);
-    else this.#orders.set(device, { sessionEpoch, endsAt: now + graceSeconds * 1_000 });
-  }
-
-  /**
-   * The seconds of grace that remain for a new session. Returns the maximum if the order is unknown, or may have been replaced on another
-   * coordinator in between; the agent applies the earlier of this end and its own.
-   */
-  left(device: string, sessionEpoch: number, now: number): number {
-    const order = this.#orders.get(device);
-    if (order === undefined) return MAX_GRACE_SECONDS;
-    if (order.sessionEpoch !== sessionEpoch - 1) {
-      this.#orders.delete(device);
-      return MAX_GRACE_SECONDS;
-    }
-    order.sessionEpoch = sessionEpoch;
-    return Math.max(0, Math.ceil((order.endsAt - now) / 1_000));
   }
 }

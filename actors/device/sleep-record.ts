@@ -21,7 +21,7 @@ export class SleepRecord {
   beat(running: number): void {
     const { status, attempts } = this.#parts;
     const { wake, power, metered, owner, paused, outsideHours, limits, suspended = [] } = status.condition.vitals;
-    const maySleep = !status.mustDrain && limits?.some((set) => set.pool !== undefined && set.wake === 'on') === true;
+    const maySleep = status.canWork && limits?.some((set) => set.pool !== undefined && set.wake === 'on') === true;
     this.#isWorking = running > suspended.length;
     if (!maySleep) return this.#write(wake && { wake, power, maySleep, wasInUse: false, jobs: [] });
     const jobs = [...new Set(attempts.held.all().flatMap(({ job, fence }) => (suspended.includes(fence.seq) ? job : [])))];

@@ -273,6 +273,8 @@ export const DeviceSummary = z.strictObject({
   state: DeviceState,
   ...ShownCapabilities.shape,
   ...ShownVitals.shape,
+  /** An admin has drained the device. This holds until `undrain`, whether or not it is connected. */
+  drainOrdered: z.literal(true).optional(),
   /** The drain is complete, so the machine may be switched off. */
   drained: z.boolean().optional(),
   /** The device retires when its agent ends. */

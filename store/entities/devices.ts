@@ -28,7 +28,8 @@ export const Device = defineEntity({
     id: p.text().primary(),
     name: p.text(),
     publicKey: p.text().unique('devices_public_key'),
-    state: p.enum(DeviceState.options),
+    /** `draining` is not stored: it follows from `drainEndsAt`. */
+    state: p.enum(DeviceState.exclude(['draining']).options),
     stateAt: p.bigint('number'),
     /** Incremented by every new session, which fences older sessions of the same machine. */
     sessionEpoch: p.bigint('number').defaultRaw('0'),
@@ -52,5 +53,7 @@ export const Device = defineEntity({
     sleep: p.json<object>().columnType('json').nullable(),
     /** The update that it gets when it connects. */
     pendingUpdate: p.json<object>().nullable(),
+    /** Set while an admin has drained the device: the end of its grace period. */
+    drainEndsAt: p.bigint('number').nullable(),
   },
 });

@@ -145,17 +145,18 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
 
 export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key as "publicKey", d.state, d.session_epoch as "sessionEpoch", d.capabilities,
   d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep,
-  d.pending_update as "pendingUpdate"`;
+  d.pending_update as "pendingUpdate", d.drain_ends_at as "drainEndsAt"`;
 
 export type DeviceRecord = Omit<Selected<DeviceRow>, 'builder' | 'retired'> & { builder: boolean; retired: boolean };
 
-export function deviceRow({ builder, retired, sleep, pendingUpdate, pools, ...row }: DeviceRecord): DeviceRow {
+export function deviceRow({ builder, retired, sleep, pendingUpdate, drainEndsAt, pools, ...row }: DeviceRecord): DeviceRow {
   return {
     ...row,
     ...(builder && { builder }),
     ...(retired && { retired }),
     ...(sleep && { sleep }),
     ...(pendingUpdate && { pendingUpdate }),
+    ...(drainEndsAt !== null && { drainEndsAt, state: row.state === 'present' ? 'draining' : row.state }),
     ...poolsField(pools),
   };
 }

@@ -284,7 +284,7 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await store.setDeviceState('a', null, 'revoked', 3_000)).toBe(true);
       expect(await store.renewSessions([{ device: 'a', sessionEpoch: 1 }], 4_000)).toEqual(new Set());
       expect(await store.setDeviceState('a', 1, 'present', 4_000)).toBe(false);
-      expect(await store.setDeviceState('a', null, 'draining', 4_000), 'by a drain that began before').toBe(false);
+      expect(await store.setDrain('a', 4_000), 'by a drain that began before').toBe(false);
       expect(await store.openSession('a', CAPABILITIES, 4_000)).toBeNull();
       expect(await store.findDevice('a')).toMatchObject({ state: 'revoked' });
     });
@@ -299,14 +299,22 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await store.findDevice('a')).toMatchObject({ state: 'present' });
       expect(await store.setDeviceState('a', 2, 'absent', 3_000)).toBe(true);
       expect(await store.findDevice('a')).toMatchObject({ state: 'absent' });
-      expect(await store.setDeviceState('x', null, 'draining', 3_000)).toBe(false);
+      expect(await store.setDeviceState('x', null, 'absent', 3_000)).toBe(false);
     });
 
-    it('leave a draining device draining', async () => {
+    it('neither start nor end the drain of an admin', async () => {
       const scene = await Scene.open(open);
+      const { store } = scene;
       await scene.enrolled('a');
-      await scene.store.setDeviceState('a', null, 'draining', 1_500);
-      expect(await scene.store.openSession('a', CAPABILITIES, 2_000)).toMatchObject({ device: { state: 'draining' } });
+      for (const endsAt of [9_000, 7_000, 8_000]) expect(await store.setDrain('a', endsAt)).toBe(true);
+      expect(await store.findDevice('a')).toMatchObject({ state: 'enrolled', drainEndsAt: 7_000 });
+      expect(await store.openSession('a', CAPABILITIES, 2_000)).toMatchObject({ device: { state: 'draining' } });
+      await store.setDeviceState('a', 1, 'absent', 3_000);
+      expect(await store.findDevice('a')).toMatchObject({ state: 'absent', drainEndsAt: 7_000 });
+      expect(await store.openSession('a', CAPABILITIES, 4_000)).toMatchObject({ device: { state: 'draining', drainEndsAt: 7_000 } });
+      await store.setDrain('a', null);
+      expect(await store.findDevice('a')).toMatchObject({ state: 'present' });
+      expect(await store.findDevice('a')).not.toHaveProperty('drainEndsAt');
     });
 
     it("return the device's attempts that may still vote", async () => {

@@ -285,6 +285,8 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     if (dice < 0.9) {
       const state = pick(['absent', 'draining', 'present'] as const);
       const sessionEpoch = pick([null, 1, 2]);
+      const endsAt = sessionEpoch && now;
+      if (state === 'draining') return { description: `${device} drains until ${endsAt}`, run: (t) => t.store.setDrain(device, endsAt) };
       return { description: `${device} is ${state}`, run: (t) => t.store.setDeviceState(device, sessionEpoch, state, now) };
     }
     if (dice < 0.95) {

@@ -10,7 +10,7 @@ export const devices = Array.from({ length: 12 }, (_, n) =>
     n === 5
       ? { state: 'absent', load: null }
       : n === 4
-        ? { state: 'draining' }
+        ? { state: 'draining', drainOrdered: true }
         : n === 9
           ? { state: 'enrolled', os: null, cores: null, memoryBytes: null, slots: null, load: null, lastSeenAt: null }
           : {},

@@ -55,7 +55,7 @@ export function fakeFleet(io: Server, initial: readonly DeviceSummary[]): FakeFl
       if (part === 'availability') return send(await readAvailability(store, device, Date.now()));
       if (part === 'trust')
         return send({ device: id, principal: 'owner:ann', trusted: false, classes: null, apps: [], pauses: [] } satisfies DeviceTrust);
-      send(set({ ...device, state: part === 'drain' ? 'draining' : 'present' }));
+      send(set({ ...device, state: part === 'drain' ? 'draining' : 'present', drainOrdered: part === 'drain' || undefined }));
     },
     serve(socket) {
       // The list itself is served by the fake grid, which can delay or refuse it.

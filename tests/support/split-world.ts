@@ -379,7 +379,7 @@ export class SplitWorld {
 
   async drain({ id, at }: Machine): Promise<{ isDrained(): Promise<boolean> }> {
     const ref = await this.wait(this.#refs(at).devices.find(id, ASK));
-    ref?.drain({ on: true, graceSeconds: 600 });
+    ref?.drain({ endsAt: Number.MAX_SAFE_INTEGER });
     return { isDrained: async () => ref !== null && (await this.wait(ref.summary(undefined, ASK))).drained === true };
   }
 

@@ -79,6 +79,7 @@ function stateWords(device: DeviceSummary): string {
   const { paused, outsideHours, update } = device;
   if (update !== undefined && update.state !== 'failed') return 'updating';
   const status = statusOf(device);
+  if (device.drainOrdered && !status.startsWith('drain')) return `${status}, drained`;
   if (status === 'outside hours') return `${status}${untilWords(outsideHours?.until ?? null)}`;
   return status === 'paused' && paused !== undefined ? pauseWords(paused) : status;
 }

@@ -60,7 +60,6 @@ export function sessionOpener(db: Database): Store['openSession'] {
   };
 }
 
-/** A device that was draining when its session ended keeps draining in the next one. */
 async function openSessions(db: Database, openings: readonly SessionRequest[]): Promise<ReadonlyMap<string, Session>> {
   const given = JSON.stringify(openings.map(({ device, capabilities, at }) => ({ device, capabilities, at })));
   return inTransaction(db, async (tx) => {
@@ -70,7 +69,7 @@ async function openSessions(db: Database, openings: readonly SessionRequest[]): 
         capabilities = given.capabilities,
         last_seen_at = given.at,
         state_at = given.at,
-        state = case when state = 'draining' then 'draining' else 'present' end
+        state = 'present'
       from json_to_recordset(${given}::json) given (device text, capabilities json, at bigint)
       where d.id = given.device and d.state <> 'revoked' and not d.retired
       returning ${DEVICE_COLUMNS}

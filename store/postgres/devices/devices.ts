@@ -47,6 +47,7 @@ type Methods = Pick<
   | 'dropPendingUpdate'
   | 'renewSessions'
   | 'setDeviceState'
+  | 'setDrain'
 >;
 
 export function deviceMethods(db: Database): Methods {
@@ -95,6 +96,13 @@ export function deviceMethods(db: Database): Methods {
         `.execute(tx);
         return new Set(rows.map((row) => row.id));
       });
+    },
+    async setDrain(device, endsAt) {
+      const { rows } = await sql`
+        update devices set drain_ends_at = ${endsAt === null ? null : sql`least(drain_ends_at, ${endsAt})`}
+        where id = ${device} and state <> 'revoked' returning id
+      `.execute(db);
+      return rows.length === 1;
     },
     /** A session can change only its own device's state. A revoked device stays revoked. */
     async setDeviceState(device, sessionEpoch, state, at) {

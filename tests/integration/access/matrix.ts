@@ -187,7 +187,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/devices/:id/availability': { access: 'admin', of: the.worker },
   'GET /api/history': { access: 'anyKey', query: { span: 'day' } },
   'GET /api/devices/:id/trust': { access: 'anyKey', of: the.worker },
-  'POST /api/devices/:id/drain': { access: 'admin', of: (scene) => the.spareDevice(scene), body: { graceSeconds: 1 }, status: 409 },
+  'POST /api/devices/:id/drain': { access: 'admin', of: (scene) => the.spareDevice(scene), body: { graceSeconds: 1 } },
   'POST /api/devices/:id/update': { access: 'admin', of: the.worker, body: ({ modelFile }) => ({ package: modelFile, graceSeconds: 1, connectSeconds: 1 }), status: 409 },
   'POST /api/devices/:id/undrain': { access: 'admin', of: the.worker },
   'POST /api/devices/:id/pardon': { access: 'admin', of: the.worker, body: { app: 'ab'.repeat(32) }, status: 409 },

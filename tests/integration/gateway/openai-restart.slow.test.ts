@@ -2,7 +2,6 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 
-import { GridError } from '#runtime/errors.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
@@ -144,10 +143,8 @@ describe('a stream whose coordinator is killed', () => {
     // The drained device computes nothing, so the completion may finish before that device has found the new coordinator.
     const undrain = async (device: string): Promise<void> =>
       waitUntil(`${device} is available again`, async () => {
-        const answer = await grid.client.deviceAction(device, 'undrain').catch((error: unknown) => error);
-        if (answer instanceof GridError && answer.code === 'CONFLICT') return false;
-        expect(answer).toMatchObject({ state: 'present' });
-        return true;
+        const { state, load } = await grid.client.deviceAction(device, 'undrain');
+        return state === 'present' && load !== null;
       });
     const events = await cutAndResumed(request, async (device) => {
       for (const before of drained.splice(0)) await undrain(before);

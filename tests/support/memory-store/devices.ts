@@ -19,6 +19,7 @@ type Devices = Pick<
   | 'openSession'
   | 'renewSessions'
   | 'setDeviceState'
+  | 'setDrain'
   | 'rotateKey'
   | 'formerKeys'
 >;
@@ -85,6 +86,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
           return device.row.id;
         });
       }),
+    setDrain: drainSetter(connection, tables),
     setSleepNote: sleepNoteSetter(connection, tables),
     ...pendingUpdateMethods(connection, tables),
     listDevices: (ids) =>
@@ -102,7 +104,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         const row: DeviceRow = {
           ...device.row,
           sessionEpoch: device.row.sessionEpoch + 1,
-          state: device.row.state === 'draining' ? 'draining' : 'present',
+          state: connectedState(device.row.drainEndsAt),
           capabilities: structuredClone(capabilities),
           lastSeenAt: at,
         };
@@ -146,7 +148,9 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         if (!device || (sessionEpoch !== null && !isCurrent(device, sessionEpoch))) return false;
         if (!ends && device.row.state === 'revoked') return false;
         const { retired: _retired, ...listed } = device.row;
-        tx.set<MemoryDevice>(device, { row: { ...(ends ? listed : device.row), state } });
+        tx.set<MemoryDevice>(device, {
+          row: { ...(ends ? listed : device.row), state: state === 'present' ? connectedState(listed.drainEndsAt) : state },
+        });
         const { publicKey } = device.row;
         if (!ends || tables.formerKeys.some((key) => key.publicKey === publicKey)) return true;
         tx.append(tables.formerKeys, { device: id, publicKey, reason: 'revoked', until: tables.manifestLog.length, at });
@@ -169,6 +173,22 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
       }),
     formerKeys: () => connection.read('formerKeys', () => tables.formerKeys.map((key) => ({ ...key }))),
   };
+}
+
+const connectedState = (drainEndsAt: number | null | undefined): DeviceRow['state'] => (drainEndsAt == null ? 'present' : 'draining');
+
+function drainSetter(connection: Connection, tables: Tables): Store['setDrain'] {
+  return (id, endsAt) =>
+    connection.transaction('setDrain', async (tx) => {
+      await tx.statement();
+      await tx.lock('device', [id], 'no key update');
+      const device = tables.devices.get(id);
+      if (device === undefined || device.row.state === 'revoked') return false;
+      const { drainEndsAt = Infinity, ...row } = device.row;
+      const state = row.state === 'present' || row.state === 'draining' ? connectedState(endsAt) : row.state;
+      tx.set<MemoryDevice>(device, { row: { ...row, state, ...(endsAt !== null && { drainEndsAt: Math.min(drainEndsAt, endsAt) }) } });
+      return true;
+    });
 }
 
 function sleepNoteSetter(connection: Connection, tables: Tables): Store['setSleepNote'] {

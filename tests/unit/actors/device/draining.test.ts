@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
 import { bufferLink } from '#actors/device/buffered-link.ts';
-import { type AgentHello, type FromAgent, MAX_GRACE_SECONDS, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type FromAgent, NOTHING_HELD, type ToAgent } from '#contract/agent/agent-link.ts';
 import { LEVEL } from '#contract/level.ts';
 import type { LinkSession } from '#runtime/link/server-link.ts';
 import { withSystem } from '#tests/support/actors.ts';
@@ -57,9 +57,9 @@ it('a new session reports the remaining grace period of a drain', async () => {
     expect(await graceTold()).toMatchObject({ on: true, graceSeconds: 50 });
     await host.advance(10_000);
     expect(await graceTold()).toMatchObject({ on: true, graceSeconds: 40 });
-    // On another coordinator, which may have issued a different order. The agent knows the current one.
+    // A session on another coordinator.
     await store.openSession(id, hello.capabilities, host.clock.wall());
-    expect(await graceTold()).toMatchObject({ on: true, graceSeconds: MAX_GRACE_SECONDS });
+    expect(await graceTold()).toMatchObject({ on: true, graceSeconds: 40 });
     await grid.close();
   });
 });

@@ -13,7 +13,7 @@ describe('a session of a machine that serves models', () => {
     await withSystem(async (stage) => {
       const { device, output } = session(stage);
       device.fromAgent({ message: beat({ ...VITALS, power: 'battery' }), consumed() {} });
-      device.drain({ on: true, graceSeconds: 1 });
+      device.drain({ endsAt: stage.host.clock.wall() + 1_000 });
       device.fromAgent({ message: beat(VITALS), consumed() {} });
       await stage.host.settle();
       expect(output.map(({ draining, avoided }) => [draining, avoided])).toEqual([
@@ -33,9 +33,9 @@ describe('a session of a machine that serves models', () => {
       device.fromAgent({ message: beat({ ...VITALS, owner: 'present', paused }), consumed() {} });
       await stage.host.settle();
       expect(shown.at(-1)).toMatchObject({ state: 'present', paused });
-      device.drain({ on: true, graceSeconds: 1 });
+      device.drain({ endsAt: stage.host.clock.wall() + 1_000 });
       device.fromAgent({ message: beat(VITALS), consumed() {} });
-      device.drain({ on: false, graceSeconds: 1 });
+      device.drain({});
       await stage.host.settle();
       expect(shown.at(-1)).not.toHaveProperty('paused');
       expect(output.map(({ draining, avoided }) => [draining, avoided])).toEqual([

@@ -31,7 +31,7 @@ it.each<{ name: string; vitals?: Vitals }>([
       const message = { type: 'attemptReleased', fence: { epoch: 1, seq }, job: 'job', shard: seq, reason: 'wanted back' } as const;
       device.fromAgent({ message, consumed() {} });
     };
-    if (vitals === undefined) device.drain({ on: false, graceSeconds: 0 });
+    if (vitals === undefined) device.drain({});
     else device.fromAgent({ message: { type: 'beat', load: 0, memoryFreeBytes: 0, running: 0, vitals: VITALS }, consumed() {} });
     await stage.host.advance(5_000);
     release(1);

@@ -49,7 +49,7 @@ interface SceneOptions {
 
 /** A session of a machine that serves models. */
 export function session(
-  { system }: Stage,
+  { system, host }: Stage,
   {
     state = 'present',
     features = [],
@@ -71,10 +71,13 @@ export function session(
   const row = { id: 'dev-one', name: 'one', principal: 'dev-one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
     services: { log: logRecord(), presence: { set: async () => {}, remove: async () => {} } },
-    session: { device: row, sessionEpoch: 1, attempts: held },
+    session: {
+      device: { ...row, ...(state === 'draining' && { drainEndsAt: host.clock.wall() + graceSeconds * 1_000 }) },
+      sessionEpoch: 1,
+      attempts: held,
+    },
     link: { send: (message: ToAgent) => (sent.push(message), 'accepted'), onRoom() {}, rest() {}, close() {} },
     hello,
-    graceSeconds,
     devices: anybody(),
     jobs: () => anybody({ attempt: (event: AttemptEvent) => void ended.push(event) }),
     placement: () => placement,

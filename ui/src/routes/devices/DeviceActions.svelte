@@ -1,7 +1,6 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import { isConnected, statusOf } from '#contract/api/device-status.ts';
   import type { DeviceSummary } from '#contract/api/live.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
@@ -32,9 +31,9 @@
 {#if device.state !== 'revoked'}
   <div class="flow">
     {#if may('PUT /api/devices/:id')}<Button onclick={() => (isEditing = true)}>Edit</Button>{/if}
-    {#if isConnected(statusOf(device)) && may('POST /api/devices/:id/drain')}
+    {#if may('POST /api/devices/:id/drain')}
       <!-- One button for both, so that it keeps the focus. -->
-      {@const drains = device.state === 'draining'}
+      {@const drains = device.drainOrdered === true}
       <Button busy={action.busy} onclick={() => (drains ? action.run(() => send('undrain')) : drainDialog.open())}>{drains ? 'Resume work' : 'Drain'}</Button>
     {/if}
     {#if may('POST /api/devices/:id/revoke')}<Button onclick={() => revokeDialog.open()}>Revoke</Button>{/if}

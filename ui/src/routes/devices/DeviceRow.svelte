@@ -43,7 +43,7 @@
   {#if has.site}<td class="desktop-only">{device.site ?? DASH}</td>{/if}
   {#if has.pools}<td class="desktop-only" title={device.pools?.join(', ')}>{device.pools?.join(', ') ?? DASH}</td>{/if}
   {#if has.trusted}<td class="desktop-only" title="A trusted device decides results alone, and can receive secrets">{device.trusted === true ? 'yes' : 'no'}</td>{/if}
-  <td title={device.cannotWrite ?? (device.paused ? 'paused by its owner' : device.whyNotWoken)}><Cell kind={STATUS_GLYPHS[status]} />{status}{#if time !== ''}<span class="desktop-only">&nbsp;{time}</span>{/if}</td>
+  <td title={device.cannotWrite ?? (device.paused ? 'paused by its owner' : device.whyNotWoken)}><Cell kind={STATUS_GLYPHS[status]} />{status}{#if device.drainOrdered && !status.startsWith('drain')}, drained{/if}{#if time !== ''}<span class="desktop-only">&nbsp;{time}</span>{/if}</td>
   <td class="desktop-only">{systemLabel(device)}</td>
   <td class="n desktop-only">{count(device.cores)}</td>
   <td class="n desktop-only">{bytes(device.memoryBytes)}</td>
