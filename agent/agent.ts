@@ -83,7 +83,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     let key = loadOrCreateKey(folder.keys, 'device');
     // Check the models before enrolling, so that a bad option does not use up the token.
     const modelFolder = path.join(folder.root, CACHE_FOLDERS.models);
-    const { own, others } = await listModels(options, modelFolder);
+    const { own, cached } = await listModels(options, modelFolder);
     for (const url of options.upstreams ?? []) followers.push(await followUpstream(url, options, host, upstreams));
     const accessContext = { stateFolder: folder.root, scheduler: host.scheduler, log };
     const access = await openJobAccess(options.access, accessContext);
@@ -96,7 +96,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     key = await rotateKey({ folder: folder.keys, key, membership, unsettled, wanted: options.newKey === true, log });
     gpus = watchGpus(foundGpus.gpus, { clock: host.clock, root: options.systemRoot });
     const compute = await planCompute(options, foundGpus, sandboxSearch);
-    const models = [...own.map((model) => withContextSize(model, compute.usableGpus, options)), ...others];
+    const models = own.map((model) => withContextSize(model, compute.usableGpus, options));
     const whileInUse = options.whileInUse === true || options.dedicated === true;
     const isUnattended = (): boolean => openedSensors?.isUnattended() === true;
     const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, whileInUse, isUnattended, log });
@@ -106,6 +106,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const capabilities = readCapabilities({
       ...offerOf(options, compute),
       models,
+      cachedModels: cached,
       runsStages: stages !== undefined,
       sequences,
       kinds: runner.kinds,
@@ -130,7 +131,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const { holdings } = jobData;
     const bulk = await openBulkWork(host, isWatched, log);
     engines = openEngines(options, compute, { host, bulk, caches });
-    const serving = { offered: models, gpus: compute.plan, engines, stages, sequences, threads, isDedicated, plansFile: folder.plans };
+    const offered = [...models, ...cached];
+    const serving = { offered, gpus: compute.plan, engines, stages, sequences, threads, isDedicated, plansFile: folder.plans };
     const peerPace = bulk.pace('data for other machines', FULL_SPEED);
     const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: peerPace });
     const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer, bundles, holdings, log });

@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, takesImages } from '#agent/models/offered-model.ts';
 import { STAGES } from '#contract/agent/stage-link.ts';
+import { MAX_OFFERED_MODELS } from '#contract/agent/upstream-report.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
@@ -17,7 +18,9 @@ import { validBytes, validGpu } from '#agent/telemetry/valid-readings.ts';
 interface Options extends Pick<Capabilities, 'gpus' | 'site' | 'sandbox' | 'ownSandbox' | 'withoutCommands' | 'access' | 'installation'> {
   version: string;
   slots: number | undefined;
+  /** The files that the machine's owner offers. */
   models: readonly OfferedModel[];
+  cachedModels?: readonly OfferedModel[];
   hasUpstreams?: boolean;
   /** Whether the agent downloads model files from the grid. */
   takesModels: boolean;
@@ -62,6 +65,7 @@ export function readCapabilities(options: Options): Capabilities {
       ...(takesImages(model) && { images: true }),
       kind: kindOf(model.file.header),
     })),
+    cachedModels: options.cachedModels?.slice(0, MAX_OFFERED_MODELS).map(identityOf),
     sequences: options.sequences,
     level: LEVEL,
     features: [

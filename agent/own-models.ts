@@ -32,15 +32,15 @@ export function withContextSize(
   };
 }
 
-/** `own`: the files that the options name. `others`: the files that came from the grid. */
+/** `own`: the files that the options name. `cached`: the files that came from the grid, which only the grid may serve. */
 export async function listModels(
   options: AgentOptions,
   folder: string,
-): Promise<{ readonly own: UnsizedModel[]; readonly others: OfferedModel[] }> {
+): Promise<{ readonly own: UnsizedModel[]; readonly cached: OfferedModel[] }> {
   const own = await readModels(options);
   const fetched = await new ModelFiles({ folder, quotaBytes: 0, inUse: () => new Set() }).list();
-  const kept = fetched.map((model) => (loadsProjectors(options) ? model : { ...model, projector: undefined }));
-  return { own, others: kept };
+  const cached = fetched.map((model) => (loadsProjectors(options) ? model : { ...model, projector: undefined }));
+  return { own, cached };
 }
 
 /** Whether the agent has a llama-server, or can install one. */

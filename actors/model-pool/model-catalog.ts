@@ -134,6 +134,14 @@ export class ModelCatalog {
     this.#forwardOffer(offer);
   }
 
+  /** Tells the pools of a new session. A device that still has the file of a stored model is preferred for its next load. */
+  connected(device: ServingDevice): void {
+    for (const entry of this.#pools.values()) {
+      if (hasCached(device, entry)) entry.ref.offered(sessionOf(device));
+      else entry.ref.back(sessionOf(device));
+    }
+  }
+
   /** Sets the creation time of an offered model. A stored model keeps that of its row. */
   firstSeen(model: ModelRow, at: number): void {
     for (const entry of this.#pools.values())
@@ -279,7 +287,7 @@ export class ModelCatalog {
     const known = (): KnownModel => ({
       stored: entry.stored,
       server: entry.server,
-      offers: this.#offersOf(model),
+      offers: [...[...this.#serving.values()].filter((device) => hasCached(device, entry)).map(sessionOf), ...this.#offersOf(model)],
       settings: this.settingsOf(model.name),
     });
     const { services, pool, serverJobs, allModels = () => this.#context.self } = this.#args;
@@ -386,6 +394,15 @@ export class ModelCatalog {
       } as const);
     return withLargestContext({ pool: ref, model, createdAt, settings, ...traits, ...served });
   }
+}
+
+function sessionOf({ device, ref, capacity }: ServingDevice): KnownModel['offers'][number] {
+  return { device, ref, capacity };
+}
+
+/** A cache counts only while the grid stores the model, so it never brings back one that an admin has removed. */
+function hasCached({ cachedModels }: ServingDevice, { stored, model }: Entry): boolean {
+  return stored !== null && cachedModels?.includes(model.sha256) === true;
 }
 
 function offerOf({ device, ref }: Offer, offered: OfferedModel): KnownModel['offers'][number] {

@@ -38,6 +38,8 @@ export interface ServingDevice extends Partial<Membership> {
   readonly offloadBytes?: number;
   /** How many completions it runs at once with a model from the grid's store. */
   readonly capacity: number;
+  /** The identities of the models that it had downloaded when its agent started. */
+  readonly cachedModels?: readonly string[] | undefined;
   /** The device's engine reads images with a model's projector. */
   readonly loadsProjectors?: boolean;
   readonly runsOnnx?: boolean;

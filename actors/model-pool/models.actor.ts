@@ -88,14 +88,14 @@ export const modelsActor = defineActor({
         });
       },
       serving(device) {
-        const { device: id, ref, capacity, draining, avoided, coolsDown } = device;
+        const { device: id, ref, draining, avoided, coolsDown } = device;
         const before = serving.get(id);
         const isNewSession = before?.ref !== ref;
         const isReassigned = !isNewSession && (before.trusted !== device.trusted || !haveSamePools(before.pools, device.pools));
         const hasOtherLimits = before?.bar !== device.bar || !isDeepStrictEqual(before?.limits, device.limits);
         serving.set(id, device);
+        if (isNewSession) catalog.connected(device);
         for (const entry of pools.values()) {
-          if (isNewSession) entry.ref.back({ device: id, ref, capacity });
           entry.ref.draining({ device: id, on: draining, coolsDown });
           entry.ref.avoid({ device: id, on: avoided });
           if (hasOtherLimits) entry.ref.limitsChanged(id);

@@ -114,7 +114,7 @@ export class DeviceInference {
 
   announce(): void {
     const { context, args, status } = this.#parts;
-    const { kinds, sequences = 1, site, features } = args.hello.capabilities;
+    const { kinds, sequences = 1, site, features, cachedModels } = args.hello.capabilities;
     if (!kinds.includes('inference') || status.isOutdated) return;
     const { row, condition } = status;
     args.models().serving({
@@ -125,6 +125,7 @@ export class DeviceInference {
       gpuBytes: this.models.gpuBytes,
       offloadBytes: this.models.offloadBytes,
       capacity: sequences,
+      cachedModels,
       loadsProjectors: features?.includes(PROJECTORS) === true,
       ...engineSupportOf(args.hello.capabilities),
       draining: condition.refusesModelWork,

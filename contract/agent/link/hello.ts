@@ -84,6 +84,8 @@ export const Capabilities = ShownCapabilities.extend({
       }),
     )
     .max(MAX_OFFERED_MODELS),
+  /** The identities of models that it has downloaded from the grid. They are no offer: they only save a download of a stored model. */
+  cachedModels: z.array(Sha256).max(MAX_OFFERED_MODELS).optional(),
   /** The number of concurrent completions for each model from the grid's store. */
   sequences: z.number().int().min(1).max(4096).optional(),
   /** What only some machines can do, such as `projectors`. */
