@@ -18,7 +18,7 @@ import { jobUpdates } from './client/job-updates.ts';
 import { followLogs, readLogs } from './client/read-logs.ts';
 import { fetchResults, outputOpener, shardReportsOf } from './client/results/fetch-results.ts';
 import { lazyReader } from './client/results/output-batches.ts';
-import { isAccepted } from './client/results/shard-output.ts';
+import { isAccepted, partOf } from './client/results/shard-output.ts';
 import { Staging } from './client/results/staging.ts';
 import type { Job, LogChunk, ShardResult } from './job.ts';
 import { verifyReceipt } from './verify.ts';
@@ -143,7 +143,10 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
 }
 
 function resultsOf(client: GridClient, job: string, reports: readonly ShardReport[]): ShardResult[] {
-  const read = lazyReader(reports.filter(isAccepted), outputOpener(client, job));
+  const read = lazyReader(
+    reports.flatMap((each) => partOf(each, 'stdout') ?? []),
+    outputOpener(client, job),
+  );
   return reports.map((report) => resultOf(report, read));
 }
 
@@ -151,11 +154,13 @@ function resultOf(report: ShardReport, read: ReturnType<typeof lazyReader>): Sha
   const { shard, input, exitCode, entered } = report;
   const error = isAccepted(report) ? null : (report.reason ?? `the job ended while the shard was ${report.state}`);
   async function bytes(): Promise<Buffer> {
+    const stdout = partOf(report, 'stdout');
+    if (stdout !== undefined) return read(stdout);
     if (!isAccepted(report)) throw new GridError('CONFLICT', `shard ${shard} has no output: ${error}`, { fix: 'check `ok` first' });
-    if (report.outputPatterns !== undefined) {
+    if (report.session === true) {
       throw new GridError('BAD_REQUEST', `the result of shard ${shard} is a set of files`, { fix: 'call job.download(folder)' });
     }
-    return read(report);
+    return Buffer.alloc(0);
   }
   const failure = error !== null && report.failure && { failure: report.failure };
   const text = async (): Promise<string> => (await bytes()).toString();

@@ -45,7 +45,7 @@ export interface ShardResult {
   /**
    * Its standard output, checked against the accepted SHA-256.
    *
-   * @throws GridError CONFLICT unless `ok`; BAD_REQUEST if the job declares `outputs`, which `Job.download` fetches; HASH_MISMATCH
+   * @throws GridError CONFLICT unless `ok`; BAD_REQUEST for a session, whose files `Job.download` fetches; HASH_MISMATCH
    */
   bytes(): Promise<Uint8Array>;
   /** The output, decoded as UTF-8. */

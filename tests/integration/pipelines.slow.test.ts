@@ -65,9 +65,9 @@ describe('a step with `when`', () => {
 
   it('is skipped without a failure, and does not hide the results of its needs', async () => {
     const { submit, read } = await project(steps('echo 1 > made'));
-    const { stderr, stdout } = succeeded(await submit());
+    const { stderr } = succeeded(await submit());
     expect(stderr).toMatch(/^report: +skipped: nothing failed$/m);
-    expect(stdout).not.toContain('after a fix');
+    expect(stderr).not.toContain('after a fix');
     expect([await read('got/work/made'), await read('got/clean/shard-000000')]).toEqual(['1\n', '[]\n']);
   });
 
@@ -142,11 +142,11 @@ describe('submit --out', () => {
       'add.sh': script,
     });
     const failed = await submit();
-    expect([failed.code, failed.stdout.match(/^\w+ \(/gm)]).toEqual([1, ['add (']]);
-    expect(failed.stdout).toContain('cannot read parts/ab');
+    expect([failed.code, failed.stderr.match(/^\w+ \(/gm)]).toEqual([1, ['add (']]);
+    expect(failed.stderr).toContain('cannot read parts/ab');
     expect(failed.stderr).toMatch(/^join: +not run: add failed$/m);
     await writeFiles(folder, { 'add.sh': script.replace('!= ab', '!= none') });
-    const hint = /corpgrid (submit .*)/.exec(failed.stdout)?.[1]?.split(' ') ?? [];
+    const hint = /corpgrid (submit .*)/.exec(failed.stderr)?.[1]?.split(' ') ?? [];
     expect(succeeded(await corpgrid(...hint)).stderr).toMatch(/^cut: +done, 1 of 1 shard, 1 reused$/m);
     expect(await read('got/all.txt')).toBe('aa\nab\nac\n');
   });

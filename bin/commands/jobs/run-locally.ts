@@ -1,5 +1,5 @@
 import { createReadStream, existsSync } from 'node:fs';
-import { mkdtemp, stat } from 'node:fs/promises';
+import { mkdtemp, stat, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
 
@@ -37,6 +37,7 @@ import type { Missed } from '#sdk/client/missed/miss.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
+import type { OpenOutput } from '#sdk/client/results/shard-output.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 
 import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
@@ -76,18 +77,19 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const shard = { index, row: await rowAt(job, index) };
       const label = inputLabel(shardInputOf(job.spec, index, shard.row));
       const place = { folder, outputPath: path.join(folder, 'output'), failedPath: path.join(folder, 'failed'), signal, grid };
+      const attachmentPath = path.join(folder, 'attachment');
+      const stdoutLog = stdoutLogOf(job, options);
       const result = await withLocalEnvironment(job, { ...place, relocates: found.sandbox.own !== undefined }, (environment) => {
         note(`running shard ${index} of ${count}${label === '' ? '' : ` (${label})`} on this machine`);
-        return runShard(job, shard, { ...place, found, environment, shell: options.shell?.(signal) });
+        return runShard(job, shard, { ...place, attachmentPath, stdoutLog, found, environment, shell: options.shell?.(signal) });
       });
       signal.throwIfAborted();
       const file = result.ok ? place.outputPath : place.failedPath;
       const outputRef = existsSync(file) ? { sha256: await hashFile(file), size: (await stat(file)).size } : null;
-      const report = reportOf(job, shard, result, outputRef);
-      const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(file));
-      const prints = job.spec.outputs === undefined && json !== true;
-      if (prints && table !== TO_STDOUT) await new OutputPrinter(open, signal).print([report]);
-      if (outputRef !== null && (!prints || out !== undefined)) {
+      const report = { ...reportOf(job, shard, result, outputRef), ...(await attachmentOf(job, result, attachmentPath)) };
+      const open: OpenOutput = async (_shard, _size, _earlier, part) => createReadStream(part === 'attachment' ? attachmentPath : file);
+      if (json !== true && table !== TO_STDOUT && stdoutLog !== process.stdout) await new OutputPrinter(open, signal).print([report]);
+      if (outputRef !== null && (job.spec.outputs !== undefined || json === true || out !== undefined)) {
         const target = targetOf(options);
         await protectInputs(job.locations, [job.id]);
         const {
@@ -117,6 +119,20 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
   }
 }
 
+/** Where stdout is shown while the command runs. The log can replace the result only if it is neither masked nor decoded. */
+function stdoutLogOf({ spec }: PackedJob, { json, table }: LocalRun): NodeJS.WriteStream | undefined {
+  if (spec.outputs === undefined) return spec.worker && process.stderr;
+  if (json === true || table === TO_STDOUT) return process.stderr;
+  return spec.secrets === undefined && process.platform !== 'win32' ? process.stdout : undefined;
+}
+
+async function attachmentOf({ spec }: PackedJob, result: DriverResult, file: string): Promise<Pick<ShardReport, 'attachment'>> {
+  if (!result.ok || result.attachment === undefined) return {};
+  const { size, bytes } = result.attachment;
+  if (bytes !== undefined) await writeFile(file, bytes);
+  return { attachment: { kind: spec.outputs === undefined ? 'files' : 'stdout', sha256: await hashFile(file), size } };
+}
+
 /** Without the full sandbox, a local run uses the weaker grade `own` (Landlock, no namespaces). @throws GridError BAD_CONFIGURATION */
 async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise<FoundSandbox> {
   const found = await findSandbox({ installForSandbox, own: 'fallback' });
@@ -143,15 +159,17 @@ function targetOf({ out, shard }: LocalRun): string {
 
 interface LocalPlace extends EnvironmentPlace {
   readonly outputPath: string;
+  readonly attachmentPath: string;
   readonly failedPath: string;
+  readonly stdoutLog: NodeJS.WriteStream | undefined;
   readonly environment: Environment | undefined;
   readonly found: FoundSandbox;
   readonly shell: PreparedProcess['shell'];
 }
 
 async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<DriverResult> {
-  const { folder, outputPath, failedPath, environment, shell, signal, grid } = place;
-  const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
+  const { folder, outputPath, attachmentPath, failedPath, stdoutLog, environment, shell, signal, grid } = place;
+  const { limits, okExitCodes = [0], resources = {} } = job.spec;
   const { sandbox, problem } = place.found;
   const settingsFolder = path.join(folder, 'public-settings');
   const gpus = gpuAccess();
@@ -184,6 +202,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       args: [],
       inputPath,
       outputPath,
+      attachmentPath,
       limits,
       process: withLocalAccess(
         {
@@ -197,8 +216,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
         job.spec,
         grid,
       ),
-      log: (stream, bytes) =>
-        void (stream === 'stderr' || (outputs ?? worker) !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
+      log: (stream, bytes) => void (stream === 'stderr' ? process.stderr : stdoutLog)?.write(Buffer.from(bytes)),
       signal,
     });
     if (record !== undefined && job.origin !== undefined && !signal.aborted)
