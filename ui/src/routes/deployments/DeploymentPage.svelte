@@ -8,7 +8,6 @@
   import FigureBand from '../../parts/FigureBand.svelte';
   import { bytes, count, counted, duration } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
   import ReadState from '../../parts/ReadState.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Tabs from '../../parts/Tabs.svelte';
@@ -32,7 +31,8 @@
   const address = useDeployment(() => name);
   const at = $derived(address.current);
   const polled = usePolled(http.deployment, () => [at]);
-  const setAside = usePolled(http.setAside, () => (polled.value?.setAside ? [at] : null));
+  const isReadable = $derived(may('GET /api/deployments/:name/entities', polled.value?.owner));
+  const setAside = usePolled(http.setAside, () => (isReadable && polled.value?.setAside ? [at] : null));
   let confirm: Confirm;
 
   function refresh(): void {
@@ -44,15 +44,15 @@
 <div class="page">
   <header class="toolbar">
     <div>
-      <p class="trail"><a href="/deployments">Deployments</a>{#if polled.value}&nbsp;/ {polled.value.tenant}{/if}</p>
+      <p class="trail"><a href="/deployments">Deployments</a>{#if polled.value}&nbsp;/ {polled.value.tenant} / {polled.value.owner}{/if}</p>
       <h1 tabindex="-1">{name}</h1>
     </div>
-    {#if polled.value && may('DELETE /api/deployments/:name')}<div class="end">{#if may('PUT /api/deployments/:name/limits')}<LimitsButton {at} limits={polled.value.limits} onchange={refresh} />{/if}<Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
+    {#if polled.value && may('DELETE /api/deployments/:name', polled.value.owner)}<div class="end">{#if may('PUT /api/deployments/:name/limits')}<LimitsButton {at} limits={polled.value.limits} onchange={refresh} />{/if}<Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
   </header>
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="deployment" verb="is" rows={6} />
   {:else}
-    {@const { version, versions, kinds, entities, stateBytes, limits, queued, timers, workers, usage, waiting, warning } = polled.value}
+    {@const { owner, version, versions, kinds, entities, stateBytes, limits, queued, timers, workers, usage, waiting, warning } = polled.value}
     {#if versions[0]?.state === 'failed'}<Notice tone="bad"><p><b>Version {versions[0].version} did not load.</b></p><p>{versions[0].reason}</p></Notice>{/if}
     {#if waiting !== undefined}<Notice tone="warn" role="status"><p><b>The deployment is waiting.</b></p><p><Sentence text={waiting} /></p></Notice>{/if}
     {#if warning !== undefined}<Notice tone="warn"><p><Sentence text={warning} /></p></Notice>{/if}
@@ -65,19 +65,22 @@
         { label: 'Turns', value: count(usage.turns), note: `${duration(usage.seconds * 1_000)} of worker time` },
       ]}
     />
-    {#if polled.value.setAside > 0}<SetAsideTable {at} messages={setAside.value ?? []} total={polled.value.setAside} onchange={refresh} />{/if}
-    <Tabs label="Views of the deployment" tabs={TABS} selected={query.current.tab} onselect={(tab) => query.set({ tab })}>
-      {#if query.current.tab === 'entities'}
-        <EntityTable {at} kinds={kinds.map((kind) => kind.name)} />
-      {:else if query.current.tab === 'versions'}
-        <VersionTable {at} {versions} onchange={refresh} />
-      {:else}
-        <DeploymentLog {at} />
-      {/if}
-    </Tabs>
+    {#if isReadable}
+      {#if polled.value.setAside > 0}<SetAsideTable {at} messages={setAside.value ?? []} total={polled.value.setAside} onchange={refresh} />{/if}
+      <Tabs label="Views of the deployment" tabs={TABS} selected={query.current.tab} onselect={(tab) => query.set({ tab })}>
+        {#if query.current.tab === 'entities'}
+          <EntityTable {at} kinds={kinds.map((kind) => kind.name)} />
+        {:else if query.current.tab === 'versions'}
+          <VersionTable {at} {versions} onchange={refresh} />
+        {:else}
+          <DeploymentLog {at} />
+        {/if}
+      </Tabs>
+    {:else}
+      <Notice tone="note"><p>This deployment belongs to <b>{owner}</b>. You can call it, but its entities and its log are private.</p></Notice>
+    {/if}
   {/if}
 </div>
 <Confirm bind:this={confirm} title="Delete {name}?" confirm="Delete the deployment" onconfirm={() => http.deleteDeployment(at).then(() => router.go('/deployments'))}>
-  <OwnerNotice subject="This deployment belongs" owners={[polled.value?.versions.find(({ state }) => state === 'current')?.createdBy]} />
   <p>The state, messages and timers of all its entities are deleted. This cannot be undone.</p>
 </Confirm>

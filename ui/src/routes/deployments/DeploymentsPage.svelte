@@ -23,10 +23,11 @@
     </Empty>
   {:else}
     <DataTable rows={polled.value} key={({ name, tenant }) => `${name} ${tenant}`}>
-      {#snippet columns({ name, tenant, version, versions, kinds, usage })}
+      {#snippet columns({ name, tenant, owner, version, versions, kinds, usage })}
         {@const newest = versions[0]}
         <Column name="Name" kind="header" class="row-link"><a href={deploymentHref({ name, tenant })}>{name}</a></Column>
         <Column name="Tenant" width="12%">{tenant}</Column>
+        <Column name="Owner" width="12%">{owner}</Column>
         <Column name="Version">{version ?? DASH} {#if newest && newest.version !== version}<span>({newest.version}: {newest.state})</span>{/if}</Column>
         <Column name="Kinds">{kinds.map((kind) => kind.name).join(', ') || DASH}</Column>
         <Column name="Turns" kind="number" width="10%">{count(usage.turns)}</Column>

@@ -17,7 +17,6 @@
   import Confirm from '../../parts/Confirm.svelte';
   import Dialog from '../../parts/Dialog.svelte';
   import NumberField from '../../parts/NumberField.svelte';
-  import OwnerNotice from './OwnerNotice.svelte';
   import { saveFile } from '../../parts/save-file.ts';
   import { cancelText } from './cancel-text.ts';
   import RetryDialog from './RetryDialog.svelte';
@@ -137,15 +136,12 @@
 
 <RetryDialog bind:this={retryDialog} {summary} onretry={(changes) => retry(true, changes)} />
 <Confirm bind:this={priorityDialog} title="Priority of {summary.name}" confirm="Change the priority" look="solid" onconfirm={() => http.setPriority(summary.id, priority ?? 0)}>
-  <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
   <NumberField label="Priority" name="priority" hint="From -100 to 100. It goes before its tenant’s jobs of a lower priority, whose running shards make room within about 20 s if they can be interrupted. Other tenants are not affected." required min={-100} max={100} step={1} bind:value={priority} />
 </Confirm>
 <Confirm bind:this={timeDialog} title="Time limit of {summary.name}" confirm="Change the time limit" look="solid" onconfirm={() => http.setTimeLimit(summary.id, (hours ?? 0) * 3_600)}>
-  <OwnerNotice subject="This session belongs" owners={[summary.submittedBy]} />
   <NumberField label="Hours" name="hours" hint="Counted from the session’s start, up to 336 (14 days). An idle session still ends earlier." required min={1} max={336} step={1} bind:value={hours} />
 </Confirm>
 <Confirm bind:this={ownerDialog} confirm="{askedVerb} the job" cancel="Keep it running" look="solid">
-  <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
   <p>{askedVerb === 'Pause' ? 'Its running shards continue, and no others start.' : 'Its running shards free their cores, and later continue where they stopped.'} The job stays paused until someone chooses Resume.</p>
 </Confirm>
 <Dialog bind:this={suspendedDialog} title="{summary.name} is paused">
@@ -161,7 +157,6 @@
       close();
       void action.run(() => erase(route));
     }}
-    <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
     <p>The devices that ran the job erase their copies of its data. Deleting the job also removes its results, logs and receipts from the grid, and cannot be undone.</p>
     <div class="end flow">
       <Button onclick={close}>Keep everything</Button>
@@ -174,7 +169,6 @@
 <!-- It closes before the request, so that the focus is back on the button when the state changes. -->
 <Dialog bind:this={cancelDialog} title="Cancel {summary.name}?">
   {#snippet children(close)}
-    <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
     <p>{cancelText([summary])}</p>
     <div class="end flow">
       <Button onclick={close}>Keep the job</Button>

@@ -42,7 +42,7 @@
       {/if}
     </div>
   </div>
-  {#if summary}<JobActions {summary} {action} {isCommand} />{/if}
+  {#if summary && !summary.isRestricted}<JobActions {summary} {action} {isCommand} />{/if}
 </header>
 
 {#if action.problem}<Problem problem={action.problem} />{/if}

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { onDestroy, tick, untrack } from 'svelte';
 
+  import { personName } from '#contract/api/person.ts';
   import { roughDuration } from '#contract/data/duration-text.ts';
   import { connectArguments } from '#contract/exec/connect-arguments.ts';
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
@@ -15,6 +16,7 @@
   import { reactive } from '../../live/reactive.svelte.ts';
   import { inspectShard } from '../../live/shard-inspector.ts';
   import Command from '../../parts/Command.svelte';
+  import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -63,7 +65,9 @@
   const view = reactive(watch.view);
   const inspected = reactive(inspector.view);
   const refused = $derived(view.current.phase === 'failed');
-  const summary = $derived(refused ? null : view.current.summary);
+  const visible = $derived(refused ? null : view.current.summary);
+  /** Null for a colleague's job, of which only the head and the progress are shown. */
+  const summary = $derived(visible?.isRestricted ? null : visible);
 
   // The shards of a job with sources are known later.
   const description = loaded(() => summary && String(summary.shardsUnknown), () => http.describeJob(id));
@@ -71,7 +75,7 @@
   /** The default selection is the first running shard, or else the first failed one. It is chosen when the page opens, and when the job fails. */
   let opening = $state<number | null>(null);
   let openedFailed = false;
-  const selected = $derived(shard !== null && shard < view.current.states.length ? shard : opening);
+  const selected = $derived(visible?.isRestricted ? null : shard !== null && shard < view.current.states.length ? shard : opening);
   $effect(() => {
     const { states, summary: now } = view.current;
     if (states.length === 0 || (opening !== null && openedFailed === (now?.state === 'failed'))) return;
@@ -112,7 +116,7 @@
   }
 </script>
 
-<svelte:head><title>{summary?.name ?? 'Job'} · CorpGrid</title></svelte:head>
+<svelte:head><title>{visible?.name ?? 'Job'} · CorpGrid</title></svelte:head>
 
 {#snippet results()}
   {#if summary && hasResults && (description.value || description.problem)}
@@ -121,7 +125,7 @@
 {/snippet}
 
 <div class="page">
-  <JobHead {summary} {refused} isCommand={description.value && description.value.kind === 'command'} />
+  <JobHead summary={visible} {refused} isCommand={description.value && description.value.kind === 'command'} />
   {#if view.current.problem}
     <Problem problem={view.current.problem} title={refused ? undefined : 'The job could not be read.'} again={!refused} />
   {/if}
@@ -204,6 +208,10 @@
         </div>
       {/if}
     </div>
+  {:else if visible?.isRestricted}
+    <JobProgress summary={visible} isCommand={false} />
+    <Notice tone="note"><p>This job belongs to <b>{personName(visible.submittedBy)}</b>. Its command, files, logs and results are private.</p></Notice>
+    <StepGraph summary={visible} />
   {:else if !refused}
     <Skeleton label="The job is loading" rows={10} />
   {/if}

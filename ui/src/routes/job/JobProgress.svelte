@@ -99,7 +99,7 @@
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
   {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={line} /></p>{/each}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
-  {#if waiting > 0 || (summary.waiting && activity.suspended === 0)}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
+  {#if !summary.isRestricted && (waiting > 0 || (summary.waiting && activity.suspended === 0))}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons, and for a failed one JobFailure does. -->
   {#if summary.reasons.length > 0 && summary.state !== 'failed' && !(summary.state === 'queued' && waiting > 0)}
     <ul class="figures flow" aria-label="Reasons">

@@ -15,7 +15,6 @@
   import Cell from '../../parts/Cell.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { bytes, count, duration } from '../../parts/format.ts';
-  import OwnerNotice from './OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import ProofNotice from './ProofNotice.svelte';
@@ -85,7 +84,6 @@
   </div>
 </Section>
 <Confirm bind:this={restart} title="Restart shard {count(shard)}?" confirm="Restart the shard" onconfirm={() => http.restartShard(summary.id, shard)}>
-  <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
   <p>It is stopped, and runs again from its beginning or its last checkpoint. This uses none of its retries.</p>
 </Confirm>
 

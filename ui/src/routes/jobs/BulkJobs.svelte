@@ -8,7 +8,6 @@
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { counted } from '../../parts/format.ts';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
   import { cancelText } from '../job/cancel-text.ts';
   import { newestFirst } from './job-filter.ts';
 
@@ -46,7 +45,6 @@
   {#if action.targets.length > 0}<Button onclick={() => ((asked = action), dialog.open())}>{action.verb} {counted(action.targets.length, 'job')}</Button>{/if}
 {/each}
 <Confirm bind:this={dialog} title="{asked.verb} {counted(asked.targets.length, 'job')}?" confirm="{asked.verb} the jobs" cancel={asked.verb === 'Retry' ? 'Cancel' : 'Keep the jobs'} look={asked.verb === 'Retry' ? 'solid' : 'danger'} onconfirm={send}>
-  <OwnerNotice subject="The selection has jobs that belong" owners={asked.targets.map((job) => job.submittedBy)} />
   <p>{asked.targets.slice(0, 10).map(({ name }) => name).join(', ')}{asked.targets.length > 10 ? ', …' : ''}</p>
   {#if asked.verb === 'Delete'}
     <p>Their outputs, logs and receipts are deleted for good, also from devices. An admin can then free the space at once under Settings → Storage.</p>

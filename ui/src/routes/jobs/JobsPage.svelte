@@ -67,6 +67,8 @@
   const found = $derived(jobRows(rows ?? []).filter((row) => matchesSearch(find, [row.name, row.submittedBy, row.schedule?.name ?? '', row.tenant, jobStatus(row), ...row.steps.flatMap((step) => [step.id, step.commandLine])])));
   const shown = $derived(jobsIn(filter, found).sort(jobOrder(sort, reverse, now.current)));
   const maySelect = $derived(may('POST /api/jobs/:id/cancel'));
+  const isSelectable = ({ steps }: JobRow): boolean => steps.every((step) => may('POST /api/jobs/:id/cancel', step.submittedBy));
+  const selectable = $derived(shown.filter(isSelectable));
   /** The ids of jobs. Only those that are shown count. */
   const selected = new SvelteSet<string>();
   const isSelected = ({ steps }: JobRow): boolean => steps.every(({ id }) => selected.has(id));
@@ -91,7 +93,7 @@
 {#snippet heading(text: string, column: JobSort, isNumber = false)}
   {@const descends = isNumber !== reverse}
   <th scope="col" class:n={isNumber} aria-sort={column === sort ? (descends ? 'descending' : 'ascending') : undefined}>
-    {#if column === 'name' && maySelect}<input type="checkbox" aria-label="Select all shown jobs" bind:checked={() => shown.every(isSelected), (on) => select(shown, on)} />{/if}<a href={query.href({ sort: column, reverse: column === sort && !reverse })}>{text}{#if column === sort}<span aria-hidden="true">&nbsp;{descends ? '↓' : '↑'}</span>{/if}</a>
+    {#if column === 'name' && maySelect}<input type="checkbox" aria-label="Select all shown jobs" bind:checked={() => selectable.length > 0 && selectable.every(isSelected), (on) => select(selectable, on)} />{/if}<a href={query.href({ sort: column, reverse: column === sort && !reverse })}>{text}{#if column === sort}<span aria-hidden="true">&nbsp;{descends ? '↓' : '↑'}</span>{/if}</a>
   </th>
 {/snippet}
 
@@ -164,7 +166,7 @@
             {@const note = job.finishedAt === null ? jobStatusNote(job) : null}
             <tr>
               <td class="row-link">
-                {#if maySelect}<input type="checkbox" aria-label="Select {job.name}" bind:checked={() => isSelected(job), (on) => select([job], on)} />{/if}<a href={runHref(job.steps.map(({ id }) => id))} title={job.steps.length > 1 ? job.name : job.commandLine}>{job.name}</a>
+                {#if maySelect}<input type="checkbox" aria-label="Select {job.name}" disabled={!isSelectable(job)} bind:checked={() => isSelected(job), (on) => select([job], on)} />{/if}<a href={runHref(job.steps.map(({ id }) => id))} title={job.steps.length > 1 ? job.name : job.commandLine}>{job.name}</a>
                 <span class="id">{job.steps.length > 1 ? `${job.steps.length} steps` : job.id.slice(0, 8)}{job.inherited ? ' · retry' : ''}{job.priority ? ` · priority ${job.priority}` : ''}</span>
               </td>
               <td class="state" class:unplaceable={status === 'unplaceable'}><Cell kind={glyphOfJob(status)} />{status}</td>

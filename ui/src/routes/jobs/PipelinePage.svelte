@@ -36,7 +36,7 @@
       <p class="trail"><a href="/jobs">Jobs</a> / {#if whole?.schedule}A run of <a href={scheduleHref(whole.schedule.name, whole.tenant)}>{whole.schedule.name}</a>{:else}Pipeline{/if}</p>
       <h1 tabindex="-1">{title ?? 'Pipeline'}</h1>
     </div>
-    {#if whole && may('POST /api/jobs/:id/cancel')}<div class="end"><BulkJobs jobs={whole.steps} ondone={() => polled.refresh()} /></div>{/if}
+    {#if whole}<div class="end"><BulkJobs jobs={whole.steps.filter((step) => may('POST /api/jobs/:id/cancel', step.submittedBy))} ondone={() => polled.refresh()} /></div>{/if}
   </header>
   {#if polled.problem}<Problem problem={polled.problem} title="The pipeline could not be read." again={isTransient(polled.problem)} />{/if}
   {#if whole}

@@ -1,19 +1,14 @@
 <script lang="ts">
   import { MAX_KEPT_RUNS } from '#contract/schedules/schedules.ts';
 
-  import { useSession } from '../../app/context.ts';
-  import { usePolled } from '../../app/polled.svelte.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import NumberField from '../../parts/NumberField.svelte';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
   import type { ScheduleRequest } from '../../worker/submit.worker.ts';
 
   /** `key` is empty for that of the session. With `isEdit`, only the settings that an existing schedule can change are shown. */
   let { form = $bindable(), key = $bindable(''), isEdit = false }: { form: ScheduleRequest; key?: string; isEdit?: boolean } = $props();
-  const { http, identity } = useSession();
-  const existing = usePolled(() => http.schedules(identity.get()?.tenant), () => (form.replace ? [] : null), 60_000);
   /** The option that leaves the choice to the coordinator. An existing schedule has made it. */
   const automatic = (text: string) => (isEdit ? [] : [{ value: null, text }]);
 </script>
@@ -21,7 +16,6 @@
 {#if !isEdit}
   <TextField label="Name of the schedule" name="name" placeholder="e.g. nightly-report" required maxlength={63} bind:value={form.name} />
   <CheckField label="Replace a schedule of this name" hint="Every run uses the files that you add now. To update them, replace the schedule." bind:checked={form.replace} />
-  <OwnerNotice subject="The schedule of this name belongs" owners={[existing.value?.find(({ name }) => name === form.name)?.key.name]} />
 {/if}
 <TextField label="Cron expression" name="cron" hint="Minute, hour, day, month and weekday. 0 2 * * MON-FRI is 02:00 on workdays." required bind:value={form.cron} />
 <TextField label="Time zone" name="timeZone" hint={'In a command or an s3:// URL, {date} is the due date in this zone.'} required bind:value={form.timeZone} />

@@ -11,7 +11,6 @@
   import Confirm from '../../parts/Confirm.svelte';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';
@@ -41,7 +40,7 @@
 <div class="page">
   <header class="toolbar">
     <h1 tabindex="-1">Schedule {name}</h1>
-    {#if polled.value && polled.value.state !== 'stopped' && may('POST /api/schedules/:name/run')}
+    {#if polled.value && polled.value.state !== 'stopped' && may('POST /api/schedules/:name/run', polled.value.key.name)}
       {@const isPaused = polled.value.state === 'paused'}
       <div class="end">
         <Button onclick={() => polled.value && edit(polled.value)}>Edit</Button>
@@ -53,18 +52,22 @@
   {#if polled.problem}<Problem problem={polled.problem} title="The schedule could not be read." again />{/if}
   {#if action.problem}<Problem problem={action.problem} title="The request failed." />{/if}
   {#if polled.value}
-    {@const { cron, timeZone, state, nextAt, missed, overlap, keep, reason, warnings, steps, runs } = polled.value}
-    <p><code>{cron}</code> in {timeZone}. {state === 'active' ? `Next run: ${dueText(nextAt, timeZone)}` : `It is ${state}`}. Missed times: {missed}. Overlap: {overlap}. Runs kept: {keep ?? 'all'}.</p>
+    {@const { cron, timeZone, state, nextAt, missed, overlap, keep, reason, warnings, steps, runs, key } = polled.value}
+    <p><code>{cron}</code> in {timeZone}. {state === 'active' ? `Next run: ${dueText(nextAt, timeZone)}` : `It is ${state}`}. Missed times: {missed}. Overlap: {overlap}. Runs kept: {keep ?? 'all'}. Owner: {key.name}.</p>
     {#each [reason ?? [], warnings].flat() as text, n (n)}<Notice tone="warn"><p><Sentence {text} /></p></Notice>{/each}
     <Section title="Steps">
-      <DataTable rows={steps}>
-        {#snippet columns(step)}
-          <Column name="Name" kind="header" class="wrap">{step.name}</Column>
-          <Column name="Command" class="wrap"><code>{step.commandLine}</code></Column>
-          <Column name="Reads" class="wrap">{step.reads.join(', ') || DASH}</Column>
-          <Column name="Writes" class="wrap">{step.out ?? DASH}</Column>
-        {/snippet}
-      </DataTable>
+      {#if steps.length === 0}
+        <p class="quiet">Its commands and files are private to {key.name}.</p>
+      {:else}
+        <DataTable rows={steps}>
+          {#snippet columns(step)}
+            <Column name="Name" kind="header" class="wrap">{step.name}</Column>
+            <Column name="Command" class="wrap"><code>{step.commandLine}</code></Column>
+            <Column name="Reads" class="wrap">{step.reads.join(', ') || DASH}</Column>
+            <Column name="Writes" class="wrap">{step.out ?? DASH}</Column>
+          {/snippet}
+        </DataTable>
+      {/if}
     </Section>
     <Section title="Latest runs">
       <table class="data-table stacked">
@@ -86,7 +89,6 @@
 </div>
 
 <Confirm bind:this={editor} title="Edit {name}" confirm="Save the schedule" look="solid" onconfirm={() => form && save(form)}>
-  <OwnerNotice subject="This schedule belongs" owners={[polled.value?.key.name]} />
   {#if form}<ScheduleFields bind:form isEdit />{/if}
   <p class="quiet">To change its command or files, <a href="/jobs/new?schedule">replace the schedule</a>.</p>
 </Confirm>

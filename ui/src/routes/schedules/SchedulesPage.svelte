@@ -9,7 +9,6 @@
   import Confirm from '../../parts/Confirm.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { DASH } from '../../parts/format.ts';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Column from '../../parts/table/Column.svelte';
@@ -37,9 +36,9 @@
         <Column name="Times" class="wrap"><span><code>{cron}</code> {timeZone}</span></Column>
         <Column name="Next run" title="Missed times: {schedule.missed}. Overlap: {schedule.overlap}.">{state === 'active' ? dueText(nextAt, timeZone) : state}</Column>
         <Column name="Last run" class="wrap">{#if lastRun?.status}<a href={runHref(lastRun.jobs)}>{lastRun.status}, {dueText(lastRun.dueAt, timeZone)}</a>{:else}{DASH}{/if}</Column>
-        <Column name="Key" class="wrap">{key.name} ({tenant}){key.expiresAt ? `, until ${dueText(key.expiresAt, timeZone)}` : ''}</Column>
+        <Column name="Owner" class="wrap">{key.name} ({tenant}){key.expiresAt ? `, until ${dueText(key.expiresAt, timeZone)}` : ''}</Column>
         <Column name="Notifies" class="wrap">{targetsText(schedule.notify) || DASH}</Column>
-        <Column name="Actions" kind="actions" width="88px">{#if may('DELETE /api/schedules/:name')}<Button aria-label="Delete {name}" onclick={() => ((deleting = schedule), confirm.open())}>Delete</Button>{/if}</Column>
+        <Column name="Actions" kind="actions" width="88px">{#if may('DELETE /api/schedules/:name', key.name)}<Button aria-label="Delete {name}" onclick={() => ((deleting = schedule), confirm.open())}>Delete</Button>{/if}</Column>
       {/snippet}
     </DataTable>
   {:else if polled.value}
@@ -48,6 +47,5 @@
 </div>
 
 <Confirm bind:this={confirm} title="Delete {deleting?.name}?" confirm="Delete the schedule" onconfirm={() => http.deleteSchedule(deleting?.name ?? '', deleting?.tenant).then(() => polled.refresh())}>
-  <OwnerNotice subject="This schedule belongs" owners={[deleting?.key.name]} />
   <p>It starts no more runs. The jobs of earlier runs stay.</p>
 </Confirm>

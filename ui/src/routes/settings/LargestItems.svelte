@@ -13,7 +13,6 @@
   import Section from '../../parts/Section.svelte';
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
 
   /** The largest things that the tenants store. Finished jobs can be selected and deleted. */
   const { tenants, ondeleted }: { tenants: readonly TenantStorage[]; ondeleted: () => unknown } = $props();
@@ -25,7 +24,7 @@
 
   const items = $derived(tenants.flatMap(({ tenant, largest }) => largest.map((item) => ({ tenant, ...item }))).sort((a, b) => b.bytes - a.bytes));
   type Item = (typeof items)[number];
-  const isDeletable = ({ job }: Item): boolean => typeof job?.finishedAt === 'number' && may('DELETE /api/jobs/:id');
+  const isDeletable = ({ job }: Item): boolean => typeof job?.finishedAt === 'number' && may('DELETE /api/jobs/:id', job.submittedBy);
   const deletable = $derived(items.filter(isDeletable));
   const chosen = $derived(deletable.filter(({ id }) => selected.has(id)));
 
@@ -78,7 +77,6 @@
 {/if}
 
 <Confirm bind:this={confirm} title="Delete {counted(chosen.length, 'job')}?" confirm="Delete the jobs" onconfirm={remove}>
-  <OwnerNotice subject="The selection has jobs that belong" owners={chosen.flatMap(({ job }) => job?.submittedBy ?? [])} />
   <p>{listed(chosen.map(nameOf), 10)}</p>
   <p>They store up to {bytes(chosen.reduce((sum, item) => sum + item.bytes, 0))}. Their outputs, logs and receipts are deleted for good, also from devices.</p>
 </Confirm>

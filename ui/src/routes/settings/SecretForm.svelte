@@ -1,14 +1,15 @@
 <script lang="ts">
   import { untrack } from 'svelte';
 
+  import { personName } from '#contract/api/person.ts';
   import type { SecretSummary } from '#contract/api/secrets.ts';
   import { isBucketSecret, StoredSecretName } from '#contract/data/bucket-secret.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { GridProblem } from '../../live/problem.ts';
+  import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
-  import OwnerNotice from '../job/OwnerNotice.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
 
@@ -21,6 +22,7 @@
   let name = $state(untrack(() => secret?.name ?? ''));
   let tenant = $state(untrack(() => secret?.tenant ?? identity.get()?.tenant ?? ''));
   let value = $state('');
+  let shared = $derived(secret?.shared ?? (identity.get()?.sharesWork === true || tenant !== identity.get()?.tenant));
   const isBucket = $derived(isBucketSecret(name.trim()));
   const BUCKET_LINES = 'AWS_ENDPOINT_URL=https://s3.example.com\nAWS_REGION=eu-west-1\nAWS_ACCESS_KEY_ID=…\nAWS_SECRET_ACCESS_KEY=…';
 
@@ -28,7 +30,8 @@
   async function checkNewName(given: string): Promise<void> {
     const [issue] = StoredSecretName.safeParse(given).error?.issues ?? [];
     if (issue) throw new GridProblem({ code: 'BAD_REQUEST', path: 'name', message: `This is not a valid name: ${issue.message}` });
-    if ((await http.secrets(tenant)).some((known) => known.name === given)) {
+    const owner = personName(identity.get()?.name ?? '');
+    if ((await http.secrets(tenant)).some((known) => known.name === given && (known.owner === owner || (shared && known.shared)))) {
       throw new GridProblem({ code: 'CONFLICT', path: 'name', message: `The secret ${given} exists already.`, fix: 'Choose another name, or use Replace in its row.' });
     }
   }
@@ -36,14 +39,13 @@
   async function save(): Promise<void> {
     if (secret === null) await checkNewName(name.trim());
     // A pasted token often ends with a line break.
-    await http.setSecret(name.trim(), value.replace(/^([^\n]*)\n$/, '$1'), tenant);
+    await http.setSecret(name.trim(), value.replace(/^([^\n]*)\n$/, '$1'), tenant, { owner: secret?.owner, shared });
     onsaved();
     onclose();
   }
 </script>
 
 <Form submit="Save the secret" onsubmit={save} oncancel={onclose}>
-  <OwnerNotice subject="This secret belongs" owners={[secret?.updatedBy]} />
   {#if secret === null}
     <TextField label="Name" name="name" placeholder="e.g. API_TOKEN" hint="Jobs find the value in the variable of this name. The keys of a bucket are named s3:BUCKET." required maxlength={200} bind:value={name} />
     {#if tenants.value && tenants.value.length > 1}
@@ -51,4 +53,5 @@
     {/if}
   {/if}
   <TextField label="Value" name="value" rows={isBucket ? 4 : 3} placeholder={isBucket ? BUCKET_LINES : ''} hint="It is stored encrypted, and cannot be shown again.{isBucket ? ' Only the coordinator uses it.' : ''}" required bind:value />
+  <CheckField label="Shared" name="shared" hint="The jobs of everyone in the tenant may use it, and so can reveal its value." bind:checked={shared} />
 </Form>
