@@ -10,6 +10,7 @@ import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
 import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
 import { waitingShards } from '#coordinator/demand/waiting-work.ts';
+import { JobOwners } from '#gateway/access/job-owners.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
 import { certificateActor } from './certificate.actor.ts';
@@ -78,6 +79,7 @@ export async function openGateway(
     pools: new PoolService({ store, devices: grid.allDevices, clock: host.clock }),
     tenants: grid.tenants,
     knownKeys: grid.knownKeys,
+    jobOwners: new JobOwners(store, host.clock),
     models: grid.allModels,
     foundModels: grid.foundModels,
     usageLog: grid.usageLog,

@@ -29,6 +29,7 @@ import type { SocketLike } from '#runtime/link/socket.ts';
 import type { MayRead } from '#runtime/objects/object-handler.ts';
 import type { AutoscalerReport, PoolScale, PoolSummary } from '#contract/api/pools.ts';
 
+import type { JobOwners } from './access/job-owners.ts';
 import type { OidcSettings } from './access/oidc-settings.ts';
 
 /** The certificate chain and private key of the server, in PEM form. */
@@ -55,6 +56,7 @@ export interface GatewayArgs {
   readonly currentUsage: (tenant: string | undefined) => Promise<CurrentUsage>;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;
+  readonly jobOwners: JobOwners;
   readonly placement: Pick<GridPlacement, 'policiesChanged'>;
   readonly models: ModelsRef;
   readonly foundModels: FoundModels;

@@ -1,3 +1,4 @@
+import type { Person } from '#contract/api/person.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { VoteBatch } from '#contract/receipts/vote-batch.ts';
 
@@ -14,8 +15,8 @@ export interface ReusedShard extends InheritedShard, RecordCopy {
 
 /** The results that jobs with `cache` take from earlier jobs. */
 export interface ReuseMethods {
-  /** The ids of the tenant's finished command jobs with this `commandHashOf`, newest first. */
-  finishedJobsOf(tenant: string, command: string, limit: number): Promise<readonly string[]>;
+  /** The ids of the person's finished command jobs with this `commandHashOf`, newest first; the tenant's if it shares its work. */
+  finishedJobsOf(person: Person, command: string, limit: number): Promise<readonly string[]>;
   /**
    * Accepts these shards of a queued job and replaces its spec, in one transaction. Writes nothing and returns false if the job is not
    * queued, or if its stored spec already has `reusedShards`.

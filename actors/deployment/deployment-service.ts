@@ -2,7 +2,7 @@ import { checkAccess } from '#actors/job/grant-access.ts';
 import { checkPools } from '#actors/job/job-pools.ts';
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
 import { checkParts } from '#actors/services/ownership/check-parts.ts';
-import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
+import { claimingOf, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { Call, CallOutcomes, DeploymentSummary, NewVersion, Retried } from '#contract/api/deployments.ts';
 import { NEW_KEY_FIX } from '#contract/api/key-state.ts';
@@ -136,7 +136,7 @@ export class DeploymentService {
     await checkPools(services.store, tenant, spec.constraints?.pools);
     await checkAccess(services, { tenant, name: owner }, spec);
     checkParts(spec);
-    await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(spec), this.#clock.wall());
+    await requireObjects(services, claimingOf(by, tenant), objectsOfSpec(spec), this.#clock.wall());
     if (spec.builtEnvironment !== undefined) {
       // Imported on demand: that module needs zstd, which Node 20 lacks, and `corpgrid/testing` loads this file under Node 20.
       const { checkEnvironment } = await import('#actors/services/environments/check-environment.ts');

@@ -71,7 +71,7 @@ export class WorkerJob {
     this.#parts = parts;
     this.#spec = { ...rest, name: changes.row.name, limits, maxFailures: 1, open: { idleSeconds, calls: CALLS }, deployment: args.id };
     const role = spec.byAdmin === true ? 'admin' : 'submitter';
-    this.#by = { tenant: changes.row.tenant, name: owner, role, ...(keyId !== undefined && { keyId }) };
+    this.#by = { tenant: changes.row.tenant, name: owner, role, isGrid: true, ...(keyId !== undefined && { keyId }) };
   }
 
   /** Runs the batch in the job's worker. The first call submits the job. Never rejects. */

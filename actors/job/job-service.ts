@@ -18,6 +18,7 @@ import { checkTimeLimit, withChangedTimeLimit } from './time-limit.ts';
 import { describeJob } from './views/describe-job.ts';
 import { readJobFiles } from './views/job-files.ts';
 import { specForRerun } from './job-needs.ts';
+import { shareObjects } from './job-objects.ts';
 import { jobSummary, listedSummary } from './views/job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
@@ -99,9 +100,10 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const description = await describeJob(objects, withChangedTimeLimit(job), (to) => shardReports.of(job, { from: 0, to }));
       return { ...description, ...(job.notify && { notify: shownTargets(job.notify) }) };
     },
-    async spec(id, tenant) {
-      const job = await requireJob(store, id, tenant);
+    async spec(id, by) {
+      const job = await requireJob(store, id, by.role === 'admin' ? null : by.tenant);
       checkRepeatable(job);
+      await shareObjects(store, job, by, clock.wall());
       return asSubmitted({ ...(await specForRerun(store, job)), tenant: job.tenant });
     },
     control: (id, action, tenant) => command(id, tenant, action, (job) => job.control(action, ASK)),

@@ -19,7 +19,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { AppendedShard, ShardOutcome } from '#store/appended-shards.ts';
 import type { Plan } from '#actors/services/scheduling/plan.ts';
-import type { Role } from '#contract/api/access.ts';
+import type { Caller } from '#contract/api/owner-check.ts';
 import type { UploadReport } from '#contract/data/job-upload.ts';
 
 import type { Delivered } from './open/cursor.ts';
@@ -53,7 +53,7 @@ export interface AppendOrder {
 }
 
 export interface UploadOrder extends UploadReport {
-  readonly by: { readonly tenant: string; readonly name: string; readonly role: Role };
+  readonly by: Caller & { readonly tenant: string };
 }
 
 export interface CloseOrder {

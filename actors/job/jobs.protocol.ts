@@ -73,6 +73,8 @@ export interface Submitter extends Caller {
   readonly tenant: string;
   /** The API key, on whose behalf the job may call models. */
   readonly keyId?: string;
+  /** The coordinator acts for this person, with objects that it has stored itself or checked before. */
+  readonly isGrid?: true;
 }
 
 /** The requests of a client that appends shards to a running job (docs/reference/open-jobs.md). Each can be repeated. */
@@ -104,8 +106,12 @@ export interface JobService extends OpenJobService {
   /** The files that the job was submitted with. */
   files(job: string, tenant: string | null): Promise<JobFiles>;
   describe(job: string, tenant: string | null): Promise<JobDescription>;
-  /** The spec with which `submit` runs the same work again. @throws GridError CONFLICT, or NOT_FOUND if a job that it needs is deleted */
-  spec(job: string, tenant: string | null): Promise<JobSpec>;
+  /**
+   * The spec with which `submit` runs the same work again. The caller may then name its objects.
+   *
+   * @throws GridError CONFLICT, or NOT_FOUND if a job that it needs is deleted
+   */
+  spec(job: string, by: Submitter): Promise<JobSpec>;
   /** A `tenant` of null matches any tenant. Rejects with NOT_FOUND if there is no such job for the tenant. */
   control(job: string, action: 'pause' | 'resume' | 'cancel' | 'abandon', tenant: string | null): Promise<JobSummary>;
   /** Pauses the job unless it is paused, and suspends its running attempts until it is resumed. */

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
+import { ownerOf } from '#contract/api/person.ts';
 import { inputOf, type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { isPlainCount, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
@@ -35,7 +36,7 @@ export async function findReusable(
   at: number,
 ): Promise<ReusedShard[]> {
   const { store, objects } = source;
-  const ids = await store.finishedJobsOf(job.tenant, commandHashOf(job.spec) ?? '', MAX_EARLIER_JOBS);
+  const ids = await store.finishedJobsOf(ownerOf(job), commandHashOf(job.spec) ?? '', MAX_EARLIER_JOBS);
   if (ids.length === 0) return [];
   const keyOf = inputKeys(job.spec, objects);
   const pendingByKey = new Map<string, Set<number>>();

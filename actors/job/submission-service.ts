@@ -4,8 +4,9 @@ import { checkEnvironment } from '#actors/services/environments/check-environmen
 import { provideEnvironment } from '#actors/services/environments/provide-environment.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { checkParts } from '#actors/services/ownership/check-parts.ts';
-import { type ClaimingTenant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
+import { claimingOf, type ClaimingTenant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { isOwnerOrAdmin, mayChange, requireOwner } from '#contract/api/owner-check.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
@@ -32,6 +33,7 @@ import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { hasLostOutputs, UNRELIABLE } from './inheritance.ts';
 import { outputCount, specForRerun } from './job-needs.ts';
+import { shareObjects } from './job-objects.ts';
 import { checkPools, withPoolsOf } from './job-pools.ts';
 import { isFinal } from './job.state.ts';
 import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
@@ -41,7 +43,6 @@ import { checkRepairable, repairIdOf } from './retry/repair.ts';
 import { checkRepeatable, withChanges, withInheritance } from './retry/retry-spec.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { withWorkspace } from './sessions/continue-session.ts';
-import { requireSessionOwner } from './sessions/private-session.ts';
 import { withJoinedTimes } from './sources/source-times.ts';
 import { reportUpload } from './upload/report-upload.ts';
 import { retryError, uploadAtSubmission } from './upload/upload-rules.ts';
@@ -86,7 +87,7 @@ async function checkShardValues(spec: JobSpec, objects: Services['objects']): Pr
 }
 
 /** Checks that the job's dependencies exist and can still succeed, and takes the number of its inputs and its pools from them. */
-async function withDependenciesChecked(store: Services['store'], spec: JobSpec, tenant: string): Promise<JobSpec> {
+async function withDependenciesChecked(store: Services['store'], spec: JobSpec, tenant: string, by: Submitter): Promise<JobSpec> {
   const path = (id: string): string => {
     const field = (['from', 'needs'] as const).find((name) => spec[name]?.includes(id));
     return field === undefined ? 'shards.outputsOf' : `${field}[${spec[field]?.indexOf(id)}]`;
@@ -98,6 +99,8 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
     const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
     if (job === null || !isVisibleTo(tenant, job.id, job.tenant))
       throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
+    const isRead = spec.from?.includes(id) === true || ('outputsOf' in spec.shards && spec.shards.outputsOf === id);
+    if (isRead) requireOwner(by, job.submittedBy, `${path(id)}: job ${id}`);
     // A schedule's run gets all its steps, also if an early one has failed before the others are submitted.
     const toleratesFailure = outlivesFailure(spec, id) || job.reason === SKIPPED || spec.schedule !== undefined;
     if ((job.state === 'failed' || job.state === 'cancelled') && !toleratesFailure) {
@@ -178,12 +181,12 @@ export function createSubmissionService(
   ): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
-    const sent = await withDependenciesChecked(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
+    const sent = await withDependenciesChecked(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant, by);
     const upload = submission.upload && uploadAtSubmission(sent, submission.upload, clock.wall());
     const needed = upload?.finishedAt === null ? sharedObjectsOf(sent) : objectsOfSpec(sent);
-    // A session with a home folder stays its owner's, also if an admin retries it.
-    const owner = retried?.spec.continue === true ? retried.submittedBy : by.name;
-    const admitted = await admitSpec(services, sent, { tenant, uploader: by.tenant, owner }, clock.wall(), needed);
+    // A job that an admin retries stays its owner's.
+    const owner = by.role === 'admin' && retried !== undefined ? retried.submittedBy : by.name;
+    const admitted = await admitSpec(services, sent, { ...claimingOf(by, tenant), owner }, clock.wall(), needed);
     const checked = await withWorkspace(services, admitted, { id, owner: { tenant, name: by.name }, retried }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
@@ -191,12 +194,7 @@ export function createSubmissionService(
     const spec = timed.kind === 'process' ? withProcessRules(timed) : timed;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
-    const submittedKey =
-      spec.network?.grid === true
-        ? retried?.spec.continue === true && by.name !== retried.submittedBy
-          ? retried.submittedKey
-          : by.keyId
-        : undefined;
+    const submittedKey = spec.network?.grid === true ? (owner === by.name ? by.keyId : retried?.submittedKey) : undefined;
     const { created, job } = await store.createJob(
       {
         id,
@@ -211,7 +209,8 @@ export function createSubmissionService(
       },
       epoch,
     );
-    if (job.tenant !== tenant) throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });
+    if (job.tenant !== tenant || !(by.isGrid ?? mayChange(by, job.submittedBy)))
+      throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });
     if (!created && (!isMadeFrom(job.spec, spec) || digestsOf(job.notify) !== digestsOf(notify))) {
       throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
@@ -233,12 +232,13 @@ export function createSubmissionService(
     repaired?: ReadonlySet<number>,
   ): Promise<JobSummary> {
     const { tenant } = row;
+    await shareObjects(store, row, by, clock.wall());
     const wanted = withChanges({ ...(await specForRerun(store, row)), tenant, ...(repaired && { repairOf: row.id }) }, changes);
     const usable = withUsableFileTimes(wanted);
     // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
     const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
     if (changes.table !== undefined || hasOtherTimes)
-      await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
+      await requireObjects(services, claimingOf(by, tenant), objectsOfSpec(usable), clock.wall());
     const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
     const mayHaveWrongResults = failedOnly && row.isUnreliable === true;
     const { spec, inherited } =
@@ -267,13 +267,13 @@ export function createSubmissionService(
       };
       return submit({ ...submission, spec }, by, { isByAdmin: by.role === 'admin', warning });
     },
-    reportUpload: (id, report, { tenant, name, role }) =>
-      reportUpload(services, jobs, id, { ...report, by: { tenant, name, role } }, clock.wall()),
+    reportUpload: (id, report, { tenant, name, role, sharesWork }) =>
+      reportUpload(services, jobs, id, { ...report, by: { tenant, name, role, sharesWork } }, clock.wall()),
     async retry(job, id, by, failedOnly = false, changes = {}) {
       const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
       const { state } = row;
       checkRepeatable(row);
-      if (row.spec.continue === true) requireSessionOwner(row, by, 'retry it');
+      if (row.spec.continue === true) requireOwner(by, row.submittedBy, 'the home folder of this session', isOwnerOrAdmin);
       if (
         !isFinal(state) ||
         (state === 'done' && policyOf(row.spec).retry === 'repeat' && !(await hasLostOutputs(services, row, clock.wall())))

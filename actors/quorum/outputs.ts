@@ -102,7 +102,7 @@ export function createOutputs(
       return { stored, values, problems };
     },
     async permitBatch(outputs) {
-      const missing = await retrying(() => missingObjects({ store, objects }, uploader, outputs, now()));
+      const missing = await retrying(() => missingObjects({ store, objects }, { tenant: uploader }, outputs, now()));
       if ((await objects.hasRoom?.(totalSize(missing)).catch(() => true)) === false) return null;
       return { missing, put: { method: 'PUT', url: batchUploadUrl(key, scope, missing, now()), headers } };
     },

@@ -114,7 +114,7 @@ async function startRun(parts: ScheduleContext, row: ScheduleRow, dueAt: number,
     if (row.needsTrim === true && steps !== null) await trimRuns(parts, row);
     for (const { id, spec, targets } of steps ?? []) {
       const submission = { id: idOf(id), spec: specOfRun(spec, row, dueAt, idOf), targets };
-      if ((await parts.store.findJob(submission.id)) === null) await parts.jobs.submit(submission, { ...key, keyId: key.id });
+      if ((await parts.store.findJob(submission.id)) === null) await parts.jobs.submit(submission, { ...key, keyId: key.id, isGrid: true });
       jobs.push(submission.id);
     }
   } catch (error) {

@@ -54,6 +54,8 @@ export const JobSummary = z.strictObject({
   finishedAt: z.number().nullable(),
   /** The current priority, which may differ from the submitted one in its spec. */
   priority: z.number().int().optional(),
+  /** The job is a colleague's, so this has only its name, owner, state and size. Other requests about it are refused. */
+  isRestricted: z.literal(true).optional(),
   /** The first 200 characters of its command, or of its module's arguments. */
   commandLine: z.string().optional(),
   /** The grid has submitted it to build an environment. */

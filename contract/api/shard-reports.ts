@@ -23,7 +23,7 @@ export interface ShardAttachment extends ObjectRef {
   /** `files`: the file set of all changes, in a job with `changes`. `stdout`: in a job with `outputs`, or with `failure.keptStdout`. */
   readonly kind: 'files' | 'stdout';
   /** The object itself, if it is small. */
-  readonly base64?: string;
+  readonly base64?: string | undefined;
   /** The votes that agreed on the output have different attachments, or the shard has failed, so that no vote signs it. */
   readonly unverified?: true;
 }

@@ -35,6 +35,12 @@ export interface Action {
   readonly clients?: 'same level' | 'any level';
 }
 
+/**
+ * What a request does with a job, which decides who may send it. The tenant sees a `summary`. `read` is for the owner, admins and viewers,
+ * and so is `results`, except that viewers get none of a job with secrets. `change` is for the owner and admins.
+ */
+export type JobUse = 'summary' | 'read' | 'results' | 'change';
+
 /** The declaration of one HTTP route (docs/internals/extending.md). */
 export interface Route extends Action {
   /** The `operationId`. Generated clients name their methods after it, so it must not change. */
@@ -42,6 +48,8 @@ export interface Route extends Action {
   readonly summary: string;
   readonly description?: string;
   readonly params?: z.ZodObject;
+  /** For a route below `/api/jobs/:id`. Default: `read` for a GET, and otherwise `change`. */
+  readonly jobUse?: JobUse;
   /** The name of the path parameter that a `*` stands for. */
   readonly wildcard?: string;
   readonly query?: z.ZodObject;

@@ -19,7 +19,7 @@ interface Caller {
   readonly scope: string | null;
 }
 
-/** A request whose key, role and input have been checked. Its handler checks the tenant. */
+/** A request whose key, role and input have been checked. So has the owner of a job in its path. Its handler checks the tenant. */
 export type Checked<Name extends RouteName, R = DeclaredRoutes[Name]> = {
   readonly params: Parsed<R, 'params', Record<ParamsIn<Name>, string>>;
   readonly query: Parsed<R, 'query', Record<string, unknown>>;
@@ -37,10 +37,11 @@ export type Serve = <Name extends RouteName>(
   options?: RouteShorthandOptions,
 ) => void;
 
-export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tenants' | 'knownKeys' | 'host'>): Serve {
+export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tenants' | 'knownKeys' | 'host' | 'jobOwners'>): Serve {
   return (name, handle, options) => {
     const route = ROUTES.get(name) as Route;
     const [method = '', url = ''] = name.split(' ');
+    const jobUse = url.startsWith('/api/jobs/:id') ? (route.jobUse ?? (method === 'GET' ? 'read' : 'change')) : undefined;
 
     async function handler(request: FastifyRequest, reply: FastifyReply): Promise<unknown> {
       const by = route.roles === NO_KEY || route.acceptsToken ? undefined : await callerOf(args, request);
@@ -50,6 +51,7 @@ export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tena
       const params = route.params ? parse(route.params, request.params) : request.params;
       const query = route.query && !route.unparsed ? parse(route.query, request.query) : request.query;
       const body = route.body && !route.unparsed ? parse(route.body, request.body ?? {}, route.bodyError) : request.body;
+      if (by !== undefined && jobUse !== undefined) await args.jobOwners.require(by, (params as { id: string }).id, jobUse);
       if (route.status !== undefined) void reply.code(route.status);
       const result = (handle as (checked: unknown) => unknown)({ by, scope: by && tenantScope(by), params, query, body, request, reply });
       return by?.models !== undefined && /^\/api\/(jobs|models)/.test(url) ? hideModels(await result, by.models, '') : result;

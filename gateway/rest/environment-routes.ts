@@ -6,7 +6,8 @@ import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
 /** The cache of environments, and the devices that build them. */
-export function environmentRoutes(serve: Serve, { services, jobs, deviceService, placement, host, randomId }: GatewayArgs): void {
+export function environmentRoutes(serve: Serve, args: GatewayArgs): void {
+  const { services, jobs, deviceService, placement, host, randomId, jobOwners } = args;
   const { store } = services;
   const environments = createEnvironmentService(services, jobs, host.clock);
 
@@ -32,7 +33,9 @@ export function environmentRoutes(serve: Serve, { services, jobs, deviceService,
   serve('GET /api/environments/:id/lock', ({ params, scope }) => environments.lock(params.id, scope));
   serve('GET /api/jobs/:id/lock', ({ params, scope }) => environments.lockOfJob(params.id, scope));
 
-  serve('DELETE /api/environments/:id', async ({ params: { id }, scope }) => {
+  serve('DELETE /api/environments/:id', async ({ params: { id }, scope, by }) => {
+    const { state, build } = await environments.find(id, scope);
+    if (state === 'building') await jobOwners.require(by, build, 'change');
     await environments.remove(id, scope);
     return { id, deleted: true };
   });

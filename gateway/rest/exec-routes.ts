@@ -1,6 +1,6 @@
 import { requireJob } from '#actors/job/require-job.ts';
-import { isOwnerOrAdmin, requireSessionOwner } from '#actors/job/sessions/private-session.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { isOwnerOrAdmin, requireOwner } from '#contract/api/owner-check.ts';
 import { isVerified } from '#contract/jobs/spec/trust.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { ExecRefusal, ExecRequest, ExecStarted } from '#contract/exec/exec.ts';
@@ -97,11 +97,9 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
     const { states } = await jobs.snapshot(id, scope);
     const job = await requireJob(store, id, scope);
     await checkJob(job);
-    if (ports !== undefined && !isOwnerOrAdmin(job, by))
-      throw new GridError('FORBIDDEN', `only the job’s owner, ${job.submittedBy}, and admins may connect to its ports`, {
-        fix: 'start a job of your own',
-      });
-    if (job.spec.continue === true) requireSessionOwner(job, by, 'run commands in it');
+    // Ports and home folders stay private in a tenant that shares its work.
+    if (ports !== undefined) requireOwner(by, job.submittedBy, 'a port of this job', isOwnerOrAdmin);
+    if (job.spec.continue === true) requireOwner(by, job.submittedBy, 'the home folder of this session', isOwnerOrAdmin);
     if ((shard ?? -1) >= states.length) throw new GridError('NOT_FOUND', `job ${id} has no shard ${shard}`, { path: 'shard' });
     const isStarted = (n: number): boolean => STARTED_SHARD_STATES.some((state) => state === SHARD_STATES[states[n] ?? 0]);
     const shards = shard === undefined ? [...states.keys()].filter(isStarted).slice(0, MAX_CANDIDATE_SHARDS) : [shard];

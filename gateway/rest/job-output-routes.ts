@@ -2,13 +2,13 @@ import { Readable } from 'node:stream';
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
+import { admittedObjectsOf } from '#actors/job/job-objects.ts';
 import { requireJob } from '#actors/job/require-job.ts';
 import { sessionChangesOf } from '#actors/job/sessions/saved-workspace.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
 import { deleteDamaged } from '#actors/job/damaged-object.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import type { SessionChanges } from '#contract/exec/workspace.ts';
-import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -134,11 +134,9 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
   });
 
   serve('GET /api/jobs/:id/input', async ({ params: { id }, query: { sha256 }, scope, reply }) => {
-    const spec = await jobs.spec(id, scope);
-    const input = objectsOfSpec(spec).find(({ path, ref }) => ref.sha256 === sha256 && /^(bundles|shards\.table|fileTimes)/.test(path));
-    // A job that is submitted before its inputs may name objects of other tenants.
-    if (input === undefined || !(await services.store.ownedObjects(spec.tenant ?? '', [sha256])).has(sha256))
-      throw new GridError('NOT_FOUND', `job ${id} has no uploaded input ${sha256}`);
+    const admitted = admittedObjectsOf(await requireJob(services.store, id, scope));
+    const input = admitted.find(({ path, ref }) => ref.sha256 === sha256 && /^(bundles|shards\.table|fileTimes)/.test(path));
+    if (input === undefined) throw new GridError('NOT_FOUND', `job ${id} has no uploaded input ${sha256}`);
     return sendOutput(reply, { ref: input.ref, bytes: null });
   });
 

@@ -2,28 +2,37 @@ import { checkPriority } from '#actors/job/check-limits.ts';
 import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import { pipelineOf } from '#actors/job/sources/pipeline-of.ts';
 import { lastSessionOf } from '#actors/job/sessions/continue-session.ts';
-import { requireSessionOwner } from '#actors/job/sessions/private-session.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { isOwnerOrAdmin, requireOwner } from '#contract/api/owner-check.ts';
 import type { OldJobsOrder } from '#contract/api/upkeep/old-jobs.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { OldJobs } from '#store/retention.ts';
 
+import { summaryFor } from '../access/job-owners.ts';
 import type { GatewayArgs } from '../context.ts';
 import { untilClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 import type { JobUpdates } from './job-updates.ts';
 import { existingTenantOf } from './secret-routes.ts';
 
+/** The home folder of a session with `continue` holds its owner's tokens, which its logs may show. */
+function checkSessionLogs(by: Principal, { session, submittedBy }: JobSummary): void {
+  if (session?.isPrivate) requireOwner(by, submittedBy, 'the log of a session that keeps its home folder', isOwnerOrAdmin);
+}
+
 /** The submission, control and state of jobs. */
 export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates): void {
-  const { jobs, deviceService, services, host, randomId } = args;
+  const { jobs, deviceService, services, host, randomId, jobOwners } = args;
 
-  serve('GET /api/jobs/:id', ({ params: { id }, scope }) => jobs.summary(id, scope));
-  serve('GET /api/jobs/:id/spec', ({ params: { id }, scope }) => jobs.spec(id, scope));
+  serve('GET /api/jobs/:id', async ({ params: { id }, scope, by }) => summaryFor(by, await jobs.summary(id, scope)));
+  serve('GET /api/jobs/:id/spec', ({ params: { id }, by }) => jobs.spec(id, by));
   serve('GET /api/jobs/:id/files', ({ params: { id }, scope }) => jobs.files(id, scope));
   serve('GET /api/jobs/:id/why', ({ params: { id }, scope }) => jobs.why(id, null, scope));
-  serve('GET /api/jobs/:id/pipeline', async ({ params: { id }, scope }) => pipelineOf(jobs, await jobs.summary(id, scope)));
+  serve('GET /api/jobs/:id/pipeline', async ({ params: { id }, scope, by }) => {
+    return (await pipelineOf(jobs, await jobs.summary(id, scope))).map((step) => summaryFor(by, step));
+  });
   serve('GET /api/jobs/:id/shards/:index', ({ params: { id, index }, scope }) => jobs.shard(id, index, scope));
   serve('GET /api/jobs/:id/shards/:index/why', ({ params: { id, index }, scope }) => jobs.why(id, index, scope));
 
@@ -47,18 +56,20 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
 
   serve('POST /api/jobs', ({ body: submission, by }) => jobs.submit(submission, by));
   serve('POST /api/jobs/:id/upload', ({ params, body, by }) => jobs.reportUpload(params.id, body, by));
-  serve('GET /api/jobs', ({ query: { limit, mine, ...only }, by, scope }) =>
-    jobs.list(scope, limit, { ...only, ...(mine && { by: by.name }) }),
-  );
+  serve('GET /api/jobs', async ({ query: { limit, mine, ...only }, by, scope }) => {
+    return (await jobs.list(scope, limit, { ...only, ...(mine && { by: by.name }) })).map((job) => summaryFor(by, job));
+  });
 
   serve('GET /api/jobs/:id/updates', async ({ params, query, scope, reply, by }) => {
+    if ((query.from ?? query.logs) !== undefined) await jobOwners.require(by, params.id, 'read');
     const update = await updates.next(params.id, scope, query, untilClosed(reply));
-    if (update.logs !== undefined && update.job.session?.isPrivate) requireSessionOwner(update.job, by, 'read its logs');
-    return update;
+    if (update.logs !== undefined) checkSessionLogs(by, update.job);
+    return { ...update, job: summaryFor(by, update.job), reports: await jobOwners.reportsFor(by, params.id, update.reports) };
   });
 
   serve('DELETE /api/jobs/:id', async ({ params: { id }, scope }) => {
     await jobs.remove(id, scope);
+    jobOwners.forgetAll();
     return { id, deleted: true };
   });
 
@@ -113,18 +124,17 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
 
   serve('GET /api/jobs/:id/description', async ({ params, by, scope }) => {
     const description = await jobs.describe(params.id, scope);
-    if (by.role === 'admin' || by.role === 'submitter' || description.env === undefined) return description;
+    if (by.role !== 'viewer' || description.env === undefined) return description;
     // Users put passwords into variables.
     return { ...description, env: Object.fromEntries(Object.keys(description.env).map((name) => [name, null])) };
   });
 
-  serve('GET /api/jobs/:id/shards', ({ params, query: { from, limit, saved }, scope }) => {
-    return jobs.shardReports(params.id, { from, to: from + limit }, scope, saved !== 'false');
+  serve('GET /api/jobs/:id/shards', async ({ params: { id }, query: { from, limit, saved }, scope, by }) => {
+    return jobOwners.reportsFor(by, id, await jobs.shardReports(id, { from, to: from + limit }, scope, saved !== 'false'));
   });
 
   serve('GET /api/jobs/:id/logs', async ({ params, query: { shard = null, stream, ...page }, scope, by }) => {
-    const job = await jobs.summary(params.id, scope);
-    if (job.session?.isPrivate) requireSessionOwner(job, by, 'read its logs');
+    checkSessionLogs(by, await jobs.summary(params.id, scope));
     const streams = stream === undefined ? LogStream.options : [stream];
     return jobs.logs(params.id, { index: shard, streams, ...page }, scope);
   });

@@ -4,6 +4,7 @@ import { firstDue } from '#actors/schedule/due-times.ts';
 import { stepWarnings, usesDate } from '#actors/schedule/run-spec.ts';
 import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
+import { claimingOf } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { mayChange } from '#contract/api/owner-check.ts';
@@ -106,7 +107,7 @@ async function checkSteps(services: Services, { jobs, tenant }: Order, by: Princ
     if (spec.open !== undefined) throw refusal('open', 'a schedule has no client that would append shards');
     if ((spec.tenant ?? tenant) !== tenant) throw refusal('tenant', `remove it, because the schedule belongs to ${tenant}`);
     await checkPools(services.store, tenant, spec.constraints?.pools);
-    await admitSpec(services, spec, { tenant, uploader: by.tenant, owner: by.name }, at);
+    await admitSpec(services, spec, { ...claimingOf(by, tenant), owner: by.name }, at);
     steps.push({ id, spec, targets: await storeTargets(services, tenant, notify, at) });
   }
   return steps;

@@ -5,6 +5,7 @@ import { z } from 'zod';
 
 import { hideModels } from '#contract/inference/hidden-models.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { JOBS_AT_ONCE, JobsBefore } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { isServerJob } from '#contract/jobs/private-job.ts';
@@ -15,6 +16,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { AuditLog } from '../access/audit-log.ts';
 import { acceptsLevel, type RefuseClient } from '../access/client-level.ts';
+import { summaryFor } from '../access/job-owners.ts';
 import { denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
 import { MAX_JSON_BYTES } from '../http/limits.ts';
@@ -82,11 +84,13 @@ export function openJobSocket(
     const scope = tenantScope(principal);
     void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
     if (socket.handshake.auth['deviceEvents'] !== false) void socket.join('devices');
-    if (principal.models !== undefined) void socket.join('scoped');
+    if (principal.models !== undefined || principal.role === 'submitter') void socket.join('scoped');
     const mapAudience = scope === null ? 'admin' : 'tenant';
 
     const on = serveRequests(socket, args, audit);
-    on('jobs', (payload) => jobs.list(scope, JOBS_AT_ONCE, { before: parse(JobsBefore.optional(), payload) }));
+    on('jobs', async (payload, by) => {
+      return (await jobs.list(scope, JOBS_AT_ONCE, { before: parse(JobsBefore.optional(), payload) })).map((job) => summaryFor(by, job));
+    });
     on('devices', async () => {
       await socket.join('devices');
       return deviceService.list();
@@ -103,45 +107,51 @@ export function openJobSocket(
       await socket.leave(`map:${mapAudience}`);
       return true;
     });
-    on('submit', (payload) => jobs.submit(parse(Submission, payload, 'BAD_SPEC'), principal));
-    on('watch', async (payload) => {
+    on('submit', (payload, by) => jobs.submit(parse(Submission, payload, 'BAD_SPEC'), by));
+    on('watch', async (payload, by) => {
       const { job } = parse(Watch, payload);
       // Once to authorise the principal, and again after joining the socket.io room so that no change is missed in between.
       await jobs.snapshot(job, scope);
       await socket.join(`job:${job}`);
-      return jobs.snapshot(job, scope);
+      const snapshot = await jobs.snapshot(job, scope);
+      return { ...snapshot, summary: summaryFor(by, snapshot.summary) };
     });
     on('unwatch', async (payload) => {
       await socket.leave(`job:${parse(Watch, payload).job}`);
       return true;
     });
-    on('shard', (payload) => {
+    on('shard', async (payload, by) => {
       const { job, index } = parse(Shard, payload);
+      await args.jobOwners.require(by, job, 'read');
       return jobs.shard(job, index, scope);
     });
-    on('why', (payload) => {
+    on('why', async (payload, by) => {
       const { job, index } = parse(Why, payload);
+      await args.jobOwners.require(by, job, 'read');
       return jobs.why(job, index ?? null, scope);
     });
   });
 
-  /** Keys that are limited to some models get their own copy of the event. */
-  function emitJob(rooms: string[], event: string, payload: object): void {
+  /** Submitters, and keys that are limited to some models, get their own copy of the event. */
+  function emitJob(rooms: string[], event: string, payload: object, payloadFor: (by: Principal) => object): void {
     io.to(rooms).except('scoped').emit(event, payload);
     for (const id of io.of('/').adapter.rooms.get('scoped') ?? []) {
       const socket = io.of('/').sockets.get(id);
-      if (rooms.some((room) => socket?.rooms.has(room)))
-        socket?.emit(event, hideModels(payload, (socket.data as Visitor).principal.models));
+      if (socket === undefined || !rooms.some((room) => socket.rooms.has(room))) continue;
+      const { principal } = socket.data as Visitor;
+      socket.emit(event, hideModels(payloadFor(principal), principal.models));
     }
   }
 
   /** A socket may stay open for weeks. Once its key is revoked, it can neither send requests nor receive events. */
   function recheckKeys(): void {
     for (const socket of io.of('/').sockets.values()) {
-      authenticate(tenants, (socket.data as Visitor).key).catch((error: unknown) => {
+      const { key } = socket.data as Visitor;
+      authenticate(tenants, key).then(
+        (principal) => (socket.data = { key, principal } satisfies Visitor),
         // Other errors are the grid's own, and no reason to disconnect.
-        if (Refusal.is(error) && error.code === 'UNAUTHENTICATED') socket.disconnect(true);
-      });
+        (error: unknown) => Refusal.is(error) && error.code === 'UNAUTHENTICATED' && socket.disconnect(true),
+      );
     }
     nextCheck = host.scheduler.after(KEY_RECHECK_MS, recheckKeys);
   }
@@ -151,11 +161,11 @@ export function openJobSocket(
     audience: {
       job(delta) {
         const room = `job:${delta.summary.id}`;
-        if (hasRoom(room)) emitJob([room], 'job', delta);
+        if (hasRoom(room)) emitJob([room], 'job', delta, (by) => ({ ...delta, summary: summaryFor(by, delta.summary) }));
       },
       jobChanged(summary) {
         const rooms = isServerJob(summary.id) ? ['tenants'] : ['tenants', `tenant:${summary.tenant}`];
-        if (summary.isOfDeployment !== true) emitJob(rooms, 'jobs:changed', summary);
+        if (summary.isOfDeployment !== true) emitJob(rooms, 'jobs:changed', summary, (by) => summaryFor(by, summary));
       },
       // Sent to all tenants: the ids are random, and their jobs no longer exist.
       jobsGone: (ids) => void io.emit('jobs:gone', ids),

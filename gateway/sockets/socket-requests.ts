@@ -22,7 +22,7 @@ export interface Visitor {
 }
 
 /** Registers the handler of an event. Its result is the answer. */
-type On = (event: string, handle: (payload: unknown) => unknown) => void;
+type On = (event: string, handle: (payload: unknown, by: Principal) => unknown) => void;
 
 /** Splits the arguments of an event. A client that asks for no acknowledgement receives a failure as a `problem` event. */
 function requestOf(socket: Socket, sent: readonly unknown[]): { payload: unknown; reply: (answer: Answer<unknown>) => void } {
@@ -56,9 +56,9 @@ export function serveRequests(socket: Socket, args: GatewayArgs, audit: Pick<Aud
       };
       (writes ? refreshKey(tenants, key) : Promise.resolve())
         .then(() => authenticate(tenants, key))
-        .then(() => {
+        .then((current) => {
           const refusal = denial(principal, action) ?? (isTooDeep(payload) ? tooDeep() : undefined);
-          return refusal === undefined ? handle(payload) : Promise.reject(refusal);
+          return refusal === undefined ? handle(payload, current) : Promise.reject(refusal);
         })
         .then((value) => {
           record(200, value);

@@ -33,7 +33,7 @@ export class PrivateJobClient {
   constructor(args: ClientArgs, id: string, by: Submitter, signal: AbortSignal) {
     this.id = id;
     this.#args = args;
-    this.#by = by;
+    this.#by = { ...by, isGrid: true };
     this.#signal = signal;
     this.#client = new OpenJobClient({
       append: (append) => args.jobs.append(id, append, by),

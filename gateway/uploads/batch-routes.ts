@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 
 import { fileSetProblem } from '#actors/quorum/check-file-set.ts';
 import { batchRef, checkUnexpired, readUploadToken } from '#actors/services/chunks/upload-token.ts';
-import { missingObjects } from '#actors/services/ownership/claim-objects.ts';
+import { claimingOf, missingObjects, uploadOwners } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -57,17 +57,17 @@ export function batchRoutes(serve: Serve, { services, host, diskFull }: GatewayA
     }
   }
 
-  serve('POST /api/objects/missing', async ({ body, by: { tenant } }) => {
-    const missing = await missingObjects(services, tenant, body.objects, host.clock.wall());
+  serve('POST /api/objects/missing', async ({ body, by }) => {
+    const missing = await missingObjects(services, claimingOf(by), body.objects, host.clock.wall());
     return { missing: missing.map(({ sha256 }) => sha256) };
   });
 
   serve(
     'POST /api/objects/batch',
-    async ({ request, by: { tenant } }) => {
+    async ({ request, by }) => {
       const full = await diskFull();
       if (full !== null) throw full;
-      return receive(request, [tenant], (refs) => admitBytes(services, tenant, refs, host.clock.wall()));
+      return receive(request, uploadOwners(claimingOf(by)), (refs) => admitBytes(services, by.tenant, refs, host.clock.wall()));
     },
     DRAINS_REFUSED_BODY,
   );

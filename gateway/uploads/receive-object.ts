@@ -1,6 +1,7 @@
 import type { Services } from '#actors/services.ts';
 import { readList, saveList } from '#actors/services/chunks/chunk-lists.ts';
 import type { UploadGrant } from '#actors/services/chunks/upload-token.ts';
+import { uploadOwners } from '#actors/services/ownership/claim-objects.ts';
 import { listOwnerOf, uploaderOf } from '#actors/services/ownership/device-uploads.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -22,9 +23,10 @@ const MAX_FURTHER_LIST_BYTES = 64 * MIB;
 
 type Storage = Pick<Services<'recordObjects' | 'grantObjects' | 'saveChunkList' | 'similarObjects'>, 'store' | 'objects'>;
 
-/** `owner` may use the object afterwards, and chunks in the objects of `listOwner` need not be sent. For a client, both are its tenant. */
-export function ownersOf({ tenant, work }: UploadGrant): { readonly owner: string; readonly listOwner: string } {
-  if (work === undefined) return { owner: tenant, listOwner: tenant };
+/** `owner` may use the object afterwards, and chunks in the objects of `listOwner` need not be sent. For a client, they are the same. */
+export function ownersOf({ tenant, person, work }: UploadGrant): { readonly owner: string; readonly listOwner: string } {
+  const [client] = uploadOwners({ tenant, person });
+  if (work === undefined) return { owner: client, listOwner: client };
   return { owner: uploaderOf({ ...work, tenant }), listOwner: listOwnerOf({ ...work, tenant }) };
 }
 
@@ -69,7 +71,7 @@ export async function receiveObject(
   await upload.put(parts());
   // The uploader may go on as soon as it owns the object, so the lists come first.
   for (const each of new Set([listOwner, tenant])) await saveList(storage, each, object, list, clock.wall());
-  await store.grantObjects(owner, [object], clock.wall());
+  await store.grantObjects(grant.work === undefined ? uploadOwners(grant) : owner, [object], clock.wall());
 }
 
 /** The owner's objects that share the most chunks with this list. */

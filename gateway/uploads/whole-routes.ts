@@ -2,6 +2,7 @@ import type { FastifyRequest } from 'fastify';
 
 import { fileSetProblem } from '#actors/quorum/check-file-set.ts';
 import { checkUnexpired, readUploadToken } from '#actors/services/chunks/upload-token.ts';
+import { claimingOf, uploadOwners } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -53,12 +54,12 @@ export function wholeRoutes(serve: Serve, { services, host, diskFull }: GatewayA
 
   serve(
     'PUT /api/objects/:sha256',
-    async ({ params, query, by: { tenant }, request }) => {
+    async ({ params, query, by, request }) => {
       const ref = { ...params, ...query };
       const full = await diskFull();
       if (full !== null) throw full;
-      await admitBytes(services, tenant, ref, host.clock.wall());
-      await receive(request, ref, [tenant]);
+      await admitBytes(services, by.tenant, ref, host.clock.wall());
+      await receive(request, ref, uploadOwners(claimingOf(by)));
       return ref;
     },
     DRAINS_REFUSED_BODY,

@@ -15,7 +15,7 @@ import { checkedName } from './validation.ts';
 import { createObjectHandler, type MayRead } from './object-handler.ts';
 import { isSha256, type Objects } from './objects.ts';
 import { createUrlSigner, signedRequests, type UrlSignerOptions } from './signed-url.ts';
-import { stagingArea } from './staging.ts';
+import { stagingArea, stagingPrefix } from './staging.ts';
 
 /**
  * The object store on a local disk, for a grid without S3. Several coordinators may share the folder.
@@ -126,7 +126,7 @@ export async function openDiskObjects({
       (await removeOlder(uploads, before)) + (await removeOlder(staged, before)) + (await removeOlder(partial, unfinishedBefore)),
 
     async discardIdleUploads(tenant) {
-      const prefix = `${stagingArea(tenant)}-`;
+      const prefix = stagingPrefix(tenant);
       const files: string[] = [];
       for (const place of [staged, partial])
         for (const name of await readdir(place)) if (name.startsWith(prefix)) files.push(join(place, name));

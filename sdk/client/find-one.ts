@@ -79,7 +79,8 @@ export const CHOOSER_BY_ACTION = {
 type OnNote = (line: string) => void;
 
 /**
- * Resolves an id, id prefix or name to a job's id. A name means a colleague's job only if the caller has none of that name.
+ * Resolves an id, id prefix or name to a job's id. A name means the caller's own job. For a viewer, and in a tenant that shares its work,
+ * it means a colleague's if the caller has none of that name.
  *
  * @param choose chooses among one tenant's jobs with the given name; without it, several matches are an error
  * @param onNote is told if the job is a colleague's, and if it is not the newest of that name
@@ -96,7 +97,13 @@ export async function findJob(client: GridClient, given: string, choose?: JobCho
   const named = all.filter((job) => job.name === given && hasSubmitted(caller, job));
   const inOwnTenant = named.filter(({ tenant }) => tenant === caller.tenant);
   const own = new Set(inOwnTenant.length > 0 ? inOwnTenant : named);
-  const jobs = own.size > 0 ? all.filter((job) => own.has(job) || job.id.startsWith(given)) : all;
+  const takesAnyName = own.size === 0 && (caller.role === 'viewer' || caller.sharesWork === true);
+  const jobs = takesAnyName ? all : all.filter((job) => own.has(job) || job.id.startsWith(given));
+  const other = jobs.length === 0 ? all.find(matching(given)) : undefined;
+  if (other !== undefined) {
+    const fix = `job ${shortId(other.id)} of ${other.submittedBy} has that name; if you mean it, give its id`;
+    throw new GridError('NOT_FOUND', `you have no job ${JSON.stringify(given)}`, { path: 'ID', fix });
+  }
   const id = chooseJob(given, jobs, choose) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
   const [latest, ...older] = jobs.filter(matching(given));
   const chosen = older.find((job) => job.id === id);
@@ -114,7 +121,7 @@ function hasSubmitted(caller: Person, job: JobSummary): boolean {
 }
 
 function noteOwner(caller: Person, job: JobSummary | undefined, onNote: OnNote | undefined): void {
-  if (job === undefined || isSamePerson(caller, ownerOf(job))) return;
+  if (job === undefined || job.isRestricted === true || isSamePerson(caller, ownerOf(job))) return;
   const tenant = job.tenant === caller.tenant ? '' : ` of the tenant ${job.tenant}`;
   onNote?.(`note: the job ${JSON.stringify(job.name)} (${shortId(job.id)}) belongs to ${job.submittedBy}${tenant}`);
 }

@@ -42,7 +42,7 @@ export async function whyWaiting(client: Pick<GridClient, 'why'>, job: JobSummar
 }
 
 async function explainWait(client: Pick<GridClient, 'why'>, job: JobSummary): Promise<Explanation> {
-  if (!isWaiting(job)) return NOT_WAITING;
+  if (!isWaiting(job) || job.isRestricted === true) return NOT_WAITING;
   const { shard, text, lacks = [], queue } = await client.why(job.id);
   // A shard that has one vote may have other attempts running. The coordinator names no shard in that case.
   return shard === null && job.counts.pending + job.counts.blocked === 0 && !isSuspended(job)

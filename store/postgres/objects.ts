@@ -7,13 +7,15 @@ import { SINGLE_USER_TIME, type ObjectMethods, type SweepStatus } from '../objec
 import { storableText } from '../rules/storable-text.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
 import type { Checkpoints } from './jobs/checkpoints.ts';
-import { READY_SHARDS } from './rows.ts';
+import { READY_SHARDS, submittedBy } from './rows.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import { addToTotals } from './storage/count-storage.ts';
 import {
+  anyJob,
   CHECKPOINT_OBJECTS,
+  JOBS_WITH_OUTPUT,
   KEEPS_CHECKPOINTS,
   OTHER_OBJECTS,
   SPEC_WORDS,
@@ -102,11 +104,19 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         cross join unnest(${[tenants].flat()}::text[]) owner on conflict do nothing
       `.execute(db);
     },
-    async ownedObjects(tenant, hashes) {
-      const { rows } = await sql<{ sha256: string }>`
-        select sha256 from object_owners where sha256 = any(${[...hashes]}::text[]) and tenant = ${tenant}
-      `.execute(db);
-      return new Set(rows.map(({ sha256 }) => sha256));
+    async ownedObjects(tenant, hashes, madeFor) {
+      const owned = sql<{
+        sha256: string;
+      }>`select sha256 from object_owners o where sha256 = any(${[...hashes]}::text[]) and tenant = ${tenant}`;
+      if (madeFor === undefined) return new Set((await owned.execute(db)).rows.map(({ sha256 }) => sha256));
+      return inTransaction(db, async (tx) => {
+        tx.send(USE_INDEXES);
+        const { rows } = await sql<{ sha256: string }>`
+          ${owned} and (${anyJob(JOBS_WITH_OUTPUT, sql`j.tenant = ${tenant} and ${submittedBy(madeFor)}`)}
+            or sha256 in (select built -> 'archive' ->> 'sha256' from environments where tenant = ${tenant}))
+        `.execute(tx);
+        return new Set(rows.map(({ sha256 }) => sha256));
+      });
     },
     async objectsWithRows(hashes) {
       const { rows } = await sql<{ sha256: string }>`select sha256 from objects where sha256 = any(${[...hashes]}::text[])`.execute(db);

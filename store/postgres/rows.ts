@@ -1,5 +1,6 @@
 import { sql, type RawBuilder } from 'kysely';
 
+import { LINK_SESSION, personName } from '#contract/api/person.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 
@@ -172,3 +173,6 @@ const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
 export function isJobId(text: string): boolean {
   return UUID.test(text);
 }
+
+/** Whether the job `j` belongs to the person who has a key with this name. */
+export const submittedBy = (name: string) => sql`j.submitted_by in (${name}, ${personName(name)}, ${name + LINK_SESSION})`;

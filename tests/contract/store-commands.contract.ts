@@ -200,9 +200,15 @@ export function storeCommandsContract(open: OpenStore): void {
       expect(await store.reusedVotes(JOB, { from: 1, to: 3 })).toEqual([vote(2, null)]);
       await scene.move(['queued'], 'running');
       expect(await scene.claim(['a'])).toMatchObject([{ index: 1 }]);
-      expect(await store.finishedJobsOf('acme', hash, 5)).toEqual([]);
+      const finished = (tenant: string, name: string) => store.finishedJobsOf({ tenant, name }, hash, 5);
+      expect(await finished('acme', 'ann')).toEqual([]);
       await scene.move(['running'], 'cancelled');
-      expect([await store.finishedJobsOf('acme', hash, 5), await store.finishedJobsOf('other', hash, 5)]).toEqual([[JOB], []]);
+      expect([await finished('acme', 'ann'), await finished('acme', 'bob'), await finished('other', 'ann')]).toEqual([[JOB], [], []]);
+      await store.grantObjects('acme', [output], 0);
+      const results = (name: string) => store.ownedObjects('acme', [output.sha256], name);
+      expect([await results('ann'), await results('bob')]).toEqual([new Set([output.sha256]), new Set()]);
+      await store.setTenantPolicy('acme', { weight: 1, maxRunning: null, maxGpus: null, shareWork: true }, 0);
+      expect(await finished('acme', 'bob')).toEqual([JOB]);
       expect(await store.objectUsers([output.sha256])).toEqual(new Map([[output.sha256, [`job ${JOB}`]]]));
       await store.deleteJobs({ ids: [JOB] }, 0);
       expect(await store.findUnwanted(2, 10)).toContain(output.sha256);

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
+import { ownerOf } from '#contract/api/person.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { environmentsOf } from '#contract/jobs/job-systems.ts';
@@ -35,7 +36,7 @@ export async function whyNotReused({ store, objects }: Source, job: JobRow, at: 
   const listed = await store.listJobs({ tenant, by: job.submittedBy, limit: SEARCHED_JOBS, before: job }, at);
   const namesakes = listed.filter(({ outline }) => outline.name === spec.name).slice(0, MAX_EARLIER_JOBS);
   let similar: JobRow | undefined;
-  for (const id of [...(await store.finishedJobsOf(tenant, command, MAX_EARLIER_JOBS)), ...namesakes.map((each) => each.id)]) {
+  for (const id of [...(await store.finishedJobsOf(ownerOf(job), command, MAX_EARLIER_JOBS)), ...namesakes.map((each) => each.id)]) {
     const earlier = await store.findJob(id);
     if (earlier?.spec.run === undefined || earlier.id === job.id || earlier.submittedAt > job.submittedAt) continue;
     if (commandHashOf(earlier.spec) === command)

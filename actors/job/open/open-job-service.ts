@@ -1,4 +1,4 @@
-import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
+import { claimingOf, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import { type Append, type FinishedShard, MAX_INLINE_OUTPUT_BYTES, MAX_RESULTS, type ResultsPage } from '#contract/api/open-jobs.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -62,7 +62,7 @@ export function createOpenJobService(services: Services, jobs: JobRoutes, clock:
       const message = 'a request to a persistent worker must be smaller than 4 GiB';
       throw new GridError('TOO_LARGE', message, { path: `shards[${large}].input`, fix: 'send the data as a file in `bundles`' });
     }
-    await requireObjects(services, { tenant, uploader: by.tenant }, named, clock.wall());
+    await requireObjects(services, claimingOf(by, tenant), named, clock.wall());
   }
 
   async function endedPage(job: JobRow, delivered: Delivered, inlineBytes?: number): Promise<ResultsPage> {

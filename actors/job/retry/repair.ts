@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { isOwnerOrAdmin, requireOwner } from '#contract/api/owner-check.ts';
 import { captureIn } from '#contract/environments/capture.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -17,8 +18,7 @@ export function repairIdOf(job: string): string {
 
 /** A job's results are those of its repair, so a colleague may not submit one. @throws GridError FORBIDDEN, CONFLICT */
 export function checkRepairable({ id, spec, state, submittedBy }: JobRow, by: Submitter): void {
-  if (by.role !== 'admin' && by.name !== submittedBy)
-    throw new GridError('FORBIDDEN', `only the submitter of job ${id} can repair it`, { fix: 'submit a job of your own' });
+  requireOwner(by, submittedBy, `job ${id}`, isOwnerOrAdmin);
   if (captureIn(spec.env) === undefined || policyOf(spec).retry === 'continue')
     throw new GridError('CONFLICT', `job ${id} is not a captured batch job, so it cannot be repaired`, {
       fix: 'retry it, or submit it again',

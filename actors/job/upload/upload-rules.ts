@@ -1,4 +1,4 @@
-import type { ClaimingTenant } from '#actors/services/ownership/claim-objects.ts';
+import { claimingOf, type ClaimingTenant } from '#actors/services/ownership/claim-objects.ts';
 import type { JobUpload, SubmittedUpload } from '#contract/data/job-upload.ts';
 import { lacksInputs, REPEAT_SUBMISSION } from '#contract/api/upload-status.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
@@ -39,7 +39,7 @@ export function checkReport(job: JobRow, { by, objects, error }: UploadOrder, in
     throw new GridError('BAD_REQUEST', `objects: the job has only ${inputs} inputs`, { path: 'objects', fix });
   }
   // An admin shares the objects of its own tenant only with a job that it has submitted.
-  return { tenant: job.tenant, uploader: by.name === job.submittedBy ? by.tenant : job.tenant };
+  return by.name === job.submittedBy || by.role !== 'admin' ? claimingOf(by, job.tenant) : { tenant: job.tenant };
 }
 
 /** Explains the failure of a retry, if the cause is the job's unfinished upload. */

@@ -11,6 +11,8 @@ import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 export interface UploadGrant {
   readonly object: ObjectRef;
   readonly tenant: string;
+  /** The submitter who alone may name the object afterwards. */
+  readonly person?: string | undefined;
   /** Present if a device uploads an output of the tenant's work. */
   readonly work?: Omit<JobScope, 'tenant'>;
   /** Wall clock, ms. A session that has started by then may take any time. */

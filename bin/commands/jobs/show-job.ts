@@ -35,6 +35,11 @@ function descriptionLines(description: JobDescription, job: JobSummary): string[
 /** `corpgrid jobs ID`: what the job runs, its state, and its failures. */
 export async function showJob(client: GridClient, id: string, asJson: boolean): Promise<void> {
   const job = await client.job(id);
+  if (job.isRestricted === true) {
+    if (asJson) return printJson(job);
+    const owner = `  submitted: by ${job.submittedBy} at ${timeText(job.submittedAt)}; only its owner and admins see more`;
+    return [...jobLines(job, null, false), onOneLine(owner)].forEach((line) => print(line));
+  }
   // The description needs the object store, and the state does not.
   const description = await client.describeJob(id).catch((error: unknown) => {
     note(`the job's command and inputs cannot be shown: ${error instanceof Error ? error.message : String(error)}`);

@@ -1,12 +1,11 @@
 import { type RawBuilder, sql } from 'kysely';
 
-import { LINK_SESSION, personName } from '#contract/api/person.ts';
 import { PRIVATE_JOB_IDS, SERVER_JOB_MARK } from '#contract/jobs/private-job.ts';
 
 import { type JobListQuery, type JobOutline, type ListedJob, outlineOf, SETTLED_MS } from '../../job-list.ts';
 import type { JobTally } from '../../job-tally.ts';
 import { findJob } from './job-rows.ts';
-import { LISTED_JOB_COLUMNS, type ListedJobRecord, listedJobRow } from '../rows.ts';
+import { LISTED_JOB_COLUMNS, type ListedJobRecord, listedJobRow, submittedBy } from '../rows.ts';
 import { tallyJobs } from './tally-jobs.ts';
 import type { Database } from '../transaction.ts';
 
@@ -40,7 +39,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
   const idOf = (digit: string): RawBuilder<unknown> => sql`${prefix?.padEnd(32, digit)}::uuid`;
   const listed = prefix === undefined ? sql`j.deployment is null` : sql`j.id between ${idOf('0')} and ${idOf('f')}`;
-  const owned = by === undefined ? sql`` : sql`and j.submitted_by in (${by}, ${personName(by)}, ${by + LINK_SESSION})`;
+  const owned = by === undefined ? sql`` : sql`and ${submittedBy(by)}`;
   const open = areOpen ? sql`and j.finished_at is null and j.counted is null` : sql``;
   const chosen = ids === undefined ? sql`` : sql`and j.id = any(${[...ids]}::uuid[])`;
   const newest = (more: RawBuilder<unknown>) => sql`(

@@ -5,7 +5,7 @@ import { acceptInherited } from '../jobs/create-job.ts';
 import { copyRecords } from '../jobs/watch-records.ts';
 import { inEpoch } from '../hold-epochs.ts';
 import { inRange } from '../in-range.ts';
-import { isJobId } from '../rows.ts';
+import { isJobId, submittedBy } from '../rows.ts';
 import type { Database, Tx } from '../transaction.ts';
 
 const SHARDS_PER_INSERT = 1_000;
@@ -19,9 +19,10 @@ export const REUSED_OBJECTS = sql`
 
 export function reuseMethods(db: Database): ReuseMethods {
   return {
-    async finishedJobsOf(tenant, command, limit) {
+    async finishedJobsOf({ tenant, name }, command, limit) {
       const { rows } = await sql<{ id: string }>`
-        select id from jobs where tenant = ${tenant} and command_hash = ${command} and state in ('done', 'failed', 'cancelled')
+        select id from jobs j where tenant = ${tenant} and command_hash = ${command} and state in ('done', 'failed', 'cancelled')
+          and (${submittedBy(name)} or exists (select from tenants where name = ${tenant} and share_work))
         order by submitted_at desc, id desc limit ${limit}
       `.execute(db);
       return rows.map(({ id }) => id);

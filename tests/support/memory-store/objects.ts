@@ -1,3 +1,4 @@
+import { isSamePerson, ownerOf } from '#contract/api/person.ts';
 import { lacksInputs } from '#contract/api/upload-status.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -114,8 +115,17 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
   return {
     recordObjects: (objects, at) => record(objects, at),
     grantObjects: (tenants, objects, at) => record(objects, at, [tenants].flat()),
-    ownedObjects: (tenant, hashes) =>
-      connection.read('ownedObjects', () => new Set(hashes.filter((sha256) => tables.objectOwners.get(sha256)?.has(tenant)))),
+    ownedObjects: (tenant, hashes, madeFor) =>
+      connection.read('ownedObjects', () => {
+        const owned = hashes.filter((sha256) => tables.objectOwners.get(sha256)?.has(tenant));
+        if (madeFor === undefined) return new Set(owned);
+        const own = [...tables.jobs.values()].filter(({ row }) => isSamePerson(ownerOf(row), { tenant, name: madeFor }));
+        const made = JSON.stringify([
+          own.map(({ votes, reused }) => [...votes, ...reused].filter(({ refusal }) => refusal === null)),
+          [...tables.environments.values()].filter((environment) => environment.tenant === tenant),
+        ]);
+        return new Set(owned.filter((sha256) => made.includes(sha256)));
+      }),
     objectsWithRows: (hashes) => connection.read('objectsWithRows', () => new Set(hashes.filter((sha256) => tables.objects.has(sha256)))),
     adoptObjects: (objects, at) =>
       connection.transaction('adoptObjects', async (tx) => {

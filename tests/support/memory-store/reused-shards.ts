@@ -1,3 +1,4 @@
+import { personName } from '#contract/api/person.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { commandHashOf, type ReuseMethods } from '#store/reused-shards.ts';
 import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
@@ -8,10 +9,11 @@ import { copiedRecords } from './watch-records.ts';
 
 export function reuseMethods(connection: Connection, tables: Tables): ReuseMethods {
   return {
-    finishedJobsOf: (tenant, command, limit) =>
+    finishedJobsOf: ({ tenant, name }, command, limit) =>
       connection.read('finishedJobsOf', () =>
         [...tables.jobs.values()]
           .filter(({ row }) => row.tenant === tenant && FINAL.has(row.state) && commandHashOf(row.spec) === command)
+          .filter(({ row }) => personName(row.submittedBy) === personName(name) || tables.tenantPolicies.get(tenant)?.shareWork)
           .sort((a, b) => bySubmission(b, a))
           .slice(0, limit)
           .map(({ row }) => row.id),
