@@ -32,8 +32,9 @@ function parseAsJson(app: FastifyInstance, contentType: string, isExact = false)
     if (body === '') return done(null, undefined);
     // A route that accepts large files does not accept JSON of that size.
     if (body.length > MAX_JSON_BYTES) return done(new GridError('TOO_LARGE', tooLargeMessage(MAX_JSON_BYTES)));
+    // Parsed, nested brackets take fifty times their size.
+    if (isTextTooDeep(body)) return done(tooDeep());
     return parse(request, body, (error, value: unknown) => {
-      if (error === null && isTextTooDeep(body)) return done(tooDeep());
       done(error, isExact && error === null ? withExactNumbers(value, body, CLIENT_JSON) : value);
     });
   });
