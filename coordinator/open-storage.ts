@@ -7,9 +7,10 @@ import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { isKeyDamaged, shareKey } from '#runtime/identity/keys.ts';
 import type { Change, Outcome } from '#store/changes.ts';
+import { backUpBeforeUpgrade } from '#store/dump/upgrade-backup.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
-import { hasGridKey } from '#store/postgres/cluster-secret.ts';
+import { readGridSeed } from '#store/postgres/cluster-secret.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { trackStore } from '#store/tracked-store.ts';
 
@@ -34,7 +35,7 @@ export async function openStorage(startup: Startup) {
   const connection = { url: database.url, log, applicationName: connectionName(coordinatorId) };
   const orm = await openOrm({ ...connection, entities, migrations, onLost: (callback) => database.onLost(callback) });
   shutdown.add('orm', () => orm.close());
-  await migrate(orm, { log, host });
+  await migrate(orm, { log, host, backUp: (tx, schema) => backUpBeforeUpgrade(tx, schema, startup) });
   const db = orm.em.fork().getKysely<unknown>();
   const postgres = createPostgresStore(orm);
   const { store, idle } = trackStore(database.kind === 'embedded' ? guardDatabaseDisk(postgres, db, startup) : postgres);
@@ -42,7 +43,7 @@ export async function openStorage(startup: Startup) {
   // All coordinators share one grid key, which agents and receipts rely on.
   let seed: Uint8Array = new Uint8Array();
   const keys = path.join(dataFolder, 'keys');
-  if (isKeyDamaged(keys, 'grid') && (await hasGridKey(db))) {
+  if (isKeyDamaged(keys, 'grid') && (await readGridSeed(db)) !== undefined) {
     log.warn({ file: path.join(keys, 'grid.key') }, 'the key file is damaged, and is written again from the database');
     await rm(path.join(keys, 'grid.key'));
   }

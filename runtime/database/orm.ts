@@ -1,7 +1,7 @@
 import type { AnyEntity, Constructor, EntityClass, EntitySchema, MigrationObject, Transaction } from '@mikro-orm/core';
 import { Migrator, type Migration, type MigrationStorage } from '@mikro-orm/migrations';
 import { defineConfig, MikroORM, type Options } from '@mikro-orm/postgresql';
-import { sql } from 'kysely';
+import { type Kysely, sql } from 'kysely';
 
 import { pause } from '#runtime/actor/pause.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -184,8 +184,13 @@ export function parseInt8(text: string): number {
   return value;
 }
 
+interface MigrateOptions extends ProgressOptions {
+  /** Backs up a database that has these migrations, in the transaction of the next one. Returns the text to log, or null. */
+  readonly backUp?: (transaction: Kysely<unknown>, applied: string[]) => Promise<string | null>;
+}
+
 /**
- * Applies the pending migrations and returns the names of those that this call applied. With `progress`, it logs how far it is. A new
+ * Applies the pending migrations and returns the names of those that this call applied. With `options`, it logs how far it is. A new
  * database gets all of them in one transaction. Otherwise each commits by itself, so that an interrupted upgrade continues.
  *
  * Any number of processes may call this at once, and each needs only one connection. Every transaction takes an advisory lock, which is
@@ -193,10 +198,10 @@ export function parseInt8(text: string): number {
  * @throws GridError DATABASE if another process holds the lock for over two minutes, or the server fails meanwhile; CONFLICT if the
  * database has unknown migrations; otherwise the driver's error
  */
-export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promise<readonly string[]> {
+export async function migrate(orm: MikroORM, options?: MigrateOptions): Promise<readonly string[]> {
   const { migrator } = orm;
-  const host = progress?.host ?? realHost();
-  const progressLog = progress && logProgress(orm, progress);
+  const host = options?.host ?? realHost();
+  const progressLog = options && logProgress(orm, options);
 
   /** It waits between transactions, because a waiting one would occupy a connection of a pooler. */
   async function whenLocked<T extends object>(work: LockedWork<T>): Promise<T> {
@@ -221,8 +226,14 @@ export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promis
         const [next] = pending;
         if (next === undefined) return [];
         // A new database has no rows to migrate, so it gets no warning.
-        const isNew = (await migrator.getExecuted()).length === 0;
+        const executed = (await migrator.getExecuted()).map(({ name }) => name);
+        const isNew = executed.length === 0;
         progressLog?.begin(isNew ? null : { migration: next.name, number: count - pending.length + 1, count, pid });
+        if (!isNew && options?.backUp !== undefined) {
+          const backup = (await notedBackup(transaction, executed)) ?? (await options.backUp(transaction, executed));
+          if (backup !== null && applied.length === 0) options.log.warn({}, backup);
+          await noteBackup(transaction, backup !== null && pending.length > 1 ? `${next.name} ${backup}` : null);
+        }
         return migrator.up({ transaction, ...(!isNew && { migrations: [next.name] }) });
       });
       if (step.length === 0) return applied;
@@ -233,6 +244,22 @@ export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promis
   } finally {
     progressLog?.end();
   }
+}
+
+/**
+ * Notes the backup of an unfinished upgrade, so that no process makes another one between two steps. The note starts with the name of the
+ * migration with which it commits. It is a comment, because every schema can have one, and older versions ignore it.
+ */
+async function noteBackup(transaction: Transaction, note: string | null): Promise<void> {
+  await sql`comment on table mikro_orm_migrations is ${sql.lit(note && encodeURIComponent(note))}`.execute(transaction);
+}
+
+async function notedBackup(transaction: Transaction, executed: readonly string[]): Promise<string | null> {
+  const { rows } = await sql<{ note: string | null }>`select obj_description('mikro_orm_migrations'::regclass, 'pg_class') as note`.execute(
+    transaction,
+  );
+  const start = encodeURIComponent(`${executed.at(-1)} `);
+  return rows[0]?.note?.startsWith(start) === true ? decodeURIComponent(rows[0].note.slice(start.length)) : null;
 }
 
 /** `pid` is the id of the transaction's PostgreSQL process. */
@@ -270,13 +297,15 @@ export async function refuseNewer(orm: MikroORM): Promise<void> {
   const known = new Set(orm.config.get('migrations').migrationsList?.map(({ name }) => name));
   const unknown = (await orm.migrator.getExecuted()).find(({ name }) => !known.has(name));
   if (unknown === undefined) return;
-  if (unknown.name === UNFINISHED_IMPORT) {
-    throw new GridError('CONFLICT', 'this database holds only a part of a grid: its import has not finished', {
-      fix: 'wait for it; if it was killed, import again into an empty database and a new data folder',
-    });
-  }
+  if (unknown.name === UNFINISHED_IMPORT) throw unfinishedImport();
   throw new GridError('CONFLICT', `this database was written by a newer CorpGrid: migration ${unknown.name} is unknown`, {
-    fix: 'use that version or a newer one; to downgrade, import an export from before the update into an empty database',
+    fix: 'use that version or a newer one; to downgrade, import the file in the folder before-upgrade into an empty database',
+  });
+}
+
+export function unfinishedImport(): GridError {
+  return new GridError('CONFLICT', 'this database holds only a part of a grid: its import has not finished', {
+    fix: 'wait for it; if it was killed, delete what it wrote, and import again into an empty database and a new data folder',
   });
 }
 

@@ -109,6 +109,8 @@ export function diskFullError(folder: string, disk: Disk | null, detail: { cause
 
 /** The error to report for a failed start in `folder`: "disk full" when that explains it, otherwise `failure` itself. */
 export async function startFailure(failure: unknown, folder: string): Promise<unknown> {
+  // The backups may be on another disk.
+  if (Refusal.is(failure) && failure.path === '--backup') return failure;
   const disk = await measureDisk(folder)
     .catch(() => measureDisk(path.dirname(folder)))
     .catch(() => null);

@@ -19,7 +19,7 @@ import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { ADVISORY_LOCKS } from '../postgres/advisory-locks.ts';
 import { BACKUP_OBJECTS, backupFile, listBackups, openBackupFolder } from './backup-folder.ts';
 import { type DumpConnection, withDumpConnection } from './dump-connection.ts';
-import { checkDump, type DumpHeader } from './dump-file.ts';
+import type { NewHeader } from './dump-file.ts';
 import { expire, keepObjectList } from './expire-backups.ts';
 import { type ExportOptions, type ExportReport, headerOf, type ObjectOutcome, writeExport } from './export-grid.ts';
 import { SMALL_BYTES } from './object-list.ts';
@@ -94,7 +94,7 @@ async function openCopies(folder: string): Promise<Objects> {
   return copies;
 }
 
-async function addBackup(connection: DumpConnection, options: BackupOptions, header: DumpHeader, copies: Objects): Promise<BackupReport> {
+async function addBackup(connection: DumpConnection, options: BackupOptions, header: NewHeader, copies: Objects): Promise<BackupReport> {
   const { folder, objects, signal } = options;
   const [previous] = await listBackups(folder);
   const number = (previous?.number ?? 0) + 1;
@@ -150,13 +150,7 @@ async function addBackup(connection: DumpConnection, options: BackupOptions, hea
   }
 
   const file = backupFile(folder, number);
-  async function onWritten(list: string): Promise<void> {
-    await checkDump(file, signal).catch(async (error: unknown) => {
-      await rm(file);
-      throw error;
-    });
-    await keepObjectList(folder, file, list);
-  }
+  const onWritten = (list: string): Promise<void> => keepObjectList(folder, file, list);
   const report = await writeExport(connection, { ...options, file, header, backup: { isCopied, copy, onWritten } });
   return { file, ...report, copiedBytes };
 }

@@ -12,9 +12,11 @@ import { type DumpHeader, readHeader } from './dump-file.ts';
  *   backup-000012.export   an export that only lists its objects; it gets this name when all of them are copied
  *   backup-objects/        a disk store with the objects of all backups
  *   backup-objects/lists/  the object list of each backup, which a restore does not need
+ *   before-upgrade/        the database before each upgrade; without a folder of backups it is in the data folder
  */
 
 export const BACKUP_OBJECTS = 'backup-objects';
+export const UPGRADE_BACKUPS = 'before-upgrade';
 
 export function backupFile(folder: string, number: number): string {
   return path.join(folder, `backup-${String(number).padStart(6, '0')}.export`);
@@ -45,7 +47,7 @@ export async function openBackupFolder(folder: string, gridKey: string): Promise
     if (error.code !== 'EEXIST') throw error;
   });
   const backups = await listBackups(folder);
-  const names = (await readdir(folder)).filter((name) => name !== 'lost+found' && !name.startsWith('.'));
+  const names = (await readdir(folder)).filter((name) => name !== 'lost+found' && name !== UPGRADE_BACKUPS && !name.startsWith('.'));
   if (names.length > 0 && backups.length === 0 && !names.includes(BACKUP_OBJECTS)) throw refuse('other files');
   let newest: DumpHeader | null = null;
   for (const { file } of backups) newest ??= await readHeader(file).catch(nullIfDamaged);

@@ -1,6 +1,6 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { createReadStream, createWriteStream } from 'node:fs';
-import { link, rm } from 'node:fs/promises';
+import { link, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
@@ -22,7 +22,7 @@ import { syncFolder } from '#runtime/os/sync-folder.ts';
  * - O: the hash and size of an object; its bytes follow as base64 in lines B, unless objects are only listed
  * - E: the number of preceding lines and their SHA-256; always the last line
  *
- * The file gets its final name only when it is complete.
+ * The file gets its final name only when it is complete, and has been read back.
  */
 export type Kind = 'K' | 'T' | 'R' | 'S' | 'O' | 'B';
 
@@ -37,14 +37,17 @@ export const DumpHeader = z.strictObject({
   objects: z.enum(['included', 'listed']),
 });
 export type DumpHeader = z.infer<typeof DumpHeader>;
+export type NewHeader = Omit<DumpHeader, 'format' | 'version'>;
 
 /** A model file may be larger than the objects of jobs. */
 export const ObjectLine = z.strictObject({ sha256: Sha256, size: z.number().int().min(0).max(OBJECT_LIMIT) });
 
 const End = z.strictObject({ lines: z.number().int().nonnegative(), sha256: Sha256 });
 
-/** No valid export has a longer line. The longest are job specs with 20,000 inputs. */
-const MAX_LINE = 64 * 1024 ** 2;
+/** PostgreSQL writes no longer row. */
+const MAX_LINE = 1024 ** 3;
+/** Only rows can be longer, and those never become strings. */
+const MAX_TEXT = 64 * 1024 ** 2;
 /** Each call of zlib is a round trip to another thread, so it gets many lines at once. */
 const BLOCK_BYTES = 256 * 1024;
 const NEWLINE = 0x0a;
@@ -54,14 +57,14 @@ export interface DumpWriter {
   put(kind: Kind, json: string): Promise<void>;
   /** Appends text that is already in lines, and may start or end within one. Resolves to the number of lines that end in it. */
   putBytes(bytes: Buffer): Promise<number>;
-  /** Completes the file and gives it its final name. */
+  /** Completes the file, verifies it and gives it its final name. @throws GridError BAD_EXPORT */
   end(): Promise<void>;
   /** Removes the temporary file. Safe to call after `end`. */
   abandon(): Promise<void>;
 }
 
 /** @throws GridError CONFLICT if the file already exists; the reason of `signal` once it is aborted */
-export async function writeDump(file: string, header: DumpHeader, signal?: AbortSignal): Promise<DumpWriter> {
+export async function writeDump(file: string, header: NewHeader, signal?: AbortSignal): Promise<DumpWriter> {
   const temporaryFile = path.join(path.dirname(file), `.${path.basename(file)}.${randomUUID()}`);
   const gzip = createGzip({ level: 3, chunkSize: BLOCK_BYTES });
   const hash = createHash('sha256');
@@ -109,7 +112,7 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
     await putBytes(Buffer.from(`${kind} ${json}\n`));
   }
 
-  await line('H', JSON.stringify(header));
+  await line('H', JSON.stringify({ format: 'corpgrid export', version: 1, ...header }));
   return {
     put: line,
     putBytes,
@@ -119,6 +122,7 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
       await flush();
       gzip.end();
       await written;
+      await checkDump(temporaryFile, signal);
       await link(temporaryFile, file).catch((error: unknown) => {
         if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
         throw new GridError('CONFLICT', `${file} already exists`, { fix: 'choose another name: an export never overwrites a file' });
@@ -134,6 +138,14 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
   };
 }
 
+/** A killed export leaves hidden files, one of which has the grid's private key. */
+export async function removeUnfinished(file: string): Promise<void> {
+  const prefix = `.${path.basename(file)}.`;
+  for (const name of await readdir(path.dirname(file)).catch(() => []))
+    if (name.startsWith(prefix) && /^[\da-f-]{36}$/.test(name.slice(prefix.length)))
+      await rm(path.join(path.dirname(file), name), { force: true });
+}
+
 function countLines(bytes: Buffer): number {
   let count = 0;
   for (let at = bytes.indexOf(NEWLINE); at !== -1; at = bytes.indexOf(NEWLINE, at + 1)) count += 1;
@@ -142,12 +154,12 @@ function countLines(bytes: Buffer): number {
 
 export interface DumpLine {
   readonly kind: Kind;
-  readonly json: string;
+  readonly json: Buffer;
 }
 
 /** Parses the JSON of a line. @throws GridError BAD_EXPORT */
-export function parseLine<T extends z.ZodType>(schema: T, json: string): z.output<T> {
-  const parsed = schema.safeParse(parseJson(json));
+export function parseLine<T extends z.ZodType>(schema: T, json: Buffer): z.output<T> {
+  const parsed = schema.safeParse(parseJson(json.toString('utf8', 0, MAX_TEXT)));
   if (parsed.success) return parsed.data;
   throw new GridError('BAD_EXPORT', 'the export has a malformed line', { fix: 'take another export' });
 }
@@ -191,7 +203,7 @@ export async function* readBatches(file: string, signal: AbortSignal | undefined
     for (let start = 0, end = 0; start < block.length; start = end + 1) {
       end = block.indexOf(NEWLINE, start);
       const kind = kindAt(block, start);
-      if (kinds.includes(kind)) lines.push({ kind: kind as Kind, json: block.toString('utf8', start + 2, end) });
+      if (kinds.includes(kind)) lines.push({ kind: kind as Kind, json: block.subarray(start + 2, end) });
     }
     yield lines;
   }
@@ -207,7 +219,7 @@ function kindAt(block: Buffer, start: number): string {
 }
 
 function lineAt(block: Buffer, start: number): string {
-  return block.toString('utf8', start, block.indexOf(NEWLINE, start));
+  return block.toString('utf8', start, Math.min(block.indexOf(NEWLINE, start), start + MAX_TEXT));
 }
 
 /** The text of the file, in blocks of whole lines. */

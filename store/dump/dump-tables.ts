@@ -17,10 +17,13 @@ import { parseLine, type DumpLine, type DumpWriter } from './dump-file.ts';
 
 /** Converts all tables and sequences to export lines and back. PostgreSQL itself formats and parses the rows, so no value is altered. */
 
-const TABLES: readonly string[] = entities.map(({ meta }) => meta.tableName);
+/** The tables that a migration has dropped or renamed. The backup before an upgrade may find them. */
+const FORMER_TABLES = ['events', 'shard_results', 'coordinators', 'cluster_entities', 'cluster_timers', 'copy_uses'];
+const TABLES: readonly string[] = [...entities.map(({ meta }) => meta.tableName), ...FORMER_TABLES];
 const MAX_BATCH_ROWS = 2_000;
-/** A batch of rows is sent as one text value, which is limited to 512 MiB. A single job row can have megabytes. */
-const MAX_BATCH_CHARACTERS = 16 * 1024 ** 2;
+/** A batch of rows is sent as one value. A longer row is sent alone. */
+const MAX_BATCH_BYTES = 16 * 1024 ** 2;
+const COMMA = Buffer.from(',');
 const UNIQUE_VIOLATION = '23505';
 
 const SequenceLine = z.strictObject({ name: z.string(), value: z.number().int().positive() });
@@ -71,12 +74,22 @@ export async function dumpObjectList(connection: DumpConnection, file: string, w
   await connection.copyOut(query, (bytes) => list.appendFile(bytes));
 }
 
+/** The grid's tables in the database's present schema, without those of other programs. */
+export async function gridTables(db: Database): Promise<string[]> {
+  const existing = await tablesOf(db);
+  return TABLES.filter((table) => existing.has(table));
+}
+
 /** Writes the rows of the connection's snapshot, and returns their number. */
-export async function dumpTables(connection: DumpConnection, writer: DumpWriter, onTable: OnTable): Promise<number> {
+export async function dumpTables(
+  connection: Pick<DumpConnection, 'db' | 'copyOut'>,
+  writer: DumpWriter,
+  onTable: OnTable,
+): Promise<number> {
   let total = 0;
   const jobTables = await tablesWith(connection.db, sql`column_name = 'job_id'`);
   const jsonTables = await tablesWith(connection.db, sql`udt_name in ('json', '_json')`);
-  for (const table of TABLES) {
+  for (const table of await gridTables(connection.db)) {
     let rows = 0;
     await writer.put('T', JSON.stringify(table));
     onTable(table, rows);
@@ -140,7 +153,7 @@ async function loadRows(
   const known = new Set((await sequences(tx)).map(({ name }) => name));
   const tables = await tablesOf(tx);
   let table = '';
-  const rows: string[] = [];
+  const rows: Buffer[] = [];
   let length = 0;
   let ofTable = 0;
   let total = 0;
@@ -159,11 +172,11 @@ async function loadRows(
   for await (const lines of batches) {
     for (const { kind, json } of lines) {
       if (kind === 'R') {
+        if (rows.length === MAX_BATCH_ROWS || length + json.length > MAX_BATCH_BYTES) await flush();
         rows.push(json);
         length += json.length;
         ofTable += 1;
         total += 1;
-        if (rows.length === MAX_BATCH_ROWS || length >= MAX_BATCH_CHARACTERS) await flush();
       } else if (kind === 'T') {
         await flush();
         await inserted;
@@ -186,16 +199,18 @@ async function loadRows(
   return total;
 }
 
-function tableOf(json: string, tables: ReadonlySet<string>): string {
+function tableOf(json: Buffer, tables: ReadonlySet<string>): string {
   const table = parseLine(z.string(), json);
   if (tables.has(table)) return table;
-  throw new GridError('BAD_EXPORT', `the export has an unknown table ${json}`);
+  throw new GridError('BAD_EXPORT', `the export has an unknown table ${JSON.stringify(table)}`);
 }
 
-async function insert(tx: Queryable, table: string, rows: readonly string[]): Promise<void> {
+async function insert(tx: Queryable, table: string, rows: readonly Buffer[]): Promise<void> {
+  // A row may be larger than the heap. The binary form of a json parameter is its text.
+  const array = Buffer.concat([Buffer.from('['), ...rows.flatMap((row) => [COMMA, row]).slice(1), Buffer.from(']')]);
   await sql`
     insert into ${sql.table(table)} overriding system value
-    select * from json_populate_recordset(null::${sql.table(table)}, ${`[${rows.join(',')}]`}::json)
+    select * from json_populate_recordset(null::${sql.table(table)}, ${array}::json)
   `.execute(tx);
 }
 

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { readdir, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { MikroORM } from '@mikro-orm/postgresql';
@@ -13,7 +13,7 @@ import { DamagedObject, healthOfAbsent, MAX_BUFFERED_BYTES, openVerified } from 
 import { describeFaults } from '../object-inventory.ts';
 import { objectInventoryMethods } from '../postgres/object-inventory.ts';
 import { type DumpConnection, withDumpConnection } from './dump-connection.ts';
-import { writeDump, type DumpHeader, type DumpWriter } from './dump-file.ts';
+import { removeUnfinished, writeDump, type DumpWriter, type NewHeader } from './dump-file.ts';
 import { dumpObjectList, dumpTables, type OnTable } from './dump-tables.ts';
 import { inParallel, type ListedObject, readObjectList } from './object-list.ts';
 
@@ -42,7 +42,7 @@ export interface ExportReport extends ObjectFaults {
 export type ObjectOutcome = number | 'damaged' | 'missing';
 
 interface WriteOptions extends Omit<ExportOptions, 'withObjects'> {
-  readonly header: DumpHeader;
+  readonly header: NewHeader;
   /** A backup copies objects to another store. The file then lists the copies, and only objects that its rows refer to. */
   readonly backup?: {
     readonly isCopied: (object: ObjectRef) => boolean;
@@ -63,16 +63,8 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
   return withDumpConnection(options.orm, options.signal, (connection) => writeExport(connection, { ...options, header }));
 }
 
-/** A killed export leaves hidden files, one of which has the grid's private key. */
-async function removeUnfinished(file: string): Promise<void> {
-  const prefix = `.${path.basename(file)}.`;
-  for (const name of await readdir(path.dirname(file)).catch(() => []))
-    if (name.startsWith(prefix) && /^[\da-f-]{36}$/.test(name.slice(prefix.length)))
-      await rm(path.join(path.dirname(file), name), { force: true });
-}
-
 /** @throws GridError CONFLICT unless the database has the schema of this version */
-export async function headerOf({ orm, key, withObjects, at }: Omit<ExportOptions, 'file'>): Promise<DumpHeader> {
+export async function headerOf({ orm, key, withObjects, at }: Omit<ExportOptions, 'file'>): Promise<NewHeader> {
   await refuseNewer(orm);
   const schema = (await orm.migrator.getExecuted()).map(({ name }) => name);
   if (schema.length === 0 || (await orm.migrator.getPending()).length > 0) {
@@ -84,14 +76,7 @@ export async function headerOf({ orm, key, withObjects, at }: Omit<ExportOptions
       },
     );
   }
-  return {
-    format: 'corpgrid export',
-    version: 1,
-    gridKey: key.publicKey,
-    at,
-    schema,
-    objects: withObjects ? 'included' : 'listed',
-  };
+  return { gridKey: key.publicKey, at, schema, objects: withObjects ? 'included' : 'listed' };
 }
 
 /** Leaves the connection in a transaction without a snapshot. */

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { type FileHandle, open, rm } from 'node:fs/promises';
+import { type FileHandle, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
@@ -7,9 +7,10 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 
 import type { ObjectFault } from '#contract/api/upkeep/object-faults.ts';
 import { liftTimeLimits } from '#runtime/database/lift-time-limits.ts';
-import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
+import { UNFINISHED_IMPORT, unfinishedImport } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isSha256 } from '#runtime/objects/objects.ts';
+import { openScratchFile } from '#runtime/os/scratch-file.ts';
 
 import { ClusterNode } from '../entities/cluster.ts';
 import { describeFaults } from '../object-inventory.ts';
@@ -105,14 +106,6 @@ async function findMissing(
   }
 }
 
-/** The file has no name, so a killed import does not leave it behind. */
-async function openScratchFile(folder: string): Promise<FileHandle> {
-  const name = path.join(folder, `.corpgrid-import-${randomUUID()}`);
-  const file = await open(name, 'wx+', 0o600);
-  await rm(name);
-  return file;
-}
-
 async function undo({ migrator }: MikroORM, stored: FileHandle, objects: ObjectTarget | null): Promise<void> {
   // A full disk may have cut the last line short.
   for await (const line of stored.readLines({ start: 0 })) if (isSha256(line)) await objects?.delete(line);
@@ -122,6 +115,7 @@ async function undo({ migrator }: MikroORM, stored: FileHandle, objects: ObjectT
 
 async function refuseForeignSchema(orm: MikroORM, { schema }: DumpHeader): Promise<void> {
   const executed = await orm.migrator.getExecuted();
+  if (executed.some(({ name }) => name === UNFINISHED_IMPORT)) throw unfinishedImport();
   if (executed.length > 0) {
     throw new GridError('CONFLICT', 'the database already contains a grid', {
       fix: 'import into an empty data folder (--data), or give DATABASE_URL an empty database',

@@ -88,7 +88,7 @@ export async function loadObjects(objects: ObjectTarget, source: Source, beforeS
   /** The data lines of the current object. They end once they exceed its size. */
   async function* bytesOf(size: number): AsyncGenerator<Uint8Array> {
     for (let read = 0; read <= size && line.done !== true && line.value.kind === 'B'; line = await lines.next()) {
-      const bytes = Buffer.from(line.value.json.slice(1, -1), 'base64');
+      const bytes = Buffer.from(line.value.json.subarray(1, -1).toString('latin1'), 'base64');
       read += bytes.length;
       yield bytes;
     }

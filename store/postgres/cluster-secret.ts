@@ -4,8 +4,8 @@ import type { Database } from './transaction.ts';
 
 export const GRID_KEY = 'grid-key';
 
-export async function hasGridKey(db: Database): Promise<boolean> {
-  return (await readSeed(db, GRID_KEY)) !== undefined;
+export function readGridSeed(db: Database): Promise<Uint8Array | undefined> {
+  return readSeed(db, GRID_KEY);
 }
 
 /** Stores the first caller's seed under the name, and returns that seed to every caller. */

@@ -53,8 +53,20 @@ describe('an export', () => {
     steps.length = 0;
     const target = await opened('empty');
     await importGrid({ orm: target, file, header: await checkDump(file), openObjects: async () => memoryObjects(), ...calm, onTable });
-    expect(steps.filter(([table]) => table === 'api_files')).toEqual([3, 4].map((rows) => ['api_files', rows]));
+    expect(steps.filter(([table]) => table === 'api_files')).toEqual([2, 4].map((rows) => ['api_files', rows]));
     expect(await contents(target)).toEqual(await contents(orm));
+  });
+
+  it('restores a row of more than 64 MiB', async () => {
+    const orm = await opened('fresh');
+    const run = async (on: MikroORM, text: string) => (await sql.raw(text).execute(on.em.fork().getKysely())).rows;
+    await run(orm, `insert into batch_results values ('b', 0, false, 'short'), ('b', 1, false, repeat('0.125,', 11200000) || '’')`);
+    const file = path.join(await temporaryFolder('dump'), 'grid.export');
+    await exportGrid({ orm, objects: memoryObjects(), file, key: KEY, withObjects: true, at: 99, ...calm });
+    const target = await opened('empty');
+    await take(file, target);
+    const digests = 'select md5(body) from batch_results order by line';
+    expect(await run(target, digests)).toEqual(await run(orm, digests));
   });
 
   it('that only lists its objects requires them in the store', async () => {

@@ -6,11 +6,13 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 import { describe, expect, it, vi } from 'vitest';
 
-import { checkDump } from '#store/dump/dump-file.ts';
+import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
+import { checkDump, writeDump } from '#store/dump/dump-file.ts';
 import { exportGrid } from '#store/dump/export-grid.ts';
 import { importGrid } from '#store/dump/import-grid.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 import { calm, KEY, opened, exported, contents, tables, take, rewritten, usePostgres } from './store-exports.ts';
 
@@ -62,6 +64,22 @@ describe('an export', () => {
       union all select tgname || tgenabled::text from pg_trigger where not tgisinternal order by 1
     `;
     expect(await run(target, definitions)).toEqual(await run(orm, definitions));
+  });
+
+  it('leaves no file that it cannot read back', async () => {
+    const folder = await temporaryFolder('dump');
+    const writer = await writeDump(path.join(folder, 'grid.export'), { gridKey: KEY.publicKey, at: 1, schema: ['a'], objects: 'listed' });
+    await writer.putBytes(Buffer.from('R {"half":'));
+    await expect(writer.end()).rejects.toMatchObject({ code: 'BAD_EXPORT' });
+    await writer.abandon();
+    expect(await readdir(folder)).toEqual([]);
+  });
+
+  it('is not said to be imported after a killed import', async () => {
+    const { file } = await exported();
+    const target = await opened('empty');
+    await target.migrator.logMigration(UNFINISHED_IMPORT);
+    await expect(take(file, target)).rejects.toThrow('its import has not finished');
   });
 
   it('removes what a killed export of the same name has left', async () => {

@@ -1,5 +1,5 @@
 import assert from 'node:assert';
-import { copyFile, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { copyFile, cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import * as fc from 'fast-check';
@@ -254,6 +254,20 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     const old = await grid.joinCoordinator({ folder: 'rolled-back', program: released });
     expect(await json(released, 'jobs', oldJob.id, '--url', old.url)).toMatchObject(oldJob);
     await old.stop();
+  });
+
+  it.each(['the release', 'the current code'])('can be restored by %s from the backup before its migration', async (by) => {
+    const program = by === 'the release' ? released : CORPGRID;
+    const folder = by.replaceAll(' ', '-');
+    const [backup, ...others] = await readdir(file('data/before-upgrade'));
+    expect(others).toEqual([]);
+    await mkdir(file(folder), { mode: 0o700 });
+    await cp(file('data/objects'), file(`${folder}/objects`), { recursive: true });
+    await json(program, 'db', 'import', `data/before-upgrade/${backup}`, '--data', folder);
+    const restored = await grid.joinCoordinator({ folder, program });
+    await json(program, 'results', oldJob.id, '--out', `${folder}-results`, '--url', restored.url);
+    expect((await filesIn(`${folder}-results`))['result']).toBe(WORDS);
+    await restored.stop();
   });
 
   it('can be restored from an export that the release wrote', async () => {

@@ -1,5 +1,9 @@
 import type { Command } from 'commander';
 
+import { isRetryable } from '#runtime/database/connection-errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
+import { FREE_SPACE_FIX } from '#runtime/os/disk-space.ts';
+
 import type { DbOptions } from './db-options.ts';
 import { interruptible } from '../interruptible.ts';
 import { DATA_FOLDER } from '../settings.ts';
@@ -18,24 +22,24 @@ export function dbCommands(program: Command): void {
     .option('--list-objects', 'list objects without their content, for a new installation on the same S3 store')
     .action(async (file: string, options: DbOptions) => {
       const { runExport } = await import('./run-export.ts');
-      await interruptible((signal) => runExport(file, options, signal));
+      await runExplained((signal) => runExport(file, options, signal));
     });
   withData(db.command('import').description('create a new installation from an export file')).action(
     async (file: string, options: DbOptions) => {
       const { runImport } = await import('./run-import.ts');
-      await interruptible((signal) => runImport(file, options, signal));
+      await runExplained((signal) => runImport(file, options, signal));
     },
   );
   withData(db.command('backup').description('add a backup to a folder now, as `corpgrid up --backup` does daily'), '<dir>').action(
     async (folder: string, options: DbOptions) => {
       const { runBackup } = await import('./run-export.ts');
-      await interruptible((signal) => runBackup(folder, options, signal));
+      await runExplained((signal) => runBackup(folder, options, signal));
     },
   );
   withData(db.command('restore').description('restore the newest backup of a folder, or one of its .export files'), '<dir>').action(
     async (folder: string, options: DbOptions) => {
       const { runRestore } = await import('./run-import.ts');
-      await interruptible((signal) => runRestore(folder, options, signal));
+      await runExplained((signal) => runRestore(folder, options, signal));
     },
   );
   db.command('compact')
@@ -44,6 +48,19 @@ export function dbCommands(program: Command): void {
     .option('--json', 'print one JSON document')
     .action(async (options: DbOptions) => {
       const { runCompact } = await import('./run-compact.ts');
-      await interruptible((signal) => runCompact(options, signal));
+      await runExplained((signal) => runCompact(options, signal));
     });
+}
+
+function runExplained(work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+  return interruptible((signal) =>
+    work(signal).catch((cause: unknown) => {
+      // These commands write objects only where no grid runs, so deleting jobs would not help.
+      if (cause instanceof GridError && cause.fix === FREE_SPACE_FIX)
+        throw new GridError('UNREACHABLE', cause.message, { fix: 'free space on that disk, or choose a folder on another one', cause });
+      if (!isRetryable(cause)) throw cause;
+      const fix = 'run the command again; if it fails again, check the log, disk and memory of PostgreSQL';
+      throw new GridError('DATABASE', `PostgreSQL failed during the command: ${messageOf(cause)}`, { fix, cause });
+    }),
+  );
 }

@@ -16,7 +16,7 @@ import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
-import { BACKUP_OBJECTS, listBackups } from '#store/dump/backup-folder.ts';
+import { BACKUP_OBJECTS, listBackups, UPGRADE_BACKUPS } from '#store/dump/backup-folder.ts';
 import { bulkDiskTarget } from '#store/dump/bulk-disk-target.ts';
 import { checkDump } from '#store/dump/dump-file.ts';
 import { tuneHeapForDump } from '#store/dump/dump-heap.ts';
@@ -75,7 +75,10 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     const cause = copiesFolder === undefined ? 'were damaged before the export' : 'are damaged or missing in the backup';
     if (hasFaults(faults)) print(`These objects ${cause}. Everything else was imported.`);
     printFaults({ damaged: [], missing: report.missing });
-    if (report.missing.length > 0) print('The grid had lost these objects before this file was written. An earlier backup may have them.');
+    if (report.missing.length > 0 && path.basename(path.dirname(file)) === UPGRADE_BACKUPS)
+      print(`This file has only the database. Copy the folder "objects" of the old data folder into ${dataFolder}.`);
+    else if (report.missing.length > 0)
+      print('The grid had lost these objects before this file was written. An earlier backup may have them.');
     const backup = copiesFolder === undefined ? '' : ` --backup ${shellWord(path.dirname(file))}`;
     const earlier = (start.args ?? []).flatMap((arg) => arg.split(/=(.*)/s, 2)).map((word) => ` ${shellWord(word)}`);
     if (start.args === undefined)

@@ -9,8 +9,10 @@ import { keyState } from '#contract/api/key-state.ts';
 import { localKeyEvent } from '#coordinator/operator.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
+import { realHost } from '#runtime/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { createLog } from '#runtime/observe/log.ts';
+import { backUpBeforeUpgrade } from '#store/dump/upgrade-backup.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
@@ -28,13 +30,14 @@ export interface RecoverOptions {
 /** Creates an admin key directly in the database. The key's name records the user and the host that created it. */
 export async function runRecover(options: RecoverOptions): Promise<void> {
   const log = createLog('recover', 'warn');
-  const database = await findDatabase(path.resolve(options.data), log);
+  const dataFolder = path.resolve(options.data);
+  const database = await findDatabase(dataFolder, log);
   try {
     const orm = await openOrm({ url: database.url, entities, migrations, log });
     try {
       // A database of an earlier release is migrated, as the next start would do. One without a grid is left alone.
       await orm.em.getConnection().execute('select 1 from api_keys limit 1');
-      await migrate(orm);
+      await migrate(orm, { log, host: realHost(), backUp: (tx, schema) => backUpBeforeUpgrade(tx, schema, { dataFolder }) });
       const store = createPostgresStore(orm);
       const others = (await store.listApiKeys()).filter((key) => key.role === 'admin' && keyState(key, Date.now()) === 'valid');
       const { id, key, hash } = makeApiKey(randomBytes, sha256);

@@ -5,6 +5,7 @@ import { clusterFolder } from '#runtime/database/embedded/cluster-folder.ts';
 import { readClusterState } from '#runtime/database/embedded/cluster-state.ts';
 import { GridError } from '#runtime/errors.ts';
 import { claimFolder, folderOwner } from '#runtime/os/folder-owner.ts';
+import { UPGRADE_BACKUPS } from '#store/dump/backup-folder.ts';
 
 /** A data folder in which a grid is being started or imported. The caller must call `keep` or `discard`. */
 export interface StartFolder {
@@ -32,7 +33,10 @@ export async function beginIn(dataFolder: string): Promise<StartFolder> {
 
   async function empty(): Promise<void> {
     const state = await readClusterState(clusterFolder(dataFolder).state).catch(() => null);
-    const names = (await readdir(dataFolder)).filter((name) => name !== LOCK_NAME).map((name) => path.join(dataFolder, name));
+    // The database of DATABASE_URL may have been migrated, so its backup stays.
+    const names = (await readdir(dataFolder))
+      .filter((name) => name !== LOCK_NAME && name !== UPGRADE_BACKUPS)
+      .map((name) => path.join(dataFolder, name));
     for (const entry of [...names, state?.place ?? []].flat()) await rm(entry, { recursive: true, force: true });
   }
 
