@@ -90,6 +90,7 @@ import { StoredDrains } from './migrations/2027-01-05-stored-drains.ts';
 import { SharedWork } from './migrations/2027-01-05-shared-work.ts';
 import { BatchOwners } from './migrations/2027-01-05-batch-owners.ts';
 import { SecretOwners } from './migrations/2027-01-05-secret-owners.ts';
+import { Attachments } from './migrations/2027-01-05-attachments.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -191,4 +192,5 @@ export const migrations = [
   { name: '2027-01-05-batch-owners', class: BatchOwners },
   { name: '2027-01-05-secret-owners', class: SecretOwners },
   { name: '2027-01-05-stored-drains', class: StoredDrains },
+  { name: '2027-01-05-attachments', class: Attachments },
 ];

@@ -10,7 +10,7 @@ type Program = Pick<
   JobSpec,
   'module' | 'run' | 'env' | 'stdin' | 'bundles' | 'received' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes' | 'worker'
 > &
-  Pick<JobSpec, 'environmentForms'> &
+  Pick<JobSpec, 'environmentForms' | 'changes'> &
   AccessFields;
 
 const settings = new WeakMap<Program, ObjectRef | null>();
@@ -19,7 +19,7 @@ const settings = new WeakMap<Program, ObjectRef | null>();
 export function settingsOf(spec: Program): ObjectRef | null {
   const known = settings.get(spec);
   if (known !== undefined) return known;
-  const { build, run, env, stdin, outputs, okExitCodes, network, mounts, secrets } = spec;
+  const { build, run, env, stdin, outputs, changes, okExitCodes, network, mounts, secrets } = spec;
   // A worker's time limits do not affect a result.
   const worker = spec.worker && true;
   const bundles = spec.received === undefined ? spec.bundles : bundlesOf(spec);
@@ -34,6 +34,7 @@ export function settingsOf(spec: Program): ObjectRef | null {
     stdin,
     bundles,
     outputs,
+    changes,
     okExitCodes,
     network,
     mounts,

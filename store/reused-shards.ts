@@ -1,4 +1,5 @@
 import type { Person } from '#contract/api/person.ts';
+import { storedObjectsOf, type VoteObjects } from '#contract/agent/vote-objects.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { VoteBatch } from '#contract/receipts/vote-batch.ts';
 
@@ -31,7 +32,7 @@ export function commandHashOf(spec: JobSpec): string | null {
   return spec.run === undefined ? null : programOf(spec).sha256;
 }
 
-/** The outputs that are objects in the store. Smaller ones are inside their votes. */
-export function storedOutputsOf(votes: readonly Pick<VoteRow, 'bytes' | 'output'>[]): string[] {
-  return [...new Set(votes.flatMap(({ bytes, output }) => (bytes === null ? output.sha256 : [])))];
+/** The outputs and attachments that are objects in the store. Smaller ones are inside their votes. */
+export function storedOutputsOf(votes: readonly VoteObjects[]): string[] {
+  return [...new Set(votes.flatMap(storedObjectsOf).map(({ sha256 }) => sha256))];
 }

@@ -107,6 +107,9 @@ export interface VoteRow extends AttemptKey {
   readonly output: ObjectRef;
   /** The output itself, if it was inline in the vote. */
   readonly bytes: Uint8Array | null;
+  /** The second object of a counted vote, and (`attachmentBytes`) that object itself if it was inline. */
+  readonly attachment?: ObjectRef;
+  readonly attachmentBytes?: Uint8Array;
   readonly signature: string;
   /** The vote's position in the signed batch; absent if the signature covers only this vote. */
   readonly batch?: VoteBatch | BatchPlace;

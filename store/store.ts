@@ -230,6 +230,8 @@ export interface Store
 
   /** The votes for display and receipts, including refused ones, sorted by `byShardAndTime`. */
   votesOf(job: string, range: ShardRange): Promise<readonly VoteRow[]>;
+  /** Whether a counted vote that was cast in this job has an attachment. */
+  hasAttachments(job: string): Promise<boolean>;
   attemptsOf(job: string, range: ShardRange): Promise<readonly AttemptRow[]>;
   /** In index order. */
   shardsOf(job: string, range?: ShardRange): Promise<readonly ShardRow[]>;

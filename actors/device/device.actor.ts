@@ -96,9 +96,9 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   },
   votesAccepted: ({ attempts }, fences) => attempts.votesAccepted(fences),
   voteSettled: ({ attempts }, outcome) => attempts.voteAnswered(outcome),
-  upload({ downlink, attempts }, { fence, others, put }) {
+  upload({ downlink, attempts }, { fence, others, objects, put }) {
     for (const each of [fence, ...(others ?? [])]) attempts.offerAnswered(each);
-    downlink.send({ type: 'upload', fence, ...(others && { others }), ...(put === undefined ? {} : { put }) });
+    downlink.send({ type: 'upload', fence, objects, ...(others && { others }), ...(put === undefined ? {} : { put }) });
   },
   uploadFailedFiles({ downlink, attempts }, { files, ...permit }) {
     attempts.failedFilesPermitted(permit.fence, files);

@@ -92,7 +92,7 @@ export const DeviceProtocol = protocol('device', {
   votesAccepted: tell<Fence[]>(),
   /** Sent to itself, behind the queued messages, so that the commands of one turn are sent together and the feed is notified once. */
   turnEnded: tell(),
-  upload: tell<{ fence: Fence; others?: Fence[]; put?: SignedRequest }>(),
+  upload: tell<{ fence: Fence; others?: Fence[]; objects: string[]; put?: SignedRequest }>(),
   /** The job accepted the offer of a failed attempt's files. */
   uploadFailedFiles: tell<{ fence: Fence; files: ObjectRef; put?: SignedRequest }>(),
   uploadCheckpoint: tell<{ fence: Fence; sha256: string; put?: SignedRequest; missing?: MissingObjects }>(),

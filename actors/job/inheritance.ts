@@ -1,4 +1,5 @@
 import type { Services } from '#actors/services.ts';
+import { storedObjectsOf } from '#contract/agent/vote-objects.ts';
 import { wasEntered } from '#contract/exec/entered.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { isPlainCount, quorumOf } from '#contract/jobs/spec/trust.ts';
@@ -49,13 +50,13 @@ export async function* inheritableResults(source: EvidenceSource, job: JobRow): 
   }
 }
 
-/** Keeps the outputs from the sweep, and returns the hashes of those that the store has lost or cut short. */
+/** Keeps the outputs and attachments from the sweep, and returns the hashes of those that the store has lost or cut short. */
 export async function missingOutputs(
   { store, objects }: Pick<Services<'recordObjects'>, 'store' | 'objects'>,
   votes: readonly VoteRow[],
   at: number,
 ): Promise<ReadonlySet<string>> {
-  const stored = [...new Map(votes.filter(({ bytes }) => bytes === null).map(({ output }) => [output.sha256, output])).values()];
+  const stored = [...new Map(votes.flatMap(storedObjectsOf).map((object) => [object.sha256, object])).values()];
   if (stored.length > 0) await store.recordObjects(stored, at);
   const found = await mapBounded(stored, CONCURRENT_LOOKUPS, ({ sha256 }) => objects.head(sha256));
   const missing = stored.flatMap(({ sha256, size }, n) => (found[n]?.size === size ? [] : sha256));
@@ -64,7 +65,11 @@ export async function missingOutputs(
   return new Set(missing);
 }
 
-/** Whether the store has lost the accepted output of any shard, including the merge shard. */
+export function lacksAttachment(votes: readonly VoteRow[], missing: ReadonlySet<string>): boolean {
+  return votes.some(({ attachment }) => attachment !== undefined && missing.has(attachment.sha256));
+}
+
+/** Whether the store has lost an attachment, or the accepted output of any shard, including the merge shard. */
 export async function hasLostOutputs(services: Services, job: JobRow, at: number): Promise<boolean> {
   for await (const { shards, votes } of readEvidence(services, job, { from: 0, to: mapShardCount(job.spec) + 1 })) {
     const missing = await missingOutputs(
@@ -72,7 +77,7 @@ export async function hasLostOutputs(services: Services, job: JobRow, at: number
       votes.filter(({ refusal }) => refusal === null),
       at,
     );
-    if (shards.some(({ output }) => output !== null && missing.has(output.sha256))) return true;
+    if (lacksAttachment(votes, missing) || shards.some(({ output }) => output !== null && missing.has(output.sha256))) return true;
   }
   return false;
 }

@@ -13,7 +13,7 @@ import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { earlierRunOf } from './earlier-runs.ts';
-import { inheritableResults, missingOutputs, type ProvenResult, UNRELIABLE } from './inheritance.ts';
+import { inheritableResults, lacksAttachment, missingOutputs, type ProvenResult, UNRELIABLE } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';
 import { inputDigest } from './attempts/attempt-spec.ts';
 import { TableRows } from './attempts/table-rows.ts';
@@ -67,6 +67,7 @@ export async function findReusable(
       for (const [key, result] of matches) {
         const indexes = pendingByKey.get(key);
         if (indexes === undefined || result.votes.some(({ output }) => missing.has(output.sha256))) continue;
+        if (lacksAttachment(result.votes, missing)) continue;
         // Equal rows of one job are repetitions, so one result serves one shard.
         const [index] = needsPosition ? [result.index] : indexes;
         if (index === undefined || !indexes.delete(index)) continue;

@@ -20,7 +20,7 @@ export function createOfferHandler({ context, job, ballots, outputs }: QuorumSco
       const { hasRoom, ...permit } = result.value;
       if (hasRoom === 'never') return room.refuse(offer);
       if (!hasRoom) room.lacking(offer, context.clock.now());
-      offer.from.upload({ fence: offer.fence, ...permit });
+      offer.from.upload({ fence: offer.fence, objects: [offer.output.sha256], ...permit });
     });
   }
 
@@ -31,8 +31,11 @@ export function createOfferHandler({ context, job, ballots, outputs }: QuorumSco
       if (result.value === null) return offers.forEach(permitOne);
       const { missing, put } = result.value;
       const { stored = [], wanted = [] } = Object.groupBy(offers, ({ output }) => (missing.includes(output) ? 'wanted' : 'stored'));
-      for (const [first, ...others] of [stored, wanted])
-        first?.from.upload({ fence: first.fence, others: others.map(({ fence }) => fence), ...(first === wanted[0] && { put }) });
+      for (const group of [stored, wanted]) {
+        const [first, ...others] = group;
+        const objects = group.map(({ output }) => output.sha256);
+        first?.from.upload({ fence: first.fence, others: others.map(({ fence }) => fence), objects, ...(group === wanted && { put }) });
+      }
     });
   }
 

@@ -19,7 +19,7 @@ import type { VoteOrder } from './vote-order.ts';
 export interface PreparedVote extends IncomingVote {
   /** The vote's output as the job's comparator reads it. */
   readonly value?: Comparable | null;
-  /** Why its output is not a valid set of declared files. */
+  /** Why its file set or its attachment is invalid. */
   readonly problem?: string | null | undefined;
   /** For a vote that arrived in a whole batch: its position, and whether the batch's signature is valid. Others carry their own Merkle path. */
   readonly place?: BatchPlace;

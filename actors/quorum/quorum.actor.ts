@@ -61,8 +61,7 @@ export const quorumActor = defineActor({
     const maxError = maxErrorOf(job.spec);
     const rule: AcceptanceRule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
     const comparator = comparatorOf(job.spec);
-    const hasFileSets = job.spec.outputs !== undefined;
-    const outputs = createOutputs(services, jobScopeOf(job), comparator, () => context.clock.wall(), hasFileSets);
+    const outputs = createOutputs(services, jobScopeOf(job), comparator, () => context.clock.wall(), job.spec);
     const values = await outputs.valuesOf(args.votes);
     await trust.recall(args.votes);
     const ballots = new Ballots(args, trust, quorumOf(job.spec), comparator && values ? { comparator, values } : null);
@@ -129,18 +128,18 @@ export const quorumActor = defineActor({
         for (const attempt of attempts) ballots.leased(attempt);
       },
       vote(vote) {
-        if (vote.message.bytes !== undefined && !hasFileSets) return withInputDigests([vote.message], () => intake.admit(vote, null));
+        if (!outputs.needsMeasuring(vote.message)) return withInputDigests([vote.message], () => intake.admit(vote, null));
         context.pipe(outputs.measured([vote.message]), (result) => {
           if (!result.ok) throw result.error;
           const { sha256 } = vote.message.output;
           const { values: compared, problems, stored } = result.value;
-          const prepared = { ...vote, value: compared?.get(sha256) ?? null, problem: problems?.get(sha256) };
+          const prepared = { ...vote, value: compared?.get(sha256) ?? null, problem: problems?.get(vote.message) };
           withInputDigests([vote.message], () => intake.admit(prepared, stored.get(sha256) ?? null));
         });
       },
       votes(votes) {
         const judge = (measured: MeasuredOutputs): void => withInputDigests(votes.message.votes, () => intake.admitBatch(votes, measured));
-        if (!hasFileSets && votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judge(NOTHING_MEASURED);
+        if (!votes.message.votes.some(outputs.needsMeasuring)) return judge(NOTHING_MEASURED);
         context.pipe(outputs.measured(votes.message.votes), (result) => {
           if (!result.ok) throw result.error;
           judge(result.value);

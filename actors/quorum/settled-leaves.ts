@@ -13,7 +13,7 @@ import type { BallotVerdict } from './quorum.state.ts';
 export const LEAF_WINDOW = 2_048;
 
 /** The fields of a vote that a leaf needs. The output is left out, because a shard may wait long for its other votes. */
-type LeafVote = Pick<VoteRow, 'device' | 'fence' | 'signature' | 'output' | 'batch'> & { readonly publicKey: string };
+type LeafVote = Pick<VoteRow, 'device' | 'fence' | 'signature' | 'output' | 'attachment' | 'batch'> & { readonly publicKey: string };
 
 /**
  * Hashes a job's Merkle tree while the job runs, so that the seal need not read those shards again. One hash is kept per complete window.
@@ -45,9 +45,9 @@ export class SettledLeaves implements KnownLeaves {
   }
 
   /** Records a committed vote that counts. */
-  voted({ index, device, fence, signature, output, batch }: VoteRow, publicKey: string): void {
+  voted({ index, device, fence, signature, output, attachment, batch }: VoteRow, publicKey: string): void {
     if (!this.#isEnabled) return;
-    const vote = { device, fence, signature, output, publicKey, ...(batch === undefined ? {} : { batch }) };
+    const vote = { device, fence, signature, output, publicKey, ...(attachment && { attachment }), ...(batch && { batch }) };
     const cast = this.#pendingVotes.get(index);
     if (cast === undefined) this.#pendingVotes.set(index, [vote]);
     else cast.push(vote);
@@ -84,9 +84,17 @@ export class SettledLeaves implements KnownLeaves {
   #hashOf(index: number, output: VoteRow['output'], cast: readonly LeafVote[]): Uint8Array {
     const inputDigest = this.#inputDigest(index);
     const agreeing = cast.filter((vote) => vote.output.sha256 === output.sha256);
-    const sealed = agreeing.map(({ device, publicKey, fence, signature, batch }) => {
+    const sealed = agreeing.map(({ device, publicKey, fence, signature, attachment, batch }) => {
       this.#voters.add(device);
-      return { device, publicKey, fence, inputDigest, signature, ...(batch === undefined ? {} : { batch: pathOf(batch, sha256) }) };
+      return {
+        device,
+        publicKey,
+        fence,
+        inputDigest,
+        signature,
+        attachment,
+        ...(batch === undefined ? {} : { batch: pathOf(batch, sha256) }),
+      };
     });
     return leafHashOf(leafOf(index, output, sealed), sha256);
   }

@@ -39,7 +39,7 @@ export function refusalByLease(message: VoteMessage, context: VoteContext): stri
 }
 
 /** Checks that the bytes have the hash that the vote names, before the signature. `stored` is the object as the store measured it. */
-export function refusalByHash(message: VoteMessage, stored: ObjectRef | null): string | null {
+export function refusalByHash(message: Pick<VoteMessage, 'output' | 'bytes'>, stored: ObjectRef | null): string | null {
   const { bytes, output } = message;
   if (bytes !== undefined) {
     if (bytes.length > INLINE_LIMIT) return `inline output larger than ${INLINE_LIMIT} bytes`;
@@ -83,7 +83,9 @@ export function openBatch(
   publicKey: string,
   claimOf: (index: number) => SignedContext,
 ): { readonly proven: boolean; readonly leaves: Uint8Array } {
-  const statements = votes.map(({ shard, fence, output }) => voteBytes({ job, shard, fence, output, ...claimOf(shard) }));
+  const statements = votes.map(({ shard, fence, output, attachment }) =>
+    voteBytes({ job, shard, fence, output, attachment, ...claimOf(shard) }),
+  );
   const { bytes, leaves } = wholeBatch(statements, sha256);
   return { proven: verify(signature, bytes, publicKey), leaves };
 }
@@ -102,6 +104,7 @@ export function refusalBySignature(
     module: claim.module,
     inputDigest: claim.inputDigest,
     output: message.output,
+    attachment: message.attachment,
   });
   const bytes = signedBytes(own, message.batch, sha256);
   if (bytes === null) return 'the position of the vote in its batch is invalid';

@@ -95,7 +95,7 @@ export function createVoteIntake(
     for (const [n, one] of votes.entries()) {
       const single = { type: 'vote', job: id, signature, ...one } as const;
       const value = compared?.get(one.output.sha256) ?? null;
-      const vote = { ...sender, message: single, place: { leaves, index: n }, proven, value, problem: problems?.get(one.output.sha256) };
+      const vote = { ...sender, message: single, place: { leaves, index: n }, proven, value, problem: problems?.get(one) };
       const output = stored.get(one.output.sha256) ?? null;
       if (vote.again) admit(vote, output);
       else arrivals.push({ vote, stored: output });

@@ -11,6 +11,7 @@ export function voteRowOf(
   { shardId, refusal, at }: Pick<VoteRow, 'shardId' | 'refusal' | 'at'>,
 ): VoteRow {
   const { message } = vote;
+  const { attachment, attachmentBytes } = message;
   const batch = vote.place ?? message.batch;
   return {
     fence: message.fence,
@@ -20,6 +21,7 @@ export function voteRowOf(
     device: vote.device,
     output: message.output,
     bytes: refusal === null ? (message.bytes ?? null) : null,
+    ...(refusal === null && attachment && { attachment, ...(attachmentBytes && { attachmentBytes }) }),
     signature: message.signature,
     ...(batch === undefined ? {} : { batch }),
     refusal,

@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -7,13 +7,14 @@ import { inputRoom } from '#agent/bundle/disk-room.ts';
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
-import { partsOf } from '#agent/bundle/output-parts.ts';
+import { attachmentPath, partsOf, removeOutput } from '#agent/bundle/output-parts.ts';
 import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { describeUpload } from '#agent/bundle/upload-file.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import { syncFile } from '#runtime/os/durable-file.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { VoteObjects } from '#contract/agent/vote-objects.ts';
 import { INLINE_LIMIT, fenceText } from '#contract/primitives.ts';
 import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -58,7 +59,7 @@ export class AttemptFiles {
     const pathOf = (name: string): string => (this.isPiped ? `${this.folder}.${name}` : path.join(this.folder, name));
     const returnsFiles = (command.process?.outputs ?? command.process?.changes) !== undefined;
     this.outputPath = pathOf('output');
-    this.attachmentPath = returnsFiles ? pathOf('attachment') : undefined;
+    this.attachmentPath = returnsFiles ? attachmentPath(this.outputPath) : undefined;
     this.failedPath = returnsFiles ? pathOf('failed') : undefined;
     this.#hasFilesOnDisk = !this.isPiped;
     const { process, checkpoint, inputList } = command;
@@ -95,12 +96,23 @@ export class AttemptFiles {
 
   /** Call it after the run. The driver writes a large piped output to a file, which `remove` must then delete. */
   recordResult(result: DriverResult): void {
-    this.#hasFilesOnDisk ||= result.ok && result.bytes === undefined;
-    this.#hasSmallOutput = result.ok && result.size <= MAX_BATCH_BYTES;
+    const written = result.ok ? [result, result.attachment ?? []].flat() : [];
+    this.#hasFilesOnDisk ||= result.ok ? written.some(({ bytes }) => bytes === undefined) : this.failedPath !== undefined;
+    this.#hasSmallOutput = result.ok && written.every(({ size }) => size <= MAX_BATCH_BYTES);
   }
 
-  async describeOutput(piped: Uint8Array | undefined, outgoing: Transfer): Promise<Output> {
-    const file = this.outputPath;
+  /** Hashes the output and the attachment of a successful attempt. */
+  async describe(
+    { bytes, attachment }: Extract<DriverResult, { ok: true }>,
+    outgoing: Transfer,
+  ): Promise<Pick<VoteMessage, keyof VoteObjects>> {
+    const made = await this.#describe(this.outputPath, bytes, outgoing);
+    if (attachment === undefined) return made;
+    const attached = await this.#describe(attachmentPath(this.outputPath), attachment.bytes, outgoing);
+    return { ...made, attachment: attached.output, ...(attached.bytes && { attachmentBytes: attached.bytes }) };
+  }
+
+  async #describe(file: string, piped: Uint8Array | undefined, outgoing: Transfer): Promise<Output> {
     const size = piped?.length ?? statSync(file).size;
     if (size > INLINE_LIMIT) {
       // The output is flushed while it is hashed, so that the journal's later flush of it is short.
@@ -120,6 +132,8 @@ export class AttemptFiles {
 
   async remove(): Promise<void> {
     if (!this.#hasFilesOnDisk) return;
+    for (const file of this.isPiped ? [this.attachmentPath ?? [], this.failedPath ?? []].flat() : [])
+      if (existsSync(file)) await removeOutput(file, Infinity);
     const target = this.isPiped ? this.outputPath : this.folder;
     if (this.#hasSmallInputs && this.#hasSmallOutput) rmSync(target, { recursive: true, force: true });
     else await rm(target, { recursive: true, force: true });

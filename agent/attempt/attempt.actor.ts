@@ -7,6 +7,7 @@ import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { WorkspaceUpload } from '#agent/sessions/workspace/workspace-upload.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { type ResourceSample, RESULT_LOG_BYTES, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
+import { storedObjectsOf } from '#contract/agent/vote-objects.ts';
 import { fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { type Context, defineActor, type Timer } from '#runtime/actor/actor.ts';
@@ -193,13 +194,14 @@ export const attemptActor = defineActor({
       report = reporter.end(result, stored);
       if (!result.ok) throw new DriverFailure(result);
       isHashing = true;
-      const made = await files.describeOutput(result.bytes, outgoing);
+      const made = await files.describe(result, outgoing);
       isHashing = false;
       if (command.process?.build !== undefined) await buildCache?.keep(made.output.sha256, files.outputPath, made.output.sha256);
-      const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
-      const signed = await args.signer.sign(job, voteBytes(claim), made.bytes === undefined ? result.seconds : 0);
+      const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, ...made };
+      const needsUpload = storedObjectsOf(made).length > 0;
+      const signed = await args.signer.sign(job, voteBytes(claim), needsUpload ? result.seconds : 0);
       const vote: VoteMessage = { type: 'vote', fence, job, shard, ...made, seconds: result.seconds, ...signed };
-      return made.bytes === undefined ? { vote, report, output: files.outputPath } : { vote, report };
+      return needsUpload ? { vote, report, output: files.outputPath } : { vote, report };
     }
 
     const finishing = afterEndConfirmed(finish(), args);

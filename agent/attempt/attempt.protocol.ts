@@ -25,7 +25,7 @@ export const AttemptProtocol = protocol('attempt', {
 });
 export type AttemptRef = Ref<typeof AttemptProtocol>;
 
-/** An attempt's signed result. An output that is too large for the vote stays in the file `output` until the attempt is stopped. */
+/** An attempt's signed result. What is too large for the vote stays in the `waitingOutputs` of `output` until the attempt is stopped. */
 export interface FinishedAttempt {
   readonly vote: VoteMessage;
   readonly output?: string;

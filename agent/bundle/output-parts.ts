@@ -2,6 +2,8 @@ import { existsSync, readdirSync } from 'node:fs';
 import { rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { VoteObjects } from '#contract/agent/vote-objects.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
@@ -21,8 +23,25 @@ export const MIN_PART_BYTES = MAX_BATCH_BYTES;
 
 export const partPath = (file: string, offset: number): string => `${file}+${offset}`;
 
-/** The output that a file is, or is a part of. */
-export const wholeOf = (name: string): string => name.replace(/\+\d+$/, '');
+/** The file of the attachment that belongs to the output in `file`. */
+export const attachmentPath = (file: string): string => `${file}.attachment`;
+
+/** The output that a file is, or to which it belongs as a part or an attachment. */
+export const wholeOf = (name: string): string => name.replace(/(\.attachment)?(\+\d+)?$/, '');
+
+/** An output or an attachment that waits for its upload. */
+export interface WaitingOutput {
+  readonly file: string;
+  readonly output: ObjectRef;
+}
+
+/** The files of the objects that are too large for their vote. The larger is first, because the grid budgets for the first offer. */
+export function waitingOutputs(file: string, vote: VoteObjects): WaitingOutput[] {
+  const waiting = vote.bytes === undefined ? [{ file, output: vote.output }] : [];
+  if (vote.attachment !== undefined && vote.attachmentBytes === undefined)
+    waiting.push({ file: attachmentPath(file), output: vote.attachment });
+  return waiting.sort((a, b) => b.output.size - a.output.size);
+}
 
 /** The parts of an output of this size, in order. */
 export function partsOf(file: string, size: number): { readonly part: string; readonly offset: number }[] {

@@ -20,7 +20,7 @@ import { withRetries } from '#runtime/with-retries.ts';
 
 import { hashFile } from './fetch-object.ts';
 import { DamagedFileError } from './file-snapshot.ts';
-import { MIN_PART_BYTES, openOutput } from './output-parts.ts';
+import { MIN_PART_BYTES, openOutput, type WaitingOutput } from './output-parts.ts';
 import { AddressError, expectOk, MismatchError, OutageError, retryPolicy, rethrowAsFailedFetch, type Transfer } from './transfer.ts';
 
 /**
@@ -80,12 +80,6 @@ export async function uploadOutput(file: string, output: ObjectRef, put: SignedR
     if (!(failure instanceof MismatchError) || failures === MISMATCH_TRIES) throw failure;
   }
   return withRetries(() => uploadFile(file, put, transfer), recover);
-}
-
-/** An output that waits in the journal. */
-export interface WaitingOutput {
-  readonly file: string;
-  readonly output: ObjectRef;
 }
 
 /** Uploads small outputs in one request. If that fails, `uploadOutput` finds out whether one of the files is damaged. */

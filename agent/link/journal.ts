@@ -3,8 +3,9 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
-import { partPath, partsOf, removeOutput, wholeOf } from '#agent/bundle/output-parts.ts';
+import { partPath, partsOf, removeOutput, type WaitingOutput, waitingOutputs, wholeOf } from '#agent/bundle/output-parts.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
+import { inlineBytes } from '#contract/agent/vote-objects.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -18,8 +19,8 @@ import { type FoundVote, type LoggedVote, VoteLog } from './vote-log.ts';
 
 /**
  * The votes that the grid has not settled. A vote is on disk before it is sent, and is pending until the grid reports it as durable or
- * finally refused, so no crash on either side loses finished work. An output that is too large for its vote is kept in a separate file
- * until then. An acknowledged vote stays on disk for a while: a database failover may lose its commit, and the grid then recalls it.
+ * finally refused, so no crash on either side loses finished work. An output or attachment that is too large for its vote is kept in a
+ * separate file until then. An acknowledged vote stays on disk for a while: a database failover may lose its commit, and the grid then recalls it.
  *
  * An offline machine keeps votes for a day, after which their shards have long gone to others. It also keeps no more than a hello can list,
  * and drops the oldest first.
@@ -28,7 +29,7 @@ export interface Journal {
   /**
    * Concurrent calls share a flush. Rejects if the disk is full, and leaves no files behind.
    *
-   * @param output the file of an output that is not in the vote; it is moved into the journal, with its parts
+   * @param output the path of the output, if the vote has `waitingOutputs`; they are moved into the journal, with their parts
    * @param dropped called for each older vote that is evicted, whose shard would otherwise keep waiting
    */
   add(vote: VoteMessage, output?: string, dropped?: (vote: VoteMessage) => void): Promise<void>;
@@ -51,8 +52,8 @@ export interface Journal {
   erase(jobs: ReadonlySet<string>): Promise<void>;
   /** Unsettled votes, oldest lease first. */
   pending(): VoteMessage[];
-  /** The file of an output that is not in its vote; null if there is none. */
-  outputOf(fence: Fence): string | null;
+  /** The files of the objects that are not in this vote. */
+  filesOf(fence: Fence): readonly WaitingOutput[];
 }
 
 export interface JournalOptions {
@@ -73,8 +74,7 @@ interface Settings extends Required<JournalOptions> {
 
 interface PendingVote extends LoggedVote {
   readonly bytes: number;
-  /** The file of its output. */
-  readonly file: string | null;
+  readonly files: readonly WaitingOutput[];
 }
 
 export const KEEP_MS = 24 * 3_600_000;
@@ -118,6 +118,10 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
   return journal;
 }
 
+async function removeFiles(files: readonly WaitingOutput[]): Promise<void> {
+  for (const { file, output } of files) await removeOutput(file, output.size);
+}
+
 class DiskJournal implements Journal {
   readonly #votes: VoteLog;
   readonly #outputs: string;
@@ -144,27 +148,28 @@ class DiskJournal implements Journal {
     for (const [key, one] of [...latest].sort(([, a], [, b]) => a.at - b.at || a.vote.fence.seq - b.vote.fence.seq)) {
       if (one.isAcknowledged) this.#acknowledged.set(key, one.at);
       // A missing output was uploaded already, or another program has removed it. The reply to its offer tells which.
-      else this.#setPending(one, files.has(key) || one.vote.bytes === undefined ? path.join(this.#outputs, key) : null);
+      else this.#setPending(one, waitingOutputs(path.join(this.#outputs, key), one.vote));
     }
-    for (const name of files) if (!this.#pending.get(wholeOf(name))?.file) await rm(path.join(this.#outputs, name), { force: true });
+    for (const name of files)
+      if (!this.#pending.get(wholeOf(name))?.files.length) await rm(path.join(this.#outputs, name), { force: true });
     await this.tidy();
   }
 
   async add(vote: VoteMessage, output?: string, dropped?: (vote: VoteMessage) => void): Promise<void> {
     const key = fenceText(vote.fence);
     const entry = { vote, at: this.#options.clock.wall() };
-    const file = path.join(this.#outputs, key);
+    const files = output === undefined ? [] : waitingOutputs(path.join(this.#outputs, key), vote);
     // A database that lost a lease may issue its fence again.
     this.#acknowledged.delete(key);
     try {
-      if (output !== undefined) await this.#flushAfter(this.#moveIn(output, key, vote.output.size));
+      if (output !== undefined) await this.#flushAfter(this.#moveIn(output, key, vote));
       await this.#votes.add(entry);
     } catch (error) {
       // The output would keep a full disk full. Report the original error, not that of the cleanup.
-      await removeOutput(file, vote.output.size).catch(() => undefined);
+      await removeFiles(files).catch(() => undefined);
       throw error;
     }
-    this.#setPending(entry, output === undefined ? null : file);
+    this.#setPending(entry, files);
     await this.#evict(key, dropped);
   }
 
@@ -191,14 +196,14 @@ class DiskJournal implements Journal {
       this.#votes.mark(key, 'pending'),
     ]);
     // A large output is not needed: it was uploaded before the vote was sent.
-    if (entry && !this.#pending.has(key)) this.#setPending(entry, null);
+    if (entry && !this.#pending.has(key)) this.#setPending(entry, []);
   }
 
   async tidy(awaited: readonly string[] = []): Promise<void> {
     const now = this.#options.clock.wall();
     const due = awaited.flatMap((key) => this.#pending.get(key) ?? []).filter(({ at }) => now - at >= RENEW_MS);
-    const marks = due.map(({ vote, file }) => {
-      this.#setPending({ vote, at: now }, file);
+    const marks = due.map(({ vote, files }) => {
+      this.#setPending({ vote, at: now }, files);
       return this.#votes.add({ vote, at: now }).catch((error: unknown) => this.#log.warn({ error }, 'the time of a vote was not written'));
     });
     // Without this, expired outputs would keep a full disk full.
@@ -216,9 +221,9 @@ class DiskJournal implements Journal {
   }
 
   async erase(jobs: ReadonlySet<string>): Promise<void> {
-    for (const [key, { vote, file }] of this.#pending) {
+    for (const [key, { vote, files }] of this.#pending) {
       if (!jobs.has(vote.job)) continue;
-      if (file !== null) await removeOutput(file, vote.output.size);
+      await removeFiles(files);
       this.#deletePending(key);
     }
     await this.#options.onErased(jobs);
@@ -233,17 +238,22 @@ class DiskJournal implements Journal {
       .sort((a, b) => a.fence.seq - b.fence.seq);
   }
 
-  outputOf(fence: Fence): string | null {
-    return this.#pending.get(fenceText(fence))?.file ?? null;
+  filesOf(fence: Fence): readonly WaitingOutput[] {
+    return this.#pending.get(fenceText(fence))?.files ?? [];
   }
 
   /** The output is moved before its vote is written, because the attempt's folder may be removed at any time. Without a vote it is ignored. */
-  async #moveIn(output: string, key: string, size: number): Promise<void> {
-    const file = path.join(this.#outputs, key);
+  async #moveIn(from: string, key: string, vote: VoteMessage): Promise<void> {
     mkdirSync(this.#outputs, { recursive: true, mode: 0o700 });
-    const moves = new Map(partsOf(output, size).map(({ part, offset }) => [partPath(file, offset), part])).set(file, output);
-    await Promise.all([...moves].map(([to, from]) => rename(from, to)));
-    for (const { part } of partsOf(file, this.#pending.get(key)?.bytes ?? 0)) if (!moves.has(part)) await rm(part);
+    const moves = new Map<string, string>();
+    for (const { file: source, output } of waitingOutputs(from, vote)) {
+      const file = path.join(this.#outputs, key) + source.slice(from.length);
+      for (const { part, offset } of partsOf(source, output.size)) moves.set(partPath(file, offset), part);
+      moves.set(file, source);
+    }
+    await Promise.all([...moves].map(([target, source]) => rename(source, target)));
+    for (const { file, output } of this.#pending.get(key)?.files ?? [])
+      for (const { part } of partsOf(file, output.size)) if (!moves.has(part)) await rm(part);
     for (const moved of moves.keys()) await syncFile(moved);
   }
 
@@ -262,11 +272,11 @@ class DiskJournal implements Journal {
     return this.#options.clock.wall() - at > KEEP_MS;
   }
 
-  #setPending({ vote, at }: LoggedVote, file: string | null): void {
+  #setPending({ vote, at }: LoggedVote, files: readonly WaitingOutput[]): void {
     const key = fenceText(vote.fence);
     this.#deletePending(key);
-    const bytes = file === null ? (vote.bytes?.length ?? 0) : vote.output.size;
-    this.#pending.set(key, { vote, at, bytes, file });
+    const bytes = files.reduce((sum, { output }) => sum + output.size, inlineBytes(vote));
+    this.#pending.set(key, { vote, at, bytes, files });
     this.#pendingBytes += bytes;
   }
 
@@ -283,7 +293,7 @@ class DiskJournal implements Journal {
     if (one === undefined) return;
     if (state === 'acknowledged') this.#acknowledged.set(key, one.at);
     await this.#votes.mark(key, state);
-    if (one.file !== null) await removeOutput(one.file, one.bytes);
+    await removeFiles(one.files);
   }
 
   /** Drops the oldest pending votes until the limits hold, but never `newest`. */

@@ -4,7 +4,7 @@ import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import type { LayerCache } from '#agent/bundle/layer-cache.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { WaitingOutput } from '#agent/bundle/upload-file.ts';
+import type { WaitingOutput } from '#agent/bundle/output-parts.ts';
 import type { Contribute } from '#agent/state/contribution.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';

@@ -85,8 +85,9 @@ export class LinkCommands {
       case 'recall':
         return outbox.recall(message.fences);
       case 'upload':
-        if (message.others !== undefined) return outbox.uploadBatch([message.fence, ...message.others], message.put ?? null);
-        return outbox.upload(message.fence, message.put ?? null);
+        if (message.others !== undefined)
+          return outbox.uploadBatch([message.fence, ...message.others], message.objects, message.put ?? null);
+        return outbox.upload(message.fence, message.objects, message.put ?? null);
       case 'uploadCheckpoint':
         return void attempts
           .refOf(message.fence)

@@ -47,7 +47,7 @@ export class LinkResults {
     this.outbox = createOutbox({
       journal,
       log,
-      upload: (file, put, signal, vote) => upload(file, put, this.#termsOf([vote], signal), vote.output),
+      upload: ({ file, output }, put, signal, vote) => upload(file, put, this.#termsOf([vote], signal), output),
       uploadBatch: (outputs, put, signal, votes) => uploadBatch(outputs, put, this.#termsOf(votes, signal)),
       now: () => context.clock.now(),
       after: (ms, run) => context.after(ms, run),

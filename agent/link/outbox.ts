@@ -1,6 +1,6 @@
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import { AddressError, ExpiredCredentialsError, TransferError } from '#agent/bundle/transfer.ts';
-import type { WaitingOutput } from '#agent/bundle/upload-file.ts';
+import type { WaitingOutput } from '#agent/bundle/output-parts.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';
@@ -25,7 +25,7 @@ export interface OutboxOptions {
   /** Returns false if the link accepts nothing now. */
   readonly send: (message: FromAgent) => boolean;
   readonly isConnected: () => boolean;
-  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, vote: VoteMessage) => Promise<void>;
+  readonly upload: (waiting: WaitingOutput, put: SignedRequest, signal: AbortSignal, vote: VoteMessage) => Promise<void>;
   readonly uploadBatch: (
     outputs: readonly WaitingOutput[],
     put: SignedRequest,
@@ -46,11 +46,11 @@ export interface ResultOutbox {
   added(vote: VoteMessage): void;
   /** A new session has started, so everything must be sent again. */
   restart(): void;
-  /** The grid's permission to upload this vote's output; `put` is null if the store already has it. */
-  upload(fence: Fence, put: SignedRequest | null): void;
+  /** The grid's permission to upload an object of this vote, whose hash is in `objects`; `put` is null if the store already has it. */
+  upload(fence: Fence, objects: readonly string[], put: SignedRequest | null): void;
   /** Like `upload`, for the outputs of these votes in one request. */
-  uploadBatch(fences: readonly Fence[], put: SignedRequest | null): void;
-  /** Whether the output of this pending vote still has to be uploaded. */
+  uploadBatch(fences: readonly Fence[], objects: readonly string[], put: SignedRequest | null): void;
+  /** Whether an object of this pending vote still has to be uploaded. */
   needsUpload(fence: Fence): boolean;
   /** The votes whose outputs are being uploaded, or wait for that, by `fenceText`. */
   uploading(): string[];
@@ -64,7 +64,7 @@ export interface ResultOutbox {
 }
 
 /**
- * in the journal ──(output too large for its vote: offered ──▶ uploading ──▶ stored)──▶ sent ──▶ settled
+ * in the journal ──(each object too large for its vote: offered ──▶ uploading ──▶ stored)──▶ sent ──▶ settled
  *
  * Only the journal survives a restart. Each output is then offered again, and the grid asks for no upload if it already has it.
  */
@@ -73,8 +73,8 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
   const sentAt = new Map<string, number>();
   const uploads = new Map<string, AbortController>();
-  /** Outputs that the grid has. */
-  const stored = new Set<string>();
+  /** How many of each vote's files the grid has. */
+  const stored = new Map<string, number>();
   /** Outputs whose last upload URL was refused. */
   const withRefusedUrl = new Set<string>();
   /** Outputs whose batch has failed. One damaged file must not cost the others. */
@@ -84,8 +84,12 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   let batchTimer: Timer | null = null;
   let recalling: Promise<unknown> | null = null;
 
+  function nextUpload(fence: Fence): WaitingOutput | undefined {
+    return journal.filesOf(fence)[stored.get(fenceText(fence)) ?? 0];
+  }
+
   function needsUpload(fence: Fence): boolean {
-    return journal.outputOf(fence) !== null && !stored.has(fenceText(fence));
+    return nextUpload(fence) !== undefined;
   }
 
   function isDue({ fence }: VoteMessage): boolean {
@@ -95,7 +99,10 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
 
   function sendDue(): void {
     const due = journal.pending().filter(isDue);
-    const awaitingUpload = due.filter(({ fence }) => needsUpload(fence));
+    const awaitingUpload = due.flatMap(({ job, shard, fence }) => {
+      const next = nextUpload(fence);
+      return next === undefined ? [] : { job, shard, fence, output: next.output };
+    });
     const votes = due.filter(({ fence }) => !needsUpload(fence)).map(outgoing);
     const offers = offersOf(awaitingUpload, ({ fence }) => !unbatched.has(fenceText(fence)));
     for (const { message, fences } of [...offers, ...inBatches(votes)]) {
@@ -111,21 +118,21 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   }
 
   function markStored(...keys: string[]): void {
-    for (const key of keys) stored.add(key);
+    for (const key of keys) stored.set(key, (stored.get(key) ?? 0) + 1);
     proceed(keys);
   }
 
-  function uploadBatch(fences: readonly Fence[], put: SignedRequest | null): void {
+  function uploadBatch(fences: readonly Fence[], objects: readonly string[], put: SignedRequest | null): void {
     const pending = new Map(journal.pending().map((vote) => [fenceText(vote.fence), vote]));
     const keys = fences
-      .filter(needsUpload)
+      .filter((fence, n) => nextUpload(fence)?.output.sha256 === objects[n])
       .map(fenceText)
       .filter((key) => pending.has(key) && !uploads.has(key));
     if (put === null) return markStored(...keys);
     // The permission is for exactly these outputs, so the remaining ones need another.
     if (keys.length < fences.length) return proceed(keys);
     const votes = keys.flatMap((key) => pending.get(key) ?? []);
-    const outputs = votes.map(({ fence, output }) => ({ file: journal.outputOf(fence) ?? '', output }));
+    const outputs = votes.flatMap(({ fence }) => nextUpload(fence) ?? []);
     const abort = new AbortController();
     for (const key of keys) uploads.set(key, abort);
     pipe(options.uploadBatch(outputs, put, abort.signal, votes), (result) => {
@@ -157,17 +164,17 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       });
     },
     restart: () => sentAt.clear(),
-    upload(fence, put) {
+    upload(fence, [sha256], put) {
       const key = fenceText(fence);
-      const file = journal.outputOf(fence);
-      if (file === null || uploads.has(key) || stored.has(key)) return;
+      const next = nextUpload(fence);
+      if (next === undefined || next.output.sha256 !== sha256 || uploads.has(key)) return;
       if (put === null) return markStored(key);
       const vote = journal.pending().find((one) => fenceText(one.fence) === key);
       if (vote === undefined) return;
       const since = now();
       const abort = new AbortController();
       uploads.set(key, abort);
-      pipe(upload(file, put, abort.signal, vote), (result) => {
+      pipe(upload(next, put, abort.signal, vote), (result) => {
         if (abort.signal.aborted) return;
         uploads.delete(key);
         if (result.ok) return markStored(key);

@@ -1,4 +1,5 @@
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
+import { inlineBytes } from '#contract/agent/vote-objects.ts';
 import { recordBytes } from '#contract/agent/watch-record.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
@@ -20,10 +21,13 @@ export function inBatches(votes: readonly VoteMessage[]): OutgoingVotes[] {
   );
 }
 
-/** Asks for permission to upload the outputs of these votes. Those of one job share batches if they are small and `mayShare`. */
-export function offersOf(votes: readonly VoteMessage[], mayShare: (vote: VoteMessage) => boolean): OutgoingVotes[] {
-  const isBatched = (vote: VoteMessage): boolean => vote.output.size <= MAX_BATCH_BYTES && mayShare(vote);
-  const offered = ({ fence, shard, output }: VoteMessage): Pick<VoteMessage, 'fence' | 'shard' | 'output'> => ({ fence, shard, output });
+/** The object of a vote that is to be uploaded next. */
+type Offered = Pick<VoteMessage, 'job' | 'fence' | 'shard' | 'output'>;
+
+/** Asks for permission to upload these objects. Those of one job share batches if they are small and `mayShare`. */
+export function offersOf(votes: readonly Offered[], mayShare: (vote: Offered) => boolean): OutgoingVotes[] {
+  const isBatched = (vote: Offered): boolean => vote.output.size <= MAX_BATCH_BYTES && mayShare(vote);
+  const offered = ({ fence, shard, output }: Offered): Omit<Offered, 'job'> => ({ fence, shard, output });
   const groups = Map.groupBy(votes, (vote) => (isBatched(vote) ? vote.job : vote));
   const batches = [...groups.values()].flatMap((group) => cutIntoBatches(group, ({ output }) => output.size));
   return batches.flatMap((batch) => {
@@ -37,12 +41,9 @@ export function offersOf(votes: readonly VoteMessage[], mayShare: (vote: VoteMes
 function asOneMessage(batch: readonly VoteMessage[]): OutgoingVotes[] | null {
   const [first] = batch;
   if (first?.batch === undefined || first.batch.size !== batch.length || batch.some(({ job }) => job !== first.job)) return null;
-  if (batch.reduce((sum, { bytes, report }) => sum + (bytes?.length ?? 0) + recordBytes(report?.record), 0) > MAX_MESSAGE_BYTES)
-    return null;
+  if (batch.reduce((sum, vote) => sum + inlineBytes(vote) + recordBytes(vote.report?.record), 0) > MAX_MESSAGE_BYTES) return null;
   const { job, signature } = first;
   const ordered = batch.toSorted((a, b) => (a.batch?.index ?? 0) - (b.batch?.index ?? 0));
-  const votes = ordered.map(({ fence, shard, output, bytes, seconds, report }) => {
-    return { fence, shard, output, seconds, ...(bytes && { bytes }), ...(report && { report }) };
-  });
+  const votes = ordered.map(({ type: _type, job: _job, signature: _signature, batch: _batch, ...vote }) => vote);
   return [{ message: { type: 'votes', job, signature, votes }, fences: ordered.map(({ fence }) => fence) }];
 }

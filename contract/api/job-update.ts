@@ -31,6 +31,11 @@ export interface JobUpdate {
 }
 
 /** What a shard adds to `outputsDigest`. */
-export function outputLine(shard: number, output: { readonly sha256: string } | null): string {
-  return output === null ? '' : `${shard} ${output.sha256}\n`;
+export function outputLine(
+  shard: number,
+  output: { readonly sha256: string } | null,
+  attachment?: { readonly sha256: string; readonly unverified?: boolean },
+): string {
+  const attached = attachment === undefined ? '' : ` ${attachment.sha256}${attachment.unverified === true ? ' unverified' : ''}`;
+  return output === null ? '' : `${shard} ${output.sha256}${attached}\n`;
 }

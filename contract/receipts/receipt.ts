@@ -188,16 +188,21 @@ export function leafOf(
   return decided === undefined ? leaf : { ...leaf, by: decided.by, belief: decided.belief };
 }
 
+export interface DeliveredAttachment<Vote> {
+  readonly ref: ObjectRef;
+  readonly vote: Vote;
+  /** Another vote has a different attachment, or none. */
+  readonly isUnverified: boolean;
+}
+
 /**
- * The vote whose attachment is delivered with a result: the earliest that has one.
- *
- * @param votes the votes that agreed on the result's output
- * @returns undefined if none has an attachment; `isUnverified` if another vote has a different attachment, or none
+ * The attachment that is delivered with a result, if any of its agreeing votes has one. It is the latest, because a vote that replaces that
+ * of a revoked device, or that a trusted device adds, comes last.
  */
 export function deliveredAttachment<Vote extends Pick<SealedVote, 'fence' | 'attachment'>>(
   votes: readonly Vote[],
-): { readonly ref: ObjectRef; readonly vote: Vote; readonly isUnverified: boolean } | undefined {
-  const [vote] = votes.filter(({ attachment }) => attachment !== undefined).sort(byFence);
+): DeliveredAttachment<Vote> | undefined {
+  const vote = votes.toSorted(byFence).findLast(({ attachment }) => attachment !== undefined);
   const ref = vote?.attachment;
   return vote && ref && { ref, vote, isUnverified: votes.some(({ attachment }) => attachment?.sha256 !== ref.sha256) };
 }

@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { admittedObjectsOf } from '#actors/job/job-objects.ts';
+import { attachmentsOfJob } from '#actors/job/evidence/attachments.ts';
 import { requireJob } from '#actors/job/require-job.ts';
 import { sessionChangesOf } from '#actors/job/sessions/saved-workspace.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
@@ -33,6 +34,9 @@ const OUTPUT_HEADERS = {
   'content-security-policy': "sandbox; default-src 'none'",
 };
 
+type Sent = Awaited<ReturnType<GatewayArgs['jobs']['output']>>;
+type Scope = Parameters<GatewayArgs['jobs']['output']>[2];
+
 const blockStream = (source: Readable | Uint8Array[]): Readable => Readable.from(toBlocks(source), { objectMode: false });
 
 /** The stored inputs, outputs and receipts of jobs. */
@@ -45,13 +49,14 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
 
   serve('GET /api/jobs/:id/lost-outputs', async ({ params: { id }, query: { verify }, scope, reply }) => {
     const closed = untilClosed(reply);
-    const stored = (await jobs.outputs(id, scope)).filter(({ ref }) => ref.size > INLINE_LIMIT);
+    const attachments = Array.from(await attachmentsOfJob(services, await jobs.summary(id, scope)), ([index, ref]) => ({ index, ref }));
+    const stored = [...(await jobs.outputs(id, scope)), ...attachments].filter(({ ref }) => ref.size > INLINE_LIMIT);
     const found = await mapBounded(stored, MAX_PARALLEL_READS, async ({ ref }) => {
       closed.throwIfAborted();
       if (verify === 'all' || ref.size <= MAX_BUFFERED_BYTES) return objects.verify(ref.sha256);
       return (await objects.head(ref.sha256))?.size === ref.size;
     });
-    return { shards: stored.flatMap(({ index }, n) => (found[n] ? [] : index)) };
+    return { shards: [...new Set(stored.flatMap(({ index }, n) => (found[n] ? [] : index)))].sort((a, b) => a - b) };
   });
 
   serve('GET /api/jobs/:id/receipts', async ({ params: { id }, scope, reply }) => {
@@ -73,18 +78,30 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
     return sendOutput(reply, await jobs.output(id, index, scope), query.checked !== 'false');
   });
 
+  /** Like `jobs.outputs`, with the bytes of the small ones. */
+  async function attachmentsOf(id: string, scope: Scope, range: { from: number; to: number }): Promise<(Sent & { index: number })[]> {
+    return (await jobs.shardReports(id, range, scope)).flatMap(({ shard: index, attachment }) => {
+      if (attachment === undefined) return [];
+      const { sha256, size, base64 } = attachment;
+      return { index, ref: { sha256, size }, bytes: base64 === undefined ? null : Buffer.from(base64, 'base64') };
+    });
+  }
+
+  async function attachmentOf(id: string, index: number, scope: Scope): Promise<Sent> {
+    const [attachment] = await attachmentsOf(id, scope, { from: index, to: index + 1 });
+    if (attachment === undefined) throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no attachment`);
+    return attachment;
+  }
+
   serve('GET /api/jobs/:id/shards/:index/attachment', async ({ params: { id, index }, query, scope, reply }) => {
-    const [report] = await jobs.shardReports(id, { from: index, to: index + 1 }, scope);
-    if (report?.attachment === undefined) throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no attachment`);
-    const { sha256, size, base64 } = report.attachment;
-    const bytes = base64 === undefined ? null : Buffer.from(base64, 'base64');
-    return sendOutput(reply, { ref: { sha256, size }, bytes }, query.checked !== 'false');
+    return sendOutput(reply, await attachmentOf(id, index, scope), query.checked !== 'false');
   });
 
   serve('GET /api/jobs/:id/output-batch', async ({ params: { id }, query, scope, reply }) => {
     const shards = query.shards.split(',').map(Number);
     const from = Math.min(...shards);
-    const accepted = await jobs.outputs(id, scope, { from, to: Math.min(Math.max(...shards) + 1, from + MAX_SHARD_REPORTS) });
+    const range = { from, to: Math.min(Math.max(...shards) + 1, from + MAX_SHARD_REPORTS) };
+    const accepted = await (query.part === 'attachment' ? attachmentsOf(id, scope, range) : jobs.outputs(id, scope, range));
     const wanted = accepted.filter(({ index, ref }) => shards.includes(index) && ref.size <= MAX_BATCH_BYTES);
     const [refs = []] = cutIntoBatches([...new Map(wanted.map(({ ref }) => [ref.sha256, ref])).values()], ({ size }) => size);
     const parts = await mapBounded(refs, MAX_PARALLEL_READS, async (ref) => {
@@ -96,11 +113,11 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
     return reply.send(Readable.from(fixedParts(parts.flat(), BLOCK_BYTES)));
   });
 
-  serve('GET /api/jobs/:id/shards/:index/chunks', async ({ params: { id, index }, scope, reply }) => {
-    const { sha256 } = (await jobs.output(id, index, scope)).ref;
+  serve('GET /api/jobs/:id/shards/:index/chunks', async ({ params: { id, index }, query: { part = 'output' }, scope, reply }) => {
+    const { sha256 } = (await (part === 'output' ? jobs.output(id, index, scope) : attachmentOf(id, index, scope))).ref;
     const owner = (await jobs.summary(id, scope)).tenant;
     const list = (await listsOf(services, owner, [sha256])).get(sha256);
-    if (list === undefined) throw new GridError('NOT_FOUND', `the output of shard ${index} of job ${id} has no chunk list`);
+    if (list === undefined) throw new GridError('NOT_FOUND', `the ${part} of shard ${index} of job ${id} has no chunk list`);
     return sendOutput(reply, { ref: list, bytes: null });
   });
 
@@ -151,11 +168,7 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
     return jobs.exportResults(params.id, { ...body, person: by.name }, scope, left.signal);
   });
 
-  async function sendOutput(
-    reply: FastifyReply,
-    { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null },
-    isChecked = true,
-  ): Promise<FastifyReply> {
+  async function sendOutput(reply: FastifyReply, { ref, bytes }: Sent, isChecked = true): Promise<FastifyReply> {
     void reply.headers({ ...OUTPUT_HEADERS, etag: `"${ref.sha256}"` });
     if (bytes !== null) return reply.send(Buffer.from(bytes));
     const range = wantedPart(reply.request, ref);

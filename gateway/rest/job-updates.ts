@@ -1,6 +1,7 @@
 import { createHash, hash } from 'node:crypto';
 
 import type { Audience } from '#actors/feed/feed.actor.ts';
+import { attachmentsOfJob } from '#actors/job/evidence/attachments.ts';
 import { isFinal } from '#actors/job/job.state.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
 import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
@@ -108,11 +109,14 @@ export class JobUpdates {
     return open < 0 ? reports : reports.slice(0, open);
   }
 
-  async #digest({ id, shards }: JobSummary): Promise<string> {
+  async #digest(job: JobSummary): Promise<string> {
+    const { id, shards } = job;
+    const { services } = this.#args;
     const digest = createHash('sha256');
+    const attachments = await attachmentsOfJob(services, job);
     for (let from = 0; from < shards; from += DIGEST_PAGE_SHARDS) {
-      const rows = await this.#args.services.store.shardsOf(id, { from, to: from + DIGEST_PAGE_SHARDS });
-      digest.update(rows.map(({ index, output }) => outputLine(index, output)).join(''));
+      const rows = await services.store.shardsOf(id, { from, to: from + DIGEST_PAGE_SHARDS });
+      digest.update(rows.map(({ index, output }) => outputLine(index, output, attachments.get(index))).join(''));
     }
     return digest.digest('hex');
   }

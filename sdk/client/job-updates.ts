@@ -64,7 +64,7 @@ export async function* jobUpdates(client: GridApi, id: string, options: UpdateOp
     const reports = logs === undefined || isOver(job) ? update.reports : [];
     yield { ...update, reports };
     if (logs !== undefined) await passLogs(logs, update, options);
-    reported.update(reports.map(({ shard, output }) => outputLine(shard, output)).join(''));
+    reported.update(reports.map(({ shard, output, attachment }) => outputLine(shard, output, attachment)).join(''));
     if (outputsDigest !== undefined && outputsDigest !== reported.digest('hex')) throw new ResultsChanged(job);
     const from = query.from === undefined ? undefined : query.from + reports.length;
     if (isOver(job) && (reports.length === 0 || from === job.shards)) return;

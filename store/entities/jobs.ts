@@ -277,6 +277,10 @@ export const ShardAttempt = defineEntity({
     sha256: p.text().nullable(),
     size: p.bigint('number').nullable(),
     bytes: p.blob().nullable(),
+    /** The vote's attachment, like the three fields above. A vote that has one is never stored in a chunk. */
+    attachmentSha256: p.text().fieldName('attachment_sha256').nullable(),
+    attachmentSize: p.bigint('number').nullable(),
+    attachmentBytes: p.blob().nullable(),
     /** The attempt was leased into its device's queue. */
     queued: p.boolean().default(false),
     /** The time that was counted as used and as lost when it stopped without a vote. */
@@ -299,6 +303,11 @@ export const ShardAttempt = defineEntity({
     { name: 'shard_attempts_of_device', properties: ['device'], where: "state in ('leased', 'suspect', 'expired')" },
     /** Finds outputs that are stored as objects. Small outputs are inline in `bytes`. */
     { name: 'shard_attempts_objects', properties: ['sha256'], where: "state = 'voted' and bytes is null" },
+    {
+      name: 'shard_attempts_attachments',
+      properties: ['attachmentSha256'],
+      where: 'attachment_sha256 is not null and attachment_bytes is null',
+    },
     { name: 'shard_attempts_disturbed', properties: ['job'], where: DISTURBED },
     { name: 'shard_attempts_overruled', properties: ['endedAt'], where: "doubt = 'overruled'" },
     { name: 'shard_attempts_failures', properties: ['endedAt'], where: "state in ('failed', 'refused', 'expired')" },

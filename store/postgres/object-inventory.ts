@@ -6,7 +6,7 @@ import type { ObjectInventoryMethods } from '../object-inventory.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REFERENCED_OBJECTS } from './objects.ts';
-import { CHECKPOINT_OBJECTS, SPEC_WORDS } from './storage/references.ts';
+import { ATTACHED_OBJECTS, CHECKPOINT_OBJECTS, SPEC_WORDS } from './storage/references.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import type { Database } from './transaction.ts';
 
@@ -15,6 +15,7 @@ const REFERRERS = sql`
   select word as sha256, 'job ' || id as name from jobs j cross join lateral ${SPEC_WORDS} word where length(word) = 64
   union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
+  union all select sha256, 'job ' || job_id from ${ATTACHED_OBJECTS} t
   union all select sha256, 'job ' || job_id from (${REUSED_OBJECTS}) r
   union all select sha256, 'job ' || job_id from (${APPENDED_OBJECTS}) i
   union all select sha256, 'job ' || job_id from ${CHECKPOINT_OBJECTS} c

@@ -14,6 +14,7 @@ import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import { addToTotals } from './storage/count-storage.ts';
 import {
   anyJob,
+  ATTACHED_OBJECTS,
   CHECKPOINT_OBJECTS,
   JOBS_WITH_OUTPUT,
   KEEPS_CHECKPOINTS,
@@ -30,6 +31,7 @@ export const REFERENCED_OBJECTS = sql`
   ${specObjects(sql`true`)}
   union all select sha256 from shard_attempts where state = 'voted' and bytes is null
   union all select sha256 from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
+  union all select sha256 from ${ATTACHED_OBJECTS} t
   union all select sha256 from (${REUSED_OBJECTS}) r
   union all select sha256 from (${APPENDED_OBJECTS}) i
   union all select failed_files->>'sha256' from attempt_reports where failed_files is not null
@@ -59,6 +61,7 @@ export function releaseObjectsOf(jobs: readonly string[]) {
       union all select sha256, finished_at from (
         select sha256, job_id from shard_attempts where state = 'voted' and bytes is null
         union all select sha256, job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
+        union all select sha256, job_id from ${ATTACHED_OBJECTS} t
         union all select sha256, job_id from (${REUSED_OBJECTS}) r
         union all select sha256, job_id from (${APPENDED_OBJECTS}) i
         union all select sha256, job_id from ${CHECKPOINT_OBJECTS} c

@@ -37,7 +37,7 @@ import { leasedAttempts } from './shards/leased-attempts.ts';
 import { sessionOpener } from './devices/connect-device.ts';
 import { listJobs } from './jobs/list-jobs.ts';
 import { attemptsOf, shardsOf, shardStates } from './shards/read-shards.ts';
-import { votesOf } from './shards/read-votes.ts';
+import { hasAttachments, votesOf } from './shards/read-votes.ts';
 import { poolMethods } from './devices/pools.ts';
 import { modelRecordMethods } from './records.ts';
 import { retentionMethods } from './jobs/retention.ts';
@@ -113,6 +113,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     commit: (changes) => commit(db, changes),
 
     votesOf: (job, range) => votesOf(db, job, range),
+    hasAttachments: (job) => hasAttachments(db, job),
     ...machineFaultMethods(db),
     grownShards: (job) => grownShards(db, job),
     countInterruptions: (job) => countInterruptions(db, job),

@@ -348,7 +348,10 @@ export class SimulatedAgent {
       erase: () => Promise.reject(new Error('the simulated agent is sent no erasures')),
       tidy: () => Promise.resolve(),
       discard: (fence) => remove(fenceText(fence)),
-      outputOf: (fence) => (votes.has(fenceText(fence)) && disk.outputs.has(fenceText(fence)) ? fenceText(fence) : null),
+      filesOf(fence) {
+        const vote = votes.get(fenceText(fence));
+        return vote !== undefined && disk.outputs.has(fenceText(fence)) ? [{ file: fenceText(fence), output: vote.output }] : [];
+      },
       pending: () => (votes.size === 0 ? [] : [...votes.values()].sort((a, b) => a.fence.seq - b.fence.seq)),
     };
   }

@@ -23,7 +23,7 @@ const SETTINGS: Readonly<Record<string, (spec: JobSpec) => unknown>> = {
   'the variables': ({ env }) => env,
   'the standard input': ({ stdin }) => stdin,
   'the environment': (spec) => environmentsOf(spec).map(({ id }) => id),
-  'the declared outputs': ({ outputs }) => outputs,
+  'the declared outputs': ({ outputs, changes }) => outputs ?? changes,
   'the accepted exit codes': ({ okExitCodes }) => okExitCodes,
   'the network, shared folders or secrets': ({ network, mounts, secrets }) => [network, mounts, secrets],
 };

@@ -71,6 +71,7 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
         inputDigest: digest,
         signature: v.signature,
         ...(v.output.sha256 === output.sha256 ? {} : { output: v.output }),
+        ...(v.attachment === undefined ? {} : { attachment: v.attachment }),
         ...(v.batch === undefined ? {} : { batch: pathOf(v.batch, sha256) }),
         ...(v.machineClass === undefined ? {} : { machineClass: v.machineClass }),
       };
@@ -95,10 +96,10 @@ function keyOf({ job, publicKeys, formerKeys }: Evidence, vote: VoteRow, inputDi
   if (current === undefined) throw new Error(`no key of device ${vote.device}, which voted on shard ${vote.index} of job ${job.id}`);
   const former = formerKeys?.get(vote.device) ?? [];
   if (former.length === 0) return current;
-  const { index, fence, output, batch, signature } = vote;
+  const { index, fence, output, attachment, batch, signature } = vote;
   const module = moduleOf(signedSpecOf(job.spec, vote.job), index).sha256;
   const bytes = signedBytes(
-    voteBytes({ job: vote.job, shard: vote.signed?.shard ?? index, fence, module, inputDigest, output }),
+    voteBytes({ job: vote.job, shard: vote.signed?.shard ?? index, fence, module, inputDigest, output, attachment }),
     batch && pathOf(batch, sha256),
     sha256,
   );

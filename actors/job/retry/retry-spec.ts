@@ -14,7 +14,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
 import { earlierRunOf } from '../earlier-runs.ts';
-import { inheritableResults, missingOutputs } from '../inheritance.ts';
+import { inheritableResults, lacksAttachment, missingOutputs } from '../inheritance.ts';
 import { inputKeys } from '../reuse.ts';
 import { ownVariables } from '../same-spec.ts';
 
@@ -130,7 +130,7 @@ export async function withInheritance(
       at,
     );
     for (const { votes, ...shard } of results) {
-      if (missing.has(shard.output.sha256) || repeated?.has(shard.index) === true) continue;
+      if (missing.has(shard.output.sha256) || lacksAttachment(votes, missing) || repeated?.has(shard.index) === true) continue;
       if (hasOtherRows && (await keyBefore(shard.index)) !== (await keyNow(shard.index))) continue;
       inherited.push(shard);
       for (const vote of votes) computedBy.add(vote.job);

@@ -1,19 +1,22 @@
 import type { Services } from '#actors/services.ts';
 import { usageOf } from '#contract/agent/attempt-report.ts';
-import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { ShardAttachment, ShardReport } from '#contract/api/shard-reports.ts';
 import { wasEntered } from '#contract/exec/entered.ts';
 import { isSession } from '#contract/exec/session.ts';
-import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import type { DeliveredAttachment } from '#contract/receipts/receipt.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 import { marksOf } from '#store/rules/attempt-rules.ts';
 
 import { earlierRunOf } from '../earlier-runs.ts';
+import { attachmentsIn } from '../evidence/attachments.ts';
+import { groupsByComparator } from '../evidence/read-evidence.ts';
 import { originOf, provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
 import { TableRows } from '../attempts/table-rows.ts';
 import { JoinedOutputs } from '../sessions/joined-outputs.ts';
@@ -52,7 +55,10 @@ export class ShardReports {
     const devices = await store.listDevices([...votes, ...attempts].map(({ device }) => device));
     const jobs = new Set([job.id, ...votes.flatMap((vote) => (vote.signed === undefined ? vote.job : []))]);
     const usage = (await Promise.all(Array.from(jobs, (id) => store.attemptReports(id, range)))).flat();
+    const hasAttachments = votes.some(({ attachment }) => attachment !== undefined);
+    const groups = hasAttachments ? await groupsByComparator(this.#services.objects, job, votes) : null;
     const known = {
+      attachments: attachmentsIn({ shards, votes, ...(groups && { groups }) }),
       votes: Map.groupBy(votes, ({ index }) => index),
       attempts: Map.groupBy(attempts, ({ index }) => index),
       usage: new Map(usage.map((row) => [row.attempt, row])),
@@ -79,6 +85,7 @@ export class ShardReports {
 }
 
 interface Known {
+  readonly attachments: ReadonlyMap<number, DeliveredAttachment<VoteRow>>;
   readonly votes: ReadonlyMap<number, readonly VoteRow[]>;
   readonly attempts: ReadonlyMap<number, readonly AttemptRow[]>;
   readonly usage: ReadonlyMap<number, AttemptReportRow>;
@@ -95,6 +102,15 @@ function attemptsByRole(attempts: readonly AttemptRow[]): Record<'failed' | 'run
   return { failed, running, last: attempts.findLast((attempt) => attempt.copyOf === undefined || attempt === failed) };
 }
 
+function attachmentOf({ outputs }: JobSpec, { ref, vote, isUnverified }: DeliveredAttachment<VoteRow>): ShardAttachment {
+  return {
+    kind: outputs === undefined ? 'files' : 'stdout',
+    ...ref,
+    ...(vote.attachmentBytes && { base64: Buffer.from(vote.attachmentBytes).toString('base64') }),
+    ...(isUnverified && { unverified: true }),
+  };
+}
+
 function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow | null, known: Known): ShardReport {
   const { id, spec } = job;
   const vote = known.votes.get(index)?.find((each) => each.refusal === null && each.output.sha256 === output?.sha256);
@@ -105,6 +121,8 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
   const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? running ?? last;
   const stored = attempt && known.usage.get(attempt.fence.seq);
   const failedOutput = output === null ? (known.saved ?? (failed && known.usage.get(failed.fence.seq)?.failedFiles)) : undefined;
+  const keptStdout = failed?.failure?.keptStdout && known.saved === undefined ? failedOutput : undefined;
+  const delivered = known.attachments.get(index);
   const { okExitCodes = [0] } = spec;
   const outputPatterns = spec.outputs && shardCommandOf(spec, index, row).outputs;
   return {
@@ -124,7 +142,8 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
     output,
     ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
     ...(outputPatterns && { outputPatterns }),
-    ...(outputPatterns && failedOutput && { failedOutput }),
+    ...(delivered && { attachment: attachmentOf(spec, delivered) }),
+    ...(keptStdout ? { attachment: { kind: 'stdout', ...keptStdout, unverified: true } } : failedOutput && { failedOutput }),
     ...(isSession(spec) && { session: true }),
     ...(attempt && wasEntered(job, index, attempt.fence) && { entered: true }),
     ...(vote && originOf(id, vote)),

@@ -277,6 +277,8 @@ export const ToAgent = z.discriminatedUnion('type', [
     type: z.literal('upload'),
     fence: Fence,
     others: z.array(Fence).max(MAX_VOTE_BATCH).optional(),
+    /** The hashes of the offered objects. A vote offers its output and its attachment in turn, and a reply may be repeated. */
+    objects: z.array(Sha256).max(MAX_VOTE_BATCH + 1),
     put: SignedRequest.optional(),
   }),
   /** Permission to upload an offered checkpoint, or the files of a failed attempt. Without `put`, the store already has it. */

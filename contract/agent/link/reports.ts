@@ -128,7 +128,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('stopped'), fence: Fence }),
   /** Nothing runs here and no vote is unsettled. */
   z.strictObject({ type: z.literal('drained') }),
-  /** Asks for permission to upload a large output. The reply is `upload`, without `put` if the store already has it. */
+  /** Asks for permission to upload a large output or attachment. The reply is `upload`, without `put` if the store already has it. */
   OfferedOutput.extend({
     type: z.literal('offer'),
     job: JobId,

@@ -10,7 +10,7 @@ import { isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
 /**
- * A fast path of `commit`, in one statement, for a vote without logs that decides its shard alone. The shard must be the only one in its
+ * A fast path of `commit`, in one statement, for a vote without logs or an attachment that decides its shard alone. The shard must be the only one in its
  * row of `shard_chunks`. It writes what `applyVote` and `entriesOfResult` would, and locks in the order of `commit`.
  *
  * The job's id is compared with `is not distinct from`, which cannot use an index, so that no plan scans all chunks of the job.
@@ -22,7 +22,7 @@ export async function acceptVote(db: Database, change: Change): Promise<boolean>
   const { vote, partition, epoch, report, seconds = null, accepted = vote.output, restsOn = 0, reputationUpdates } = change;
   const { job, shardId, device, fence, output, bytes, at } = vote;
   if (restsOn > 0 || reputationUpdates !== undefined || accepted.sha256 !== output.sha256 || accepted.size !== output.size) return false;
-  if (vote.batch !== undefined || !isJobId(job) || partitionOf(job) !== partition) return false;
+  if ((vote.batch ?? vote.attachment) !== undefined || !isJobId(job) || partitionOf(job) !== partition) return false;
   if (report !== undefined && (report.job !== job || report.logs.length > 0)) return false;
   const { rows } = await sql`
     ${PREPARED}

@@ -42,10 +42,10 @@ interface VotedAttempts {
 
 /** Reads counted votes. */
 export async function readVotes(db: Queryable, { attempts, chunked }: VotedAttempts): Promise<readonly VoteRow[]> {
-  const { rows } = await sql<VoteRecord>`
-    select ${VOTE_COLUMNS} from ${attempts} and a.state = 'voted'
+  const { rows } = await sql<VoteRecord & AttachmentRecord>`
+    select ${VOTE_COLUMNS}, a.attachment_sha256, a.attachment_size, a.attachment_bytes from ${attempts} and a.state = 'voted'
     union all
-    select ${VOTE_COLUMNS} from (${chunkedAttempts(sql`${chunked} and d.state = 'voted'`)}) a
+    select ${VOTE_COLUMNS}, null, null, null from (${chunkedAttempts(sql`${chunked} and d.state = 'voted'`)}) a
   `.execute(db);
   const signatures = await readSignatures(db, [...new Set(rows.map((row) => row.signature_seq))]);
   return rows.map((r) => {
@@ -53,8 +53,23 @@ export async function readVotes(db: Queryable, { attempts, chunked }: VotedAttem
     if (signed === undefined) throw new Error(`The signature of vote ${r.epoch}.${r.seq} is missing.`);
     const { signature, leaves, path } = signed;
     const batch = leaves !== null && r.place !== null ? { leaves, index: r.place } : path;
-    return voteRow({ ...r, signature, batch, refusal: null });
+    const row = voteRow({ ...r, signature, batch, refusal: null });
+    const { attachment_sha256: sha256, attachment_size: size, attachment_bytes: bytes } = r;
+    return sha256 === null ? row : { ...row, attachment: { sha256, size }, ...(bytes && { attachmentBytes: new Uint8Array(bytes) }) };
   });
+}
+
+interface AttachmentRecord {
+  attachment_sha256: string | null;
+  attachment_size: number;
+  attachment_bytes: Uint8Array | null;
+}
+
+export async function hasAttachments(db: Queryable, job: string): Promise<boolean> {
+  const { rows } = await sql`
+    select from shard_attempts where job_id = ${job} and state = 'voted' and attachment_sha256 is not null limit 1
+  `.execute(db);
+  return rows.length > 0;
 }
 
 interface SignatureRecord {

@@ -10,7 +10,10 @@ import type { Database, Tx } from '../transaction.ts';
 
 const SHARDS_PER_INSERT = 1_000;
 
-type StoredVote = Omit<ReusedVote, 'bytes'> & { readonly bytes: string | null };
+type StoredVote = Omit<ReusedVote, 'bytes' | 'attachmentBytes'> & { readonly bytes: string | null; readonly attachmentBytes?: string };
+
+const toBase64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+const fromBase64 = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'base64'));
 
 /** The outputs that existing jobs have reused. */
 export const REUSED_OBJECTS = sql`
@@ -46,7 +49,11 @@ export function reuseMethods(db: Database): ReuseMethods {
         select votes::text from reused_shards r where job_id = ${job} ${inRange(sql.ref('r.shard_index'), range)} order by shard_index
       `.execute(db);
       const stored = rows.flatMap(({ votes }) => JSON.parse(votes) as StoredVote[]);
-      return stored.map((vote) => ({ ...vote, bytes: vote.bytes === null ? null : new Uint8Array(Buffer.from(vote.bytes, 'base64')) }));
+      return stored.map(({ bytes, attachmentBytes, ...vote }) => ({
+        ...vote,
+        bytes: bytes === null ? null : fromBase64(bytes),
+        ...(attachmentBytes !== undefined && { attachmentBytes: fromBase64(attachmentBytes) }),
+      }));
     },
   };
 }
@@ -54,7 +61,11 @@ export function reuseMethods(db: Database): ReuseMethods {
 async function insertVotes(tx: Tx, id: string, shards: readonly ReusedShard[]): Promise<void> {
   const records = shards.map(({ index, votes }) => ({
     index,
-    votes: votes.map((vote): StoredVote => ({ ...vote, bytes: vote.bytes && Buffer.from(vote.bytes).toString('base64') })),
+    votes: votes.map(({ bytes, attachmentBytes, ...vote }): StoredVote => ({
+      ...vote,
+      bytes: bytes && toBase64(bytes),
+      ...(attachmentBytes && { attachmentBytes: toBase64(attachmentBytes) }),
+    })),
     objects: storedOutputsOf(votes),
   }));
   await sql`

@@ -58,13 +58,13 @@ function isSame(a: ObjectRef | null, b: ObjectRef | undefined): boolean {
 }
 
 /**
- * The device's votes on all shards of the chunk, if they share one signature and their outputs are either all inline or all objects. A vote
- * that arrived alone has its Merkle path in the signature's row.
+ * The device's votes on all shards of the chunk, if they share one signature, have no attachments, and their outputs are either all inline
+ * or all objects. A vote that arrived alone has its Merkle path in the signature's row.
  */
 function votesTogether({ attempts }: ChunkDevice, signed: ReadonlyMap<number, SignedVote>): readonly SignedVote[] | null {
   const votes = attempts.flatMap(({ fence }) => signed.get(fence.seq) ?? []);
   const [first] = votes;
-  if (first === undefined || votes.length < attempts.length) return null;
+  if (first === undefined || votes.length < attempts.length || votes.some(({ vote }) => vote.attachment !== undefined)) return null;
   return votes.every(({ seq, vote }) => seq === first.seq && (vote.bytes === null) === (first.vote.bytes === null)) ? votes : null;
 }
 

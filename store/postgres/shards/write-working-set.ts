@@ -75,6 +75,7 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
     set state = c.state, ended_at = c.ended_at, reason = c.reason, signature_seq = c.signature, place = c.place, sha256 = c.sha256,
       size = c.size, bytes = c.bytes, failure = coalesce(c.failure::jsonb, a.failure), copy_of = c.copy_of, suspended_at = c.suspended_at,
       suspended_ms = c.suspended_ms, replaced_after = c.replaced_after, doubt = c.doubt,
+      attachment_sha256 = c.attachment_sha256, attachment_size = c.attachment_size, attachment_bytes = c.attachment_bytes,
       used_ms = case when not c.is_reversed then a.used_ms end, lost_ms = case when not c.is_reversed then a.lost_ms end
     from unnest(
       ${numbers(attempts.map(({ fence }) => fence.epoch))}::bigint[],
@@ -88,13 +89,16 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
       ${strings(rows.map((row) => row.signed?.vote.output.sha256 ?? null))}::text[],
       ${numbers(rows.map((row) => row.signed?.vote.output.size ?? null))}::bigint[],
       ${byteas(rows.map((row) => row.signed?.vote.bytes ?? null))}::bytea[],
+      ${strings(rows.map((row) => row.signed?.vote.attachment?.sha256 ?? null))}::text[],
+      ${numbers(rows.map((row) => row.signed?.vote.attachment?.size ?? null))}::bigint[],
+      ${byteas(rows.map((row) => row.signed?.vote.attachmentBytes ?? null))}::bytea[],
       ${numbers(attempts.map(({ copyOf }) => copyOf ?? null))}::bigint[],
       ${numbers(attempts.map(({ suspendedAt }) => suspendedAt ?? null))}::bigint[],
       ${numbers(attempts.map(({ suspendedMs }) => suspendedMs ?? null))}::bigint[],
       ${numbers(attempts.map(({ replacedAfter }) => replacedAfter ?? null))}::bigint[],
       ${strings(attempts.map(({ doubt }) => doubt ?? null))}::text[],
       ${strings(attempts.map(({ reversed }) => String(reversed !== undefined)))}::boolean[]
-    ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes,
+    ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes, attachment_sha256, attachment_size, attachment_bytes,
       copy_of, suspended_at, suspended_ms, replaced_after, doubt, is_reversed)
     where a.epoch = c.epoch and a.seq = c.seq
   `);

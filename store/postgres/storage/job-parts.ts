@@ -22,6 +22,8 @@ export const PARTS_OF_JOB = sql`lateral (
     union all select 'inputs', b -> 'object' ->> 'sha256', null from appended_shards, json_array_elements(bundles) b where job_id = j.id
     union all select ${OF_VOTE} from shard_attempts where state = 'voted' and job_id = j.id
     union all select ${OF_VOTE} from (${chunkedAttempts(sql`d.state = 'voted' and c.job_id = j.id`)}) a
+    union all select 'outputs', case when attachment_bytes is null then attachment_sha256 end, octet_length(attachment_bytes)
+      from shard_attempts where state = 'voted' and attachment_sha256 is not null and job_id = j.id
     union all select 'outputs', json_array_elements_text(objects), null from reused_shards where job_id = j.id
     union all select 'outputs', null, octet_length(votes::text) from reused_shards where job_id = j.id
     union all select 'outputs', failed_files ->> 'sha256', null from attempt_reports where failed_files is not null and job_id = j.id

@@ -69,9 +69,16 @@ export const JOBS_WITH_INPUT = sql`(
   )
 )`;
 
+/** The attachments of votes that are objects in the store. */
+export const ATTACHED_OBJECTS = sql`(
+  select job_id, attachment_sha256 as sha256 from shard_attempts
+  where state = 'voted' and attachment_sha256 is not null and attachment_bytes is null
+)`;
+
 /** These also name deleted jobs whose rows are not cleared yet. */
 const JOBS_WITH_OWN_OUTPUT = sql`(
   select job_id as id from shard_attempts where state = 'voted' and bytes is null and sha256 = o.sha256
+  union all select job_id from ${ATTACHED_OBJECTS} t where t.sha256 = o.sha256
   union all select (select job_id from shard_chunks where first_id = chunk)
   from (select chunk from chunk_attempts where state = 'voted' and bytes is null and chunk_keys(sha256s) @> ${KEY} offset 0) d
   union all select job_id from attempt_reports where failed_files is not null and failed_files ->> 'sha256' = o.sha256

@@ -54,6 +54,7 @@ type JobReads = Pick<
   | 'manifestLog'
   | 'logPosition'
   | 'votesOf'
+  | 'hasAttachments'
   | 'attemptsOf'
   | 'jobNames'
   | 'shardsOf'
@@ -117,6 +118,8 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
       connection.read('votesOf', () =>
         (tables.jobs.get(id)?.votes ?? []).filter((vote) => inRange(vote.index, range)).sort(byShardAndTime),
       ),
+    hasAttachments: (id) =>
+      connection.read('hasAttachments', () => tables.jobs.get(id)?.votes.some(({ attachment }) => attachment !== undefined) ?? false),
     jobNames: (ids, tenant) =>
       connection.read('jobNames', () => {
         const rows = ids.flatMap((id) => tables.jobs.get(id)?.row ?? []).filter((row) => isVisibleTo(tenant, row.id, row.tenant));

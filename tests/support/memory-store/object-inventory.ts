@@ -1,3 +1,4 @@
+import { storedOutputsOf } from '#store/reused-shards.ts';
 import { storedInputsOf } from '#store/appended-shards.ts';
 import type { ObjectInventoryMethods } from '#store/object-inventory.ts';
 import { specText, wanted } from './objects.ts';
@@ -7,9 +8,7 @@ import type { Connection } from './transaction.ts';
 function usersOf(tables: Tables, sha256: string): string[] {
   const users = new Set<string>();
   for (const { row, votes, reused, appended, reports } of tables.jobs.values()) {
-    const isOutput = [...votes, ...reused].some(
-      ({ output, bytes, refusal }) => output.sha256 === sha256 && bytes === null && refusal === null,
-    );
+    const isOutput = storedOutputsOf([...votes, ...reused].filter(({ refusal }) => refusal === null)).includes(sha256);
     const isFailedOutput = [...reports.values()].some(({ failedFiles }) => failedFiles?.sha256 === sha256);
     const isInput = appended.flatMap(storedInputsOf).includes(sha256);
     if (isOutput || isFailedOutput || isInput || specText(tables, row).includes(`"${sha256}"`)) users.add(`job ${row.id}`);

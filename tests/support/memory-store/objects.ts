@@ -1,4 +1,5 @@
 import { isSamePerson, ownerOf } from '#contract/api/person.ts';
+import { storedOutputsOf } from '#store/reused-shards.ts';
 import { lacksInputs } from '#contract/api/upload-status.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -39,7 +40,7 @@ function objectsOf(tables: Tables, { row, votes, reused, appended, reports }: Me
   const end = row.finishedAt ?? Infinity;
   const uploadedAt = lacksInputs(row) ? end : Math.max(row.submittedAt, row.upload?.finishedAt ?? 0);
   for (const hash of specText(tables, row).match(/[0-9a-f]{64}/g) ?? []) all.set(hash, 'received' in row.spec ? end : uploadedAt);
-  for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.set(output.sha256, end);
+  for (const sha256 of storedOutputsOf([...votes, ...reused].filter(({ refusal }) => refusal === null))) all.set(sha256, end);
   for (const sha256 of appended.flatMap(storedInputsOf)) all.set(sha256, end);
   for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.set(failedFiles.sha256, end);
   return all;

@@ -110,7 +110,7 @@ describe('the journal of votes', () => {
   it('does not take an output that was removed before a restart for an uploaded one', async () => {
     const { bytes: _bytes, ...large } = vote(1);
     await (await openJournal(folder, log, { clock })).add(large);
-    expect((await openJournal(folder, log, { clock })).outputOf(large.fence)).toBe(path.join(folder, 'outputs', '1.1'));
+    expect((await openJournal(folder, log, { clock })).filesOf(large.fence)[0]?.file).toBe(path.join(folder, 'outputs', '1.1'));
   });
 
   it('keeps large outputs beside their votes, also over a restart, and removes them with them', async () => {
@@ -120,7 +120,7 @@ describe('the journal of votes', () => {
     await (await openJournal(folder, log, { clock })).add(large, made);
     await writeFile(path.join(folder, 'outputs', '1.9'), 'its vote never reached the disk');
     const journal = await openJournal(folder, log, { clock, maxBytes: 8 });
-    expect(await readFile(journal.outputOf(large.fence) ?? '', 'utf8')).toBe('output');
+    expect(await readFile(journal.filesOf(large.fence)[0]?.file ?? '', 'utf8')).toBe('output');
     expect([await readdir(path.join(folder, 'outputs')), journal.pending()]).toEqual([['1.1'], [large]]);
     // They count for the quota.
     await journal.add(vote(2));
@@ -139,7 +139,7 @@ describe('the journal of votes', () => {
     }
     await writeFile(path.join(outputs, '1.19+5'), 'its vote never reached the disk');
     const journal = await openJournal(folder, log, { clock });
-    const content = await openOutput(journal.outputOf(large.fence) ?? '');
+    const content = await openOutput(journal.filesOf(large.fence)[0]?.file ?? '');
     expect([content.size, Buffer.concat(await Array.fromAsync(content.read(1, 13))).toString()]).toEqual([
       large.output.size,
       '-ab------ab-',
@@ -169,7 +169,7 @@ describe('the journal of votes', () => {
     for (const waitMs of [3 * KEEP_MS, KEEP_MS, 0]) {
       expect(refused).toEqual([]);
       outbox.send();
-      outbox.upload(large.fence, { method: 'PUT', url: '/put', headers: {} });
+      outbox.upload(large.fence, [large.output.sha256], { method: 'PUT', url: '/put', headers: {} });
       now += waitMs;
       await journal.tidy(outbox.uploading());
       expect(await reopened()).toEqual([1]);

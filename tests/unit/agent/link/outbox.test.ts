@@ -1,8 +1,9 @@
-import { writeFile } from 'node:fs/promises';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { attachmentPath } from '#agent/bundle/output-parts.ts';
 import { AddressError, ExpiredCredentialsError, TransferError } from '#agent/bundle/transfer.ts';
 import { openJournal } from '#agent/link/journal.ts';
 import { createOutbox } from '#agent/link/outbox.ts';
@@ -61,7 +62,7 @@ async function holdingOutput(...uploads: (Error | null)[]) {
       for (const end = now + ms; now < end; now += 1_000) outbox.send();
     },
     upload: async (): Promise<void> => {
-      outbox.upload(VOTE.fence, PUT);
+      outbox.upload(VOTE.fence, [VOTE.output.sha256], PUT);
       await settled;
     },
   };
@@ -115,6 +116,8 @@ it('an output that every URL rejects is given up, and the grid is told why', asy
   }
 });
 
+const HASHES = [1, 2, 3].map(() => VOTE.output.sha256);
+
 /** An outbox that has offered three small outputs. `take` returns the messages since its last call. */
 async function holdingBatch() {
   const folder = await temporaryFolder('outbox');
@@ -151,7 +154,7 @@ async function holdingBatch() {
 
 it('the votes of a batch are sent only when it is stored', async () => {
   const { outbox, fences, upload, settled, take } = await holdingBatch();
-  outbox.uploadBatch(fences, PUT);
+  outbox.uploadBatch(fences, HASHES, PUT);
   outbox.send();
   expect(take()).toEqual(['offer 1 with [2,3]']);
   upload.resolve();
@@ -161,7 +164,7 @@ it('the votes of a batch are sent only when it is stored', async () => {
 
 it('the outputs of a refused batch are offered alone', async () => {
   const { outbox, fences, upload, settled, take } = await holdingBatch();
-  outbox.uploadBatch(fences, PUT);
+  outbox.uploadBatch(fences, HASHES, PUT);
   upload.reject(new TransferError('the store answered 400'));
   await settled();
   expect(take().slice(1)).toEqual(['offer 1', 'offer 2', 'offer 3']);
@@ -172,11 +175,42 @@ it.each([
   ['during', ['vote 2', 'vote 3']],
 ])('an output that is stopped %s the upload does not hold up its batch', async (when, next) => {
   const { outbox, journal, fences, upload, settled, take } = await holdingBatch();
-  if (when === 'during') outbox.uploadBatch(fences, PUT);
+  if (when === 'during') outbox.uploadBatch(fences, HASHES, PUT);
   outbox.forget(fences[0]);
   await journal.discard(fences[0]);
-  if (when === 'before') outbox.uploadBatch(fences, PUT);
+  if (when === 'before') outbox.uploadBatch(fences, HASHES, PUT);
   upload.resolve();
   await settled();
   expect(take().slice(1)).toEqual(next);
+});
+
+it('uploads the output and the attachment of a vote in turn, also after a restart, and ignores a repeated reply', async () => {
+  const folder = await temporaryFolder('outbox');
+  const made = path.join(folder, 'made');
+  const attachment = { sha256: 'c'.repeat(64), size: 10 };
+  await writeFile(made, 'output');
+  await writeFile(attachmentPath(made), 'attachment');
+  await (await openJournal(folder, log, { clock: { wall: () => 0 } })).add({ ...VOTE, attachment }, made);
+  const journal = await openJournal(folder, log, { clock: { wall: () => 0 } });
+  const events: string[] = [];
+  let settled = Promise.resolve();
+  const outbox = createOutbox({
+    journal,
+    log,
+    now: () => 0,
+    pipe: (work, then) => void (settled = work.then((value) => then({ ok: true, value }))),
+    send: ({ type, output }) => events.push(`${type} ${output.size}`) > 0,
+    isConnected: () => true,
+    upload: async ({ file }) => void events.push(await readFile(file, 'utf8')),
+  });
+  outbox.send();
+  outbox.upload(VOTE.fence, [attachment.sha256], PUT);
+  await settled;
+  outbox.upload(VOTE.fence, [attachment.sha256], null);
+  outbox.uploadBatch([VOTE.fence], [attachment.sha256], null);
+  outbox.upload(VOTE.fence, [VOTE.output.sha256], PUT);
+  await settled;
+  expect(events).toEqual(['offer 10', 'attachment', 'offer 6', 'output', 'vote 6']);
+  await journal.acknowledge(VOTE.fence);
+  expect(await readdir(path.join(folder, 'outputs'))).toEqual([]);
 });

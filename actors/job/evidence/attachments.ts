@@ -1,0 +1,41 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { deliveredAttachment, type DeliveredAttachment } from '#contract/receipts/receipt.ts';
+import type { VoteRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+import { type Evidence, resultOf } from './manifest.ts';
+import { type EvidenceSource, readEvidence } from './read-evidence.ts';
+
+type JobAttachment = ObjectRef & { readonly unverified: boolean };
+
+/** The attachments of those shards that have a result with one, by shard. They are the ones that the shards' receipts name. */
+export function attachmentsIn({
+  shards,
+  votes,
+  groups,
+}: Pick<Evidence, 'shards' | 'votes' | 'groups'>): ReadonlyMap<number, DeliveredAttachment<VoteRow>> {
+  const attachments = new Map<number, DeliveredAttachment<VoteRow>>();
+  if (votes.every(({ attachment }) => attachment === undefined)) return attachments;
+  const byShard = Map.groupBy(votes, ({ index }) => index);
+  for (const { index, output } of shards) {
+    const agreeing = byShard.get(index)?.filter((vote) => vote.refusal === null && resultOf(vote, groups ?? null) === output?.sha256);
+    const delivered = deliveredAttachment(agreeing ?? []);
+    if (delivered !== undefined) attachments.set(index, delivered);
+  }
+  return attachments;
+}
+
+/** Like `attachmentsIn`, for a whole job. The votes of a job without attachments are not read. */
+export async function attachmentsOfJob(
+  source: EvidenceSource & { readonly store: Pick<Store, 'hasAttachments'> },
+  { id, inherited, reused = 0 }: Pick<JobSummary, 'id' | 'inherited' | 'reused'>,
+): Promise<ReadonlyMap<number, JobAttachment>> {
+  const attachments = new Map<number, JobAttachment>();
+  const mayHaveAny = inherited !== undefined || reused > 0 || (await source.store.hasAttachments(id));
+  const job = mayHaveAny ? await source.store.findJob(id) : null;
+  if (job === null) return attachments;
+  for await (const evidence of readEvidence(source, job))
+    for (const [index, { ref, isUnverified }] of attachmentsIn(evidence)) attachments.set(index, { ...ref, unverified: isUnverified });
+  return attachments;
+}
