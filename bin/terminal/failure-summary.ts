@@ -43,8 +43,9 @@ function raisedLimits(failures: readonly ShardFailure[]): string {
   return [...raised.values()].join('');
 }
 
-/** The last lines of each stream of the shard's failed attempt, except the one that was `quoted` already. */
-async function logTailLines(client: GridClient, job: string, report: ShardReport, quoted: LogStream | undefined): Promise<string[]> {
+/** The last lines of each stream of the shard's failed attempt, except the one that its reason quotes, unless `quotesLog`. */
+async function logTailLines(client: GridClient, job: string, report: ShardReport, quotesLog: boolean): Promise<string[]> {
+  const quote = report.failure?.quote;
   let last = -1;
   const tails = new Map<LogStream, Buffer>();
   await readLogs(client, job, { shard: report.shard }, ({ attempt, stream, base64 }) => {
@@ -58,10 +59,13 @@ async function logTailLines(client: GridClient, job: string, report: ShardReport
       .toString()
       .split(/[\r\n]+/)
       .filter((line) => line.trim() !== '');
-    if (lines.length === 0 || bytes.includes(0) || stream === quoted) return [];
+    if (lines.length === 0 || bytes.includes(0) || (stream === quote?.stream && !quotesLog)) return [];
+    const tail = lines.slice(-TAIL.lines).map((line) => line.slice(-TAIL.lineLength));
+    // Stack frames may follow the error, which the quote has.
+    const hidesError = stream === quote?.stream && !tail.join('').replaceAll(/\s/g, '').includes(quote.text.replaceAll(/\s/g, ''));
     return [
       `  the ${stream} of shard ${report.shard} ends:`,
-      ...lines.slice(-TAIL.lines).map((line) => `    ${onOneLine(line.slice(-TAIL.lineLength))}`),
+      ...(hidesError ? [quote.text] : tail).map((line) => `    ${onOneLine(line)}`),
     ];
   });
 }
@@ -125,7 +129,7 @@ export async function failureSummary(
     onOneLine(`  ${shardsText(shards)}: ${n === 0 && isQuoted ? headlineOf(failure) : reason}`),
   );
   const unnamed = count - groups.flatMap(([, shards]) => shards).length;
-  const words = await logTailLines(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
+  const words = await logTailLines(client, job.id, first, quotesLog);
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
   const mayCapture = recallOrigin(job.id)?.mayCapture === true && job.isCaptured !== true;

@@ -18,6 +18,7 @@ const MIN_LINES_PER_SHARD = 3;
 const MAX_LINE_LENGTH = 300;
 /** Lines for the agent's progress report, and Java's notice of a variable that the sandbox sets. */
 const NOT_FOR_PEOPLE = /^(?:$|progress:? *\d[\d./% ]*$|Picked up JAVA_TOOL_OPTIONS: )/i;
+const AGENT_NOTE = /^corpgrid: (?:warning: )?/;
 
 interface Line {
   readonly text: string;
@@ -60,11 +61,14 @@ function linesOf(entries: readonly LogEntry[]): string[] {
 }
 
 /** Equal lines are merged. If too many remain, each shard keeps its last ones. `step` names the job within a pipeline. */
-export async function stderrLines(client: GridClient, job: Pick<JobSummary, 'id'>, step?: string): Promise<string[]> {
+export async function stderrLines(client: GridClient, job: Pick<JobSummary, 'id' | 'warnings'>, step?: string): Promise<string[]> {
   const distinct = new Map<string, Line>();
   let isCut = false;
+  /** The summary has the agent's warnings. */
+  const isWarning = (line: string): boolean =>
+    AGENT_NOTE.test(line) && job.warnings?.some(({ text }) => text.includes(line.replace(AGENT_NOTE, ''))) === true;
   const isComplete = await readStderr(client, job.id, (report, entries) => {
-    const texts = new Set(linesOf(entries));
+    const texts = new Set(linesOf(entries).filter((line) => !isWarning(line)));
     isCut ||= texts.size > MAX_LINES;
     for (const text of [...texts].slice(-MAX_LINES)) {
       const line = distinct.get(text) ?? { text, first: report, shards: 0 };

@@ -42,10 +42,10 @@ case $1 in 1) echo skipped >&2;; 3|4) echo no column >&2; exit 1;; 5|6) echo no 
 });
 
 it('prints the streams of a pipeline, without the stdout that a step reads, and bounds its stderr', async () => {
-  const jobs = [
-    { name: 'make', run: 'echo data; seq 500 >&2', workdir: false },
-    { name: 'use', run: 'echo used $(cat shard-000000)', from: ['make'], workdir: false },
-  ];
+  const jobs = {
+    make: { run: 'echo data; seq 500 >&2', workdir: false },
+    use: { run: 'echo used $(cat shard-000000)', from: ['make'], workdir: false },
+  };
   const { corpgrid } = await userFolder(grid, { 'jobs.json': JSON.stringify({ version: 1, jobs }) });
   const { stdout, stderr } = await corpgrid('submit', 'jobs.json');
   expect(stdout, stderr).toBe('used data\n');

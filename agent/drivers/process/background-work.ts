@@ -6,14 +6,16 @@ import { writesFingerprint } from './sessions/file-writes.ts';
 
 /**
  * Decides how long the processes that outlive a command's main process may run. They keep running while they compute or write, and through
- * one short timed wait after that. A helper that only wakes up to wait again is idle.
+ * the short timed waits right after that. A helper that only wakes up to wait again is idle.
  */
 
 export const MAX_BACKGROUND_SECONDS = 60;
 const POLL_MS = 100;
 const QUIET_SECONDS = 0.5;
 /** Idle servers wait for events with longer timeouts. A wait of unknown length is assumed to take this long. */
-const SHORT_WAIT_SECONDS = 5;
+const MAX_TIMER_SECONDS = 5;
+/** Sleeps that follow each other count for this long. */
+const SLEEP_LOOP_SECONDS = 5;
 /** CPU time in one poll. Waking up costs less. */
 const BUSY_SECONDS = 0.025;
 
@@ -30,11 +32,13 @@ export interface Background {
   readonly end: (state: BackgroundState) => void;
 }
 
-function waitSeconds({ waits = [undefined] }: Activity): number {
-  const short = waits
-    .map((wait) => wait ?? { seconds: SHORT_WAIT_SECONDS, isSleep: true })
-    .filter(({ seconds, isSleep }) => seconds <= (isSleep ? MAX_BACKGROUND_SECONDS : SHORT_WAIT_SECONDS));
-  return Math.max(0, ...short.map(({ seconds }) => seconds));
+/** The lengths of the waits that may end in more work. */
+function shortWaits({ waits = [undefined] }: Activity, restedSeconds: number): number[] {
+  return waits.flatMap((wait) => {
+    const { seconds, isSleep } = wait ?? { seconds: MAX_TIMER_SECONDS, isSleep: false };
+    const [longest, latest] = isSleep ? [MAX_BACKGROUND_SECONDS, SLEEP_LOOP_SECONDS] : [MAX_TIMER_SECONDS, QUIET_SECONDS];
+    return seconds <= longest && restedSeconds < latest ? seconds : [];
+  });
 }
 
 export function watchBackground(
@@ -44,6 +48,7 @@ export function watchBackground(
   const since = seconds();
   let last: { readonly written: string; readonly cpuSeconds: number } | undefined;
   let wasActive = true;
+  let restingSince = 0;
   let wroteAt = 0;
   let quietAt = 0;
   let hasEnded = false;
@@ -57,7 +62,9 @@ export function watchBackground(
     last ??= { written, cpuSeconds };
     if (written !== last.written) wroteAt = now;
     const isActive = isRunning || written !== last.written || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;
-    if (isActive || wasActive) quietAt = Math.max(quietAt, now + QUIET_SECONDS + (isActive ? 0 : waitSeconds(activity)));
+    if (isActive || wasActive) restingSince = now;
+    const wakes = shortWaits(activity, now - restingSince).map((wait) => now + wait);
+    quietAt = Math.max(quietAt, Math.max(restingSince, ...wakes) + QUIET_SECONDS);
     wasActive = isActive;
     last = { written, cpuSeconds };
     hasEnded = now >= Math.min(quietAt, MAX_BACKGROUND_SECONDS);

@@ -91,7 +91,8 @@ export async function activityOf(root: string, processes: readonly TreeProcess[]
     if (status.startsWith('Name:\tsleep\n') && fieldOf(status, 'PPid') === String(supervisor)) continue;
     for (const thread of namesIn(`${folder}/task`).map((id) => `${folder}/task/${id}`)) {
       const state = fieldOf(readKernelFile(`${thread}/status`), 'State');
-      if (state === 'R' || state === 'D') return { isRunning: true, cpuSeconds };
+      // A thread that waits for the supervisor's answer is in the middle of its work.
+      if (/[RDt]/.test(state) || readKernelFile(`${thread}/wchan`).includes('seccomp')) return { isRunning: true, cpuSeconds };
       if (state !== 'Z' && waits.push(await timedWaitOf(thread)) % READS_PER_YIELD === 0) await yieldToLoop();
     }
   }

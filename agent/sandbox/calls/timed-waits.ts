@@ -37,7 +37,9 @@ export async function timedWaitOf(thread: string): Promise<TimedWait | undefined
   if (time === undefined) return undefined;
   // The time is a duration, or a moment on one of the two clocks.
   const readings = [time, time - Number(process.hrtime.bigint()) / 1e9, time - Date.now() / 1000];
-  return { seconds: Math.min(...readings.filter((seconds) => seconds > -1)), isSleep: call.name.endsWith('sleep') };
+  // Perl, R and Python before 3.11 sleep in a `select` without descriptors.
+  const isSleep = call.name.endsWith('sleep') || (call.name.includes('select') && Number(args[0]) === 0);
+  return { seconds: Math.min(...readings.filter((seconds) => seconds > -1)), isSleep };
 }
 
 async function readTime(thread: string, position: bigint, parts: number): Promise<number> {

@@ -10,7 +10,7 @@ const EXAMPLES = `Examples:
   corpgrid run --conda python=3.12,numpy --csv params.csv --output '*.png' -- python simulate.py {rate}
 
 Placeholders in the command, --env and --output: {shard} and {shards}, and those of the shard source.
-No shell is involved unless the command is one. Without --output, the shards' standard output is printed in order.
+No shell is involved unless the command is one. The shards' standard output is printed in order.
 `;
 
 /** A second value would otherwise silently replace the first. */

@@ -41,9 +41,10 @@ describe('the wait for processes that outlive the main one', () => {
   it.each([
     ['a server with a long timer', waiting(30, false), ['idle', 0]],
     ['a sleep beyond the minute', waiting(100, true), ['idle', 0]],
-    ['a loop that only sleeps', waiting(1, true), ['idle', 1]],
-    ['a sleep within the minute', waiting(20, true), ['idle', 20]],
-    ['waits that the system does not show', () => ({ waits: undefined }), ['idle', 5]],
+    ['a loop that only sleeps', waiting(1, true), ['idle', 6]],
+    ['a server that polls', waiting(0.5, false), ['idle', 1]],
+    ['a sleep within the minute', waiting(20, true), ['idle', 25]],
+    ['waits that the system does not show', () => ({ waits: undefined }), ['idle', 6]],
     ['a computation that ends', (now: number) => ({ cpuSeconds: Math.min(now, 10) }), ['idle', 10]],
     ['a computation that gets no core', () => ({ isRunning: true }), ['busy', 60]],
   ])('ends for %s', async (_name, activity, expected) => {
@@ -64,7 +65,7 @@ describe.runIf(process.platform === 'linux').each([
   const { run } = commandDriver({ sandbox });
 
   it.concurrent.each([
-    ['a sleep', 'sleep 1.5; echo second'],
+    ['two sleeps', 'sleep 0.3; sleep 1.2; echo second'],
     ['a timer', `perl -e 'select undef, undef, undef, 1.5; print "second\\n"'`],
     ['a computation', `perl -e '$end = time + 2; 1 while time < $end'; echo second`],
   ])('is not cut off during %s', async (_what, script) => {
