@@ -14,7 +14,7 @@ interface CoercedFields {
   readonly run?: readonly Scalar[];
   /** Files and folders that all shards share. */
   readonly inputs?: OneOrMore;
-  /** Globs of the files to collect from each shard. Without them, a shard's result is its standard output. */
+  /** Globs of the files to return from each shard, or `none`. Default: every file that the command creates, changes or deletes. */
   readonly outputs?: OneOrMore;
   /** The ids of jobs whose output files are in the working directory. `each` then matches those instead of local files. */
   readonly from?: OneOrMore;

@@ -25,7 +25,12 @@ const BUSY_PAUSE_MS = 100;
 export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id: string): Promise<PackedJob> {
   const { idleSeconds, ...job } = { ...definition };
   const packed = await packDefinition(job, cwd, id);
-  const spec = JobSpec.safeParse({ ...packed.spec, ...(!('shards' in job) && { shards: undefined }), open: { idleSeconds } });
+  const spec = JobSpec.safeParse({
+    ...packed.spec,
+    ...(!('shards' in job) && { shards: undefined }),
+    changes: undefined,
+    open: { idleSeconds },
+  });
   if (spec.success) return { ...packed, spec: spec.data };
   packed.close();
   const { path, message } = explainIssues(spec.error);

@@ -26,6 +26,7 @@ export type JobOutline = Pick<
   | 'view'
   | 'hasMerge'
   | 'hasOutputs'
+  | 'hasChanges'
   | 'session'
   | 'inherited'
   | 'isCaptured'
@@ -113,6 +114,7 @@ export function outlineOf(spec: JobSpec): JobOutline {
     hasMerge: spec.merge !== undefined,
     ...(spec.environment && { environment: environmentOutline(environmentName(spec.environment), spec) }),
     ...(spec.outputs !== undefined && { hasOutputs: true }),
+    ...(spec.changes && { hasChanges: true }),
     ...(spec.publish && {
       session: {
         ports: spec.publish,

@@ -77,6 +77,8 @@ export const JobSummary = z.strictObject({
   isOfDeployment: z.literal(true).optional(),
   /** Present if each shard's result is a set of declared files instead of its standard output. */
   hasOutputs: z.literal(true).optional(),
+  /** Present if each shard returns the files that it changed, beside its standard output. */
+  hasChanges: z.literal(true).optional(),
   /** Present for a session: the ports of its command, and the idle time after which it ends. */
   session: z
     .strictObject({

@@ -11,7 +11,7 @@ import { Label, MAX_SHARDS, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
 import { KernelSettings } from './kernels/gpu-kernel.ts';
 import { IndexRanges } from './index-ranges.ts';
 import { ACCESS_FIELDS } from './job-access.ts';
-import { STDIN_TAKEN } from './job-spec.ts';
+import { type JobSpec, STDIN_TAKEN } from './job-spec.ts';
 import { fitsKind } from './spec/kind-rules.ts';
 import { CheckpointRule, DeadlineSeconds, Limits, Retry } from './spec/limits.ts';
 import { Trust } from './spec/trust.ts';
@@ -22,6 +22,7 @@ import {
   isOuterPattern,
   MAX_BUNDLES,
   MAX_OUTPUT_PATTERNS,
+  NO_OUTPUTS,
   OkExitCodes,
   OnFailure,
   OUTPUT_INSIDE,
@@ -127,7 +128,7 @@ const Work = {
     .optional(),
   /** The file that is the standard input of every shard. `-` is the standard input of the CLI. */
   stdin: FilePath.optional(),
-  /** Only a captured job may name paths outside the working directory. */
+  /** Default for a command: all that it changes. Only a captured job may name paths outside the working directory. */
   outputs: z.preprocess(asList, z.array(OutputPattern.pipe(LocalText)).min(1).max(MAX_OUTPUT_PATTERNS)).optional(),
   /** The prefix in a bucket to which the coordinator writes the accepted results. */
   out: PrefixUrl.optional(),
@@ -202,7 +203,15 @@ const Version = z.literal(1, {
   error: ({ input }) => (input === '1' ? 'expected 1 without quotes' : 'expected 1, the only version of job files'),
 });
 
-function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.RefinementCtx): void {
+type Work = z.output<z.ZodObject<typeof Work>>;
+
+/** A command without `outputs` returns its changes. The result of a persistent worker is its reply. */
+function withChanges<Job extends Work>(work: Job): Job & Pick<JobSpec, 'changes'> {
+  if (work.outputs?.[0] === NO_OUTPUTS) return { ...work, outputs: undefined };
+  return work.run !== undefined && (work.outputs ?? work.worker) === undefined ? { ...work, changes: true } : work;
+}
+
+function checkWork(work: Work, context: z.RefinementCtx): void {
   fitsSession(work, context);
   fitsKind(work, context);
   const refuse = (path: (string | number)[], message: string): void => context.addIssue({ code: 'custom', path, message });
@@ -213,6 +222,10 @@ function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.Refineme
   ] as const) {
     if (Array.isArray(module) && work.kind !== 'kernel') refuse([...path], 'only `kind: kernel` takes several files: give one path');
   }
+  if (work.outputs?.includes(NO_OUTPUTS) === true && work.outputs.length > 1)
+    refuse(['outputs'], '`none` cannot be combined with patterns: write ./none for a file of that name');
+  if (work.outputs?.[0] === NO_OUTPUTS && work.publish !== undefined)
+    refuse(['outputs'], 'a session saves its files: name them, or leave this out');
   const outer = work.environment && work.environment.capture === true ? -1 : (work.outputs?.findIndex(isOuterPattern) ?? -1);
   if (outer >= 0) refuse(['outputs', outer], `${OUTPUT_INSIDE}, unless the job has --capture`);
   if (work.stdin !== undefined && 'jsonl' in work.shards) refuse(['stdin'], STDIN_TAKEN);
@@ -226,7 +239,13 @@ function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.Refineme
 const Name = z.preprocess(asText, Label);
 
 /** A file with one job. */
-export const JobFile = z.preprocess(withRunDefaults, z.strictObject({ version: Version, name: Name, ...Work }).superRefine(checkWork));
+export const JobFile = z.preprocess(
+  withRunDefaults,
+  z
+    .strictObject({ version: Version, name: Name, ...Work })
+    .superRefine(checkWork)
+    .transform(withChanges),
+);
 export type JobFile = z.infer<typeof JobFile>;
 
 /** A file with several jobs, which may depend on each other by name. */
@@ -234,7 +253,16 @@ export const JobsFile = z.strictObject({
   version: Version,
   notify: Targets,
   jobs: z
-    .record(Label, z.preprocess(withRunDefaults, z.strictObject({ name: Name.optional(), ...Work }).superRefine(checkWork)))
+    .record(
+      Label,
+      z.preprocess(
+        withRunDefaults,
+        z
+          .strictObject({ name: Name.optional(), ...Work })
+          .superRefine(checkWork)
+          .transform(withChanges),
+      ),
+    )
     .refine((jobs) => Object.keys(jobs).length > 0, 'expected at least one job')
     .refine((jobs) => Object.keys(jobs).length <= MAX_JOBS, `expected at most ${MAX_JOBS} jobs`),
 });

@@ -21,6 +21,7 @@ const UNSUPPORTED = {
   stdin: 'each appended shard has its own standard input: share the data as a bundle instead',
   from: 'an open job cannot start with the files of other jobs',
   buckets: 'an open job cannot use buckets',
+  changes: 'an open job returns only the files that `outputs` names',
   cache: 'an open job cannot reuse results',
   trust: 'an open job delivers each result at once, so it needs a fixed `quorum`',
   view: 'an open job has no fixed number of tiles',

@@ -56,6 +56,8 @@ export function isOuterPattern(pattern: string): boolean {
 
 export const OutputPattern = z.string().min(1).max(1000);
 export const MAX_OUTPUT_PATTERNS = 64;
+/** As `outputs` of a job file: the command returns only its standard output. */
+export const NO_OUTPUTS = 'none';
 
 /** Globs for the files to collect from the working directory. A pattern that matches a folder takes all files in it. */
 export const OutputPatterns = z

@@ -20,7 +20,9 @@ export async function saveServer(
   by: Principal,
 ): Promise<void> {
   const { store } = services;
-  const { port, startSeconds, idleSeconds, serverModel, spec: given } = wanted;
+  const { port, startSeconds, idleSeconds, serverModel } = wanted;
+  // Clients set this for every command, but a server has no result.
+  const { changes: _changes, ...given } = wanted.spec;
   const { tenant = by.tenant, limits } = given;
   const { timeoutSeconds = limits.timeoutSeconds === RUN_LIMITS.timeoutSeconds ? NO_TIME_LIMIT : limits.timeoutSeconds } = wanted;
   const spec = { ...given, name, maxFailures: 1, limits: { ...limits, timeoutSeconds } };

@@ -98,7 +98,9 @@ export function jobFacts(description: JobDescription, summary: JobSummary): JobF
       label: 'Outputs',
       text: joined(
         [
-          joined((description.outputs ?? []).map((pattern) => (pattern === '.' ? 'all changed files' : pattern))),
+          joined(
+            (description.outputs ?? (summary.hasChanges ? ['.'] : [])).map((pattern) => (pattern === '.' ? 'all changed files' : pattern)),
+          ),
           out && `destination: ${out}`,
         ],
         '; ',

@@ -7,7 +7,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 
 import type { DroppedFile } from '../platform/mounted-files.ts';
-import { namedInputs } from '../routes/jobs/new/command-files.ts';
+import { looksLikeData, namedInputs } from '../routes/jobs/new/command-files.ts';
 import { fieldName } from '../routes/jobs/new/field-names.ts';
 import { chunksOf, type FetchInput, rowsIn } from './again/file-contents.ts';
 import type { Comparison } from './again/pack-again.ts';
@@ -26,6 +26,7 @@ export interface JobPreview {
   /** Of the first shard, as `shownCommandOf` returns it. Empty for a module. */
   readonly command: readonly string[];
   readonly outputs: readonly string[] | undefined;
+  readonly hasChanges: boolean;
   /** About the files that the command names and its shards lack. */
   readonly warnings: readonly string[];
 }
@@ -70,7 +71,7 @@ export async function previewOf(job: PackedJob, { dropped, comparison, fetchInpu
   // The packer warns of a named file that it leaves out, except in a job that is run again.
   const warnings = dropped ? missingFileWarnings(spec, comparison ? present : [...present, ...leftOut], own, comparison) : [];
   const command = shards === null ? [commandText(spec.run ?? '')] : shownCommandOf(spec, 0, rows[0] ?? null);
-  return { name: spec.name, shards, inputs, shared, leftOut, command, outputs: spec.outputs, warnings };
+  return { name: spec.name, shards, inputs, shared, leftOut, command, outputs: spec.outputs, hasChanges: spec.changes === true, warnings };
 }
 
 function missingFileWarnings(spec: JobSpec, present: readonly string[], own: ReadonlySet<string>, comparison?: Comparison): string[] {
@@ -88,6 +89,8 @@ function missingFileWarnings(spec: JobSpec, present: readonly string[], own: Rea
     if (hasOtherSource || isOutput(name) || parentsOf(name).some((folder) => own.has(folder))) return [];
     const elsewhere = present.find((path) => path.endsWith(`/${name}`));
     if (elsewhere !== undefined) return /\bcd\s/.test(script) ? [] : `${start}, but that file is at ${elsewhere}. Use that path`;
+    // The command may create a data file, which then comes back.
+    if (spec.changes === true) return looksLikeData(name) ? [] : `${start}, which is not among the files. Add it`;
     return `${start}, which is not among the files. Add it; or, if the command creates it as a result, name it under ${fieldName('--output')}`;
   });
 }

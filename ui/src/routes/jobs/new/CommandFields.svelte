@@ -7,7 +7,7 @@
   import Fold from '../../../parts/Fold.svelte';
   import SelectField from '../../../parts/SelectField.svelte';
   import TextField from '../../../parts/TextField.svelte';
-  import { suggestedOutputs, suggestedPatterns } from './command-files.ts';
+  import { suggestedPatterns } from './command-files.ts';
   import { fieldOf } from './field-names.ts';
   import { defaultName, emptyForm, type JobForm } from './job-form.ts';
 
@@ -17,7 +17,7 @@
     paths: readonly string[];
     /** Describes the shards of the job that is run again, if the form cannot express them. */
     earlierShards: string | null;
-    /** The fields start as those of an earlier job, so its source stays, and so do outputs that were not the suggested ones. */
+    /** The fields start as those of an earlier job, so its source stays. */
     isRepeated: boolean;
     showsLimits: boolean;
     /** Shown between the main fields and the folded ones. */
@@ -57,16 +57,11 @@
     if (!jsonlFiles.some(({ value }) => value === form.jsonl)) form.jsonl = jsonlFiles[0]?.value ?? '';
   });
 
-  const RESULTS = [
-    { value: false, text: 'The text that the command prints' },
-    { value: true, text: 'The files that the command creates' },
-  ];
-  const outputs = $derived(suggestedOutputs(form.script, paths).join('\n'));
   const patterns = $derived(form.source === 'each' ? suggestedPatterns(form.script, paths).join('\n') : '');
 
   /** The field shows the suggestion until it has another value, which only the user can give it. */
-  function suggest<Name extends 'source' | 'each' | 'output'>(name: Name, suggestion: () => JobForm[Name], first = emptyForm()[name]): void {
-    let last = first;
+  function suggest<Name extends 'source' | 'each'>(name: Name, suggestion: () => JobForm[Name]): void {
+    let last = emptyForm()[name];
     $effect.pre(() => {
       const next = suggestion();
       if (untrack(() => form[name]) !== last) return;
@@ -75,10 +70,8 @@
     });
   }
   suggest('each', () => patterns);
-  if (untrack(() => !isRepeated)) {
+  if (untrack(() => !isRepeated))
     suggest('source', () => (placeholdersIn(form.script).some((name) => name === 'file' || name === 'stem') ? 'each' : 'single'));
-    suggest('output', () => outputs);
-  } else if (untrack(() => outputs !== '' && outputs === initial.output)) suggest('output', () => outputs || initial.output, initial.output);
 </script>
 
 <div class="row">
@@ -97,8 +90,7 @@
   <TextField label="Command" name="the command" required rows={3} placeholder={EXAMPLES[form.source][0] && `e.g. ${EXAMPLES[form.source][0]}`} hint={EXAMPLES[form.source][1]} bind:value={form.script} />
 </div>
 <div class="row">
-  <SelectField label="The result is" options={RESULTS} bind:value={() => form.output.trim() !== '', (isFiles) => (form.output = isFiles ? outputs || '.' : '')} />
-  <div class="code"><TextField {...fieldOf('--output')} rows={form.output.split('\n', 4).length} placeholder="e.g. *.gz" hint="One pattern per line. A dot returns every file." bind:value={form.output} /></div>
+  <div class="code"><TextField {...fieldOf('--output')} rows={form.output.split('\n', 4).length} placeholder="default: all new and changed files" hint="One pattern per line, such as *.gz, or none." bind:value={form.output} /></div>
   <TextField {...fieldOf('--name')} placeholder="default: {defaultName(form.script)}" bind:value={form.name} />
 </div>
 <CheckField {...fieldOf('--cache')} bind:checked={form.cache} />

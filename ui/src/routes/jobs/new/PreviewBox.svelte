@@ -6,7 +6,7 @@
 
   /** What one job will run. `skipped` files would get a shard, but the user runs only some shards. */
   const { preview, skipped = 0, hasCommand, showsName }: { preview: JobPreview; skipped?: number; hasCommand: boolean; showsName: boolean } = $props();
-  const { shards, inputs, shared, leftOut, command, outputs } = $derived(preview);
+  const { shards, inputs, shared, leftOut, command, outputs, hasChanges } = $derived(preview);
   const MAX_LISTED = 6;
   const MAX_UNFOLDED = 1_000;
 
@@ -46,10 +46,9 @@
   {/if}
   <dt>Result</dt>
   <dd>
-    {#if outputs === undefined}The printed text. Files that the command creates are discarded.
-    {:else if outputs.includes('.')}All files in the working directory
-    {:else}The files that match <code>{listed(outputs)}</code>{/if}
-    {#if outputs !== undefined}<div class="quiet">Printed text goes only to the log.</div>{/if}
+    {#if hasChanges || outputs?.includes('.')}The printed text, and all new and changed files
+    {:else if outputs === undefined}Only the printed text
+    {:else}The printed text, and the files that match <code>{listed(outputs)}</code>{/if}
   </dd>
 </dl>
 

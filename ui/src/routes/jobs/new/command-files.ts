@@ -1,5 +1,5 @@
 import { groupBy } from '#contract/group-by.ts';
-import { fillPlaceholders, placeholdersIn } from '#contract/jobs/placeholders.ts';
+import { fillPlaceholders } from '#contract/jobs/placeholders.ts';
 import { escapeGlob, globMatcher } from '#runtime/files/glob.ts';
 
 /** Guesses from a command's text which files it reads and writes. A guess only fills a field that the user sees, or causes a warning. */
@@ -12,7 +12,6 @@ const PROJECT_FILE =
 const SETTINGS = /\.(ya?ml|toml|ini|cfg|conf|xml)$/i;
 const EXTENSION = /\.[a-z][a-z\d]*$|\.\d[a-z]\w*$/i;
 const WORD = /\d?>>?|<|[;&|\n()]+|(?:'[^']*'|"[^"]*"|[^\s;&|()<>])+/g;
-const VARIABLE = /\$\w+/g;
 const BEFORE_OUTPUT = /^(1?>>?|tee|-o|--out(put)?(-?file)?)$/;
 
 interface Word {
@@ -65,25 +64,6 @@ export function namedInputs(script: string, known: ReadonlySet<string> = new Set
     !/[\s*?[{$]|^\./.test(path) && (isStarted || PROGRAM.test(path) || DATA.test(path));
   const named = words.filter((word) => !written.has(word.path) && (known.has(word.path) || looksLikeFile(word)));
   return [...new Set(named.map(({ path }) => path))];
-}
-
-/** Output patterns for the files that the command appears to create, such as `*.jpg` for `{stem}.jpg`. */
-export function suggestedOutputs(script: string, paths: readonly string[]): string[] {
-  const sidecars = sidecarsOf(script, paths);
-  const words = wordsOf(script).filter(({ path }) => EXTENSION.test(path) && !/\s/.test(path) && !sidecars.has(path));
-  const patterns = words.flatMap(({ path, isWritten }) => {
-    // A name that occurs again is an intermediate file.
-    if (words.filter((other) => other.path === path).length > 1) return [];
-    if (placeholdersIn(path).length === 0) return isWritten ? path.replaceAll(VARIABLE, '*') : [];
-    const wildcards = fillPlaceholders(path.replace(/^\{file\}/, '**/*').replaceAll(VARIABLE, '*'), () => '*');
-    const pattern = wildcards.replaceAll(/%\d*d/g, '*').replaceAll(/\*+(?!\*?\/)/g, '*');
-    if (!paths.some(globMatcher([pattern]))) return pattern;
-    // The wildcard would return added files too. `data/{id}.csv` is then an input, unlike `{stem}.jpg` among other pictures.
-    if (!isWritten && !/^[^/]*\{(stem|name)\}[^/]*$/.test(path)) return [];
-    // A wildcard fails no shard whose files have other names, as the pages of a TIFF file do.
-    return path.replaceAll(VARIABLE, '*').replace(/\}(\.\w+)$/, '}*$1');
-  });
-  return [...new Set(patterns)];
 }
 
 /** Patterns that match every visible data file, and no other. Programs, and the files that the command names, stay shared. */

@@ -1,7 +1,7 @@
 import { isBucketUrl, type JobBuckets } from '#contract/data/buckets.ts';
 import { commandText } from '#contract/jobs/command-text.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { RUN_LIMITS } from '#contract/jobs/process-fields.ts';
+import { NO_OUTPUTS, RUN_LIMITS } from '#contract/jobs/process-fields.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
 import { hasAutoMemory } from '#contract/agent/auto-memory.ts';
 
@@ -57,7 +57,7 @@ export function formOf(spec: JobSpec): JobForm {
     script: commandText(spec.run ?? ''),
     name: spec.name,
     ...sourceOf(spec),
-    output: spec.outputs?.join('\n') ?? '',
+    output: spec.outputs?.join('\n') ?? ((spec.changes ?? spec.worker) ? '' : NO_OUTPUTS),
     input: spec.buckets?.inputs?.join('\n') ?? '',
     out: spec.buckets?.out ?? '',
     prune: spec.buckets?.prune === true,
@@ -134,7 +134,7 @@ export function withEarlier({ spec, changed }: Earlier, packed: Partial<JobSpec>
     out: (now) => inBuckets(now, 'out'),
     prune: (now) => inBuckets(now, 'prune'),
     cache: () => ({ cache: packed.cache }),
-    output: () => ({ outputs: packed.outputs }),
+    output: () => ({ outputs: packed.outputs, changes: packed.changes }),
     env: () => ({ env: packed.env }),
     conda: (now) => ({
       environment: packed.environment,
