@@ -68,8 +68,8 @@ export interface ObjectMethods {
    */
   pruneCheckpoints(dryRun: boolean): Promise<number>;
   /**
-   * Leases the sweep to `holder` until `until`, if it is due (or requested `early`) and nobody else holds it. The current holder can call
-   * this again to extend its lease.
+   * Leases the sweep to `holder` until `until`, if it is due (or requested `early`) and no other live coordinator holds it. `holder` is a
+   * coordinator's id in the cluster. The current holder can call this again to extend its lease.
    */
   takeSweep(holder: string, now: { readonly at: number; readonly until: number; readonly early: boolean }): Promise<boolean>;
   /** Releases the sweep and schedules the next one, for any coordinator, at `dueAt`. */

@@ -47,7 +47,7 @@ export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
 const RETRY_MS = 600_000;
 /** A full check that has not succeeded is repeated after this time. */
 const CHECK_AGAIN_MS = 86_400_000;
-/** The sweeping coordinator renews its claim before every batch; one that is silent for this long is considered dead. */
+/** The sweeping coordinator renews its claim before every batch; one that is alive but stuck for this long loses it. */
 const HOLD_MS = 600_000;
 const KEEP_EVENTS_MS = 365 * 86_400_000;
 const KEEP_NOTICES_MS = 30 * 86_400_000;

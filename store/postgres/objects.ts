@@ -198,9 +198,12 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       return rows.length;
     },
     async takeSweep(holder, { at, until, early }) {
+      const isFree = sql`(held_until <= ${at} or not exists (
+        select from cluster_nodes n where n.id = sweeps.holder and n.status <> 'gone' and n.lease_until > clock_timestamp()
+      ))`;
       const { rows } = await sql`
         update sweeps set holder = ${holder}, held_until = ${until}
-        where id = 1 and (holder = ${holder} or ((${early}::boolean or due_at <= ${at}) and held_until <= ${at})) returning id
+        where id = 1 and (holder = ${holder} or ((${early}::boolean or due_at <= ${at}) and ${isFree})) returning id
       `.execute(db);
       return rows.length === 1;
     },

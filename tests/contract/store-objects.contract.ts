@@ -1,3 +1,4 @@
+import { joinCluster } from '#tests/support/take-partitions.ts';
 import { describe, expect, it } from 'vitest';
 
 import { object, type OpenStore, Scene } from './store-scene.ts';
@@ -289,7 +290,8 @@ export function storeObjectsContract(open: OpenStore): void {
     });
 
     it('are swept by one coordinator at a time, when it is due', async () => {
-      const { store } = await Scene.open(open);
+      const { store, cluster } = await Scene.open(open);
+      for (const id of ['one', 'two']) await joinCluster(cluster, id);
       const now = { at: 100, until: 200, early: false };
       const both = await Promise.all([store.takeSweep('one', now), store.takeSweep('two', now)]);
       expect(both.toSorted()).toEqual([false, true]);
@@ -301,8 +303,19 @@ export function storeObjectsContract(open: OpenStore): void {
       await store.endSweep(holder, 1_000);
       expect(await store.takeSweep(other, { at: 999, until: 1_100, early: false })).toBe(false);
       expect(await store.takeSweep(other, { at: 999, until: 1_100, early: true })).toBe(true);
-      // The holder may have died, so its lease expires.
+      // The holder may be stuck, so its lease expires.
       expect(await store.takeSweep(holder, { at: 1_100, until: 1_200, early: false })).toBe(true);
+    });
+
+    it('are swept although a coordinator holds the sweep that is unknown, has left or has lost its lease', async () => {
+      const { store, cluster } = await Scene.open(open);
+      const now = { at: 100, until: 900, early: true };
+      const leaving = await joinCluster(cluster, 'leaving');
+      await joinCluster(cluster, 'lapsed', 0);
+      expect([await store.takeSweep('unknown', now), await store.takeSweep('leaving', now)]).toEqual([true, true]);
+      expect(await store.takeSweep('lapsed', now)).toBe(false);
+      await cluster.leave(leaving);
+      expect([await store.takeSweep('lapsed', now), await store.takeSweep('next', now)]).toEqual([true, true]);
     });
   });
 }

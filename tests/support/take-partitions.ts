@@ -13,12 +13,16 @@ export interface StoreWithCluster {
   readonly cluster: ClusterStore;
 }
 
+export function joinCluster(cluster: ClusterStore, id: string, leaseMs = LEASE_MS): ReturnType<ClusterStore['join']> {
+  return cluster.join({ id, address: id, host: id, publicKey: '', weight: 1, reach: { rank: 1, peers: [] } }, leaseMs);
+}
+
 /**
  * Takes every free partition as a coordinator would, and returns the new epochs, which are above `minEpoch`. The coordinator then leaves
  * the cluster, so that the next call can take the partitions again. Its epochs stay valid until then.
  */
 export async function takePartitions(cluster: ClusterStore, id: string, minEpoch = 0): Promise<ReadonlyMap<number, number>> {
-  const member = await cluster.join({ id, address: id, host: id, publicKey: '', weight: 1, reach: { rank: 1, peers: [] } }, LEASE_MS);
+  const member = await joinCluster(cluster, id);
   const epochs = await cluster.takeOver(member, ALL_PARTITIONS, new Map(ALL_PARTITIONS.map((partition) => [partition, minEpoch])));
   await cluster.leave(member);
   return epochs;

@@ -208,7 +208,9 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         await tx.statement();
         await tx.lock('sweep', [1], 'update');
         const { sweep } = tables;
-        if (sweep.holder !== holder && !((early || sweep.dueAt <= at) && sweep.heldUntil <= at)) return false;
+        const node = tables.nodes.get(sweep.holder ?? '');
+        const isFree = sweep.heldUntil <= at || node === undefined || node.status === 'gone' || node.leaseUntil <= at;
+        if (sweep.holder !== holder && !((early || sweep.dueAt <= at) && isFree)) return false;
         tx.set(sweep, { holder, heldUntil: until });
         return true;
       }),

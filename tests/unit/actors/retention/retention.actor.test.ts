@@ -10,8 +10,10 @@ import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { USED } from '#tests/contract/store-scene.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
+import { joinCluster } from '#tests/support/take-partitions.ts';
 
 function subject({ system, host }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
+  void joinCluster(database.connect().cluster(host.clock), id, Number.MAX_SAFE_INTEGER);
   const services = { store: database.connect().store, objects, log: logRecord() };
   return system.spawn({
     id,
