@@ -87,6 +87,7 @@ import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
 import { UnusedTables } from './migrations/2027-01-05-unused-tables.ts';
 import { StoredContexts } from './migrations/2027-01-05-stored-contexts.ts';
 import { StoredDrains } from './migrations/2027-01-05-stored-drains.ts';
+import { StoredPardons } from './migrations/2027-01-05-stored-pardons.ts';
 import { SharedWork } from './migrations/2027-01-05-shared-work.ts';
 import { BatchOwners } from './migrations/2027-01-05-batch-owners.ts';
 import { SecretOwners } from './migrations/2027-01-05-secret-owners.ts';
@@ -193,4 +194,5 @@ export const migrations = [
   { name: '2027-01-05-secret-owners', class: SecretOwners },
   { name: '2027-01-05-stored-drains', class: StoredDrains },
   { name: '2027-01-05-attachments', class: Attachments },
+  { name: '2027-01-05-stored-pardons', class: StoredPardons },
 ];

@@ -144,6 +144,8 @@ export interface DeviceRow {
   readonly pendingUpdate?: PendingUpdate;
   /** Present while an admin has drained it: the end of the grace period, in ms since 1970. Its state is then `draining` instead of `present`. */
   readonly drainEndsAt?: number;
+  /** The time of an admin's last pardon, by the hash of the program. Earlier failures pause the device for no job of that program. */
+  readonly pardons?: Readonly<Record<string, number>>;
 }
 
 /** What the grid needs to wake a sleeping device with Wake-on-LAN. Its session writes it; waking adds `tries` and `bar`. */

@@ -240,7 +240,7 @@ export interface Store
 
   /** The reputations of all devices for one program, or of one device for all programs. */
   reputations(of: Readonly<{ app: string; withoutRetired?: true } | { device: string }>): Promise<readonly ReputationRow[]>;
-  /** Ends a quarantine and resets the device's reputation for the program. Returns false if it was not quarantined. */
+  /** Stores a pardon for the program, and ends a quarantine by resetting the reputation. Returns false if there was no quarantine. */
   pardon(device: string, app: string, at: number): Promise<boolean>;
 
   /** `at` is stored only when a model is first recorded. */

@@ -55,5 +55,7 @@ export const Device = defineEntity({
     pendingUpdate: p.json<object>().nullable(),
     /** Set while an admin has drained the device: the end of its grace period. */
     drainEndsAt: p.bigint('number').nullable(),
+    /** The time of an admin's last pardon, by program. */
+    pardons: p.json<object>().nullable(),
   },
 });

@@ -146,11 +146,11 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
 
 export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key as "publicKey", d.state, d.session_epoch as "sessionEpoch", d.capabilities,
   d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep,
-  d.pending_update as "pendingUpdate", d.drain_ends_at as "drainEndsAt"`;
+  d.pending_update as "pendingUpdate", d.drain_ends_at as "drainEndsAt", d.pardons`;
 
 export type DeviceRecord = Omit<Selected<DeviceRow>, 'builder' | 'retired'> & { builder: boolean; retired: boolean };
 
-export function deviceRow({ builder, retired, sleep, pendingUpdate, drainEndsAt, pools, ...row }: DeviceRecord): DeviceRow {
+export function deviceRow({ builder, retired, sleep, pendingUpdate, drainEndsAt, pardons, pools, ...row }: DeviceRecord): DeviceRow {
   return {
     ...row,
     ...(builder && { builder }),
@@ -158,6 +158,7 @@ export function deviceRow({ builder, retired, sleep, pendingUpdate, drainEndsAt,
     ...(sleep && { sleep }),
     ...(pendingUpdate && { pendingUpdate }),
     ...(drainEndsAt !== null && { drainEndsAt, state: row.state === 'present' ? 'draining' : row.state }),
+    ...(pardons && { pardons }),
     ...poolsField(pools),
   };
 }

@@ -109,7 +109,8 @@ export function storeTrustContract(open: OpenStore): void {
       await scene.one(voteWithUpdates(scene, await scene.lease('ann-1'), 'another', updates));
       expect(await scene.claim(['ben'])).toEqual([]);
       expect(await scene.store.pardon('ben', APP, 6_000)).toBe(true);
-      expect(await scene.store.pardon('ben', APP, 6_000)).toBe(false);
+      expect(await scene.store.pardon('ben', APP, 7_000)).toBe(false);
+      expect((await scene.store.findDevice('ben'))?.pardons).toEqual({ [APP]: 7_000 });
       expect(await scene.store.reputations({ device: 'ben' })).toEqual([
         { app: APP, device: 'ben', a: 0.8, b: 0.2, results: 0, strikes: 0, quarantine: null, updatedAt: 6_000 },
       ]);

@@ -107,6 +107,24 @@ describe('a machine that fails what others complete', () => {
     expect((await grid.outcome(job)).ms).toBeLessThan(MINUTE);
     expect(await faultsFor('default')).toEqual([{ job, failures: expect.any(Number), lastAt: expect.any(Number) }]);
   });
+
+  it('is not paused again for pardoned failures when the job restarts', async () => {
+    const grid = await gridOf();
+    const { id } = await grid.broken();
+    await grid.machine();
+    await grid.run(50);
+    await grid.pass(25_000);
+    const [{ app } = { app: '' }] = (await grid.devices.trust(id)).pauses;
+    await grid.devices.drain(id, true);
+    // After a restart, only the store knows of the pardon.
+    await grid.store.pardon(id, app, grid.host.clock.wall());
+    grid.refs.jobs.reload();
+    await grid.pass(5_000);
+    expect((await grid.devices.trust(id)).pauses).toEqual([]);
+    await grid.devices.drain(id, false);
+    await grid.pass(25_000);
+    expect((await grid.devices.trust(id)).pauses, 'after a further failure').not.toEqual([]);
+  });
 });
 
 describe('a missing program', () => {

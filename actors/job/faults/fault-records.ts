@@ -28,6 +28,8 @@ export class FaultRecords {
   readonly offered = new Set<number>();
   /** By device. */
   readonly overruled = new Map<string, { readonly shards: Set<number>; readonly reason: string; wasPaused: boolean }>();
+  /** The time of an admin's last pardon, by device. */
+  readonly pardons = new Map<string, number>();
   readonly #spec: JobSpec;
 
   constructor(spec: JobSpec, { lastResults, failures }: FaultEvidence) {
@@ -83,7 +85,8 @@ export class FaultRecords {
 
   exclusion(job: string, forProven: readonly number[], at: number): Exclusion {
     const doubted = new Set(Array.from(this.doubts.values(), ({ device }) => device));
-    const pauses = Array.from(this.machines, ([device, machine]) => [device, pausedUntil(machine, doubted.has(device))] as const);
+    const unpardoned = [...this.machines].filter(([device, { failedAt }]) => (failedAt?.last ?? 0) > (this.pardons.get(device) ?? 0));
+    const pauses = unpardoned.map(([device, machine]) => [device, pausedUntil(machine, doubted.has(device))] as const);
     return {
       job,
       paused: new Map(pauses.filter(([, until]) => until > at)),

@@ -13,6 +13,7 @@ import { singleTimer } from '#actors/single-timer.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Outcome } from '#store/changes.ts';
+import { programOf } from '#store/program.ts';
 import type { FaultEvidence } from '#store/rules/machine-faults.ts';
 import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
@@ -102,9 +103,13 @@ export class FaultReview {
   async #readFleetView(): Promise<FleetView> {
     const { context, args, job, shards } = this.#parts;
     const { store } = args.services;
-    const { doubts, overruled } = this.#records;
+    const { doubts, overruled, pardons } = this.#records;
     const unnamed = [...Array.from(doubts.values(), ({ device }) => device), ...overruled.keys()].filter((id) => !this.#names.has(id));
-    for (const { id, name } of unnamed.length === 0 ? [] : await store.listDevices(unnamed)) this.#names.set(id, name);
+    const wanted = [...unnamed, ...this.#records.exclusion(args.job, [], context.clock.wall()).paused.keys()];
+    for (const device of wanted.length === 0 ? [] : await store.listDevices(wanted)) {
+      this.#names.set(device.id, device.name);
+      pardons.set(device.id, device.pardons?.[programOf(job.row.spec).sha256] ?? 0);
+    }
     const enrolled = context.clock.now() < this.#reconnectUntil ? await store.listDevices() : [];
     const able = await args.placement.suitableDevices({ spec: job.row.spec, tenant: job.row.tenant }, FORWARDED_ASK);
     const reconnecting = enrolled.flatMap(({ id, state }) => (state === 'revoked' ? [] : id));

@@ -21,6 +21,8 @@ export function reputationMethods(db: Database): Pick<Store, 'reputations' | 'pa
     },
     async pardon(device, app, at) {
       const { a, b } = newReputation(device, app, at);
+      const pardon = JSON.stringify({ [app]: at });
+      await sql`update devices set pardons = coalesce(pardons, '{}') || ${pardon}::jsonb where id = ${device}`.execute(db);
       const { rows } = await sql`
         update device_reputation set a = ${a}, b = ${b}, results = 0, strikes = 0, quarantine = null, updated_at = ${at}
         where app = ${app} and device = ${device} and quarantine is not null

@@ -21,6 +21,10 @@ export function reputationMethods(connection: Connection, tables: Tables): Pick<
     pardon: (device, app, at) =>
       connection.transaction('pardon', async (tx) => {
         await tx.statement();
+        // PostgreSQL commits this statement by itself, so the lock of the device is not held while the next one waits.
+        const known = tables.devices.get(device);
+        if (known) tx.set(known, { row: { ...known.row, pardons: { ...known.row.pardons, [app]: at } } });
+        await tx.statement();
         await tx.lock('reputation', [nameOf(app, device)], 'no key update');
         const reputation = tables.reputations.get(nameOf(app, device));
         if (reputation === undefined || reputation.quarantine === null) return false;
