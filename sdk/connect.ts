@@ -18,7 +18,6 @@ import { connectionOf } from './client/credentials.ts';
 import { findEnvironment, findErasure, findJob, findJobs, findLock, type JobFilter, newest } from './client/find-one.ts';
 import { createGridClient, type GridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
-import { protectInputs } from './client/results/used-results.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
 import type { TranscribeOptions } from './client/transcription-stream.ts';
 import { deploymentsOf } from './deployments/deployment-handle.ts';
@@ -216,8 +215,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     const { reportUpload, ...rest } = client;
     const submitter = { ...rest, submit, ...(!uploadsFirst && { reportUpload }) };
     const named = job.spec.publish ? await (await import('./client/sessions/with-project.ts')).withProject(client, job) : job;
-    const submitted = await submitPacked(submitter, [named], { onWarning: (text) => warnings.push(text) });
-    for (const { id, module } of submitted) await protectInputs(job.locations, [id, module]);
+    await submitPacked(submitter, [named], { onWarning: (text) => warnings.push(text) });
     const { rememberOrigin } = await import('./client/missed/job-misses.ts');
     rememberOrigin(job.id, job.origin);
     return jobHandle(client, gridKey, job.id, warnings);

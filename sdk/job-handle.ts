@@ -84,8 +84,8 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     },
     async apply(folder, options = {}) {
       refuseUrl(folder, 'folder');
-      await followJob(client, id, {}, options.signal);
-      return (await import('./client/sessions/apply-changes.ts')).applyChanges(client, id, path.resolve(folder), options);
+      const job = await untilOver(options.signal);
+      return (await import('./client/results/apply-job.ts')).applyJob(client, job, path.resolve(folder), options);
     },
     async download(given, { signal } = {}) {
       refuseUrl(given, 'folder');

@@ -100,7 +100,7 @@ export interface Job {
    * shards.
    */
   download(folder: string, options?: Abortable): Promise<{ readonly folder: string; readonly outputs: number; readonly missing: number }>;
-  /** Waits for the end of a session, and writes its changes into a folder as `corpgrid results --apply` does. */
+  /** Waits for the end, and writes the changes into a folder as `corpgrid results --apply` does. Check `conflicts` and `refused`. */
   apply(folder: string, options?: ApplyOptions): Promise<AppliedChanges>;
   /**
    * Waits for the end, and has the grid write the accepted results to `s3://BUCKET/PREFIX`. A repeated call writes only what is missing.

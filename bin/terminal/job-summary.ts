@@ -6,8 +6,10 @@ import { uploadText } from '#contract/api/upload-status.ts';
 import { timingText } from '#contract/api/words/timing-words.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
 import { connectArguments } from '#contract/exec/connect-arguments.ts';
+import { UNVERIFIED_FOLDER } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
+import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
 import { CLI } from './cli-name.ts';
@@ -85,11 +87,9 @@ export function exportLine({ out, files, bytes, pruned }: ExportedResults): stri
   return `${counted(files, 'file')} (${sizeText(bytes)}) in ${out}${pruned ? `; deleted ${counted(pruned, 'file')} of earlier jobs` : ''}`;
 }
 
-const KEPT_BECAUSE = { inputs: 'took its inputs from there', 'no-files': 'has no files' } as const;
-
 /** The lines that describe a download. They do not repeat the `warning` of a job that has been printed. */
 export function resultsLines(results: FetchedResults, { warnings = [] }: Pick<JobSummary, 'warnings'> = {}): string[] {
-  const { folder, outputs, receipts, missing, files, relocated = 0, renamed, empty = 0, replaced, kept, edited, failedFiles } = results;
+  const { folder, outputs, receipts, missing, files, relocated = 0, renamed, empty = 0, unverified, deleted, failedFiles } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
     missing === undefined || receipts > 0
@@ -108,19 +108,26 @@ export function resultsLines(results: FetchedResults, { warnings = [] }: Pick<Jo
       : `  ${counted(failedFiles.files, 'file')} of ${counted(failedFiles.shards, 'failed shard')} in ${failedFiles.first}${failedFiles.shards > 1 ? ' and beside it' : ''}`,
     relocated === 0
       ? []
-      : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
+      : `  ${relocated} files are below a folder of their shard, because another output or a folder of yours has their path`,
     renamed === undefined ? [] : `  renamed ${counted(renamed, 'file')} whose name this system cannot store; shards.json has both names`,
     empty === 0 || warnings.some(({ code }) => code === 'empty' || code === 'no-results')
       ? []
       : `  warning: in ${counted(empty, 'shard')} ${NO_MATCH}: ${onOneLine(results.emptyShards ?? '')}`,
-    replaced === undefined || results.movedFolders !== undefined
+    unverified === undefined
       ? []
-      : `  they replace the results of job ${shortId(replaced)}, which \`${CLI} results\` can download again`,
-    kept === undefined
+      : `  ${counted(unverified, 'file')} in ${UNVERIFIED_FOLDER}/: the machines of the quorum wrote different files`,
+    deleted === undefined
       ? []
-      : `  kept ${counted(kept.files, 'earlier file')} (job ${shortId(kept.job)}), because this job ${KEPT_BECAUSE[kept.reason]}`,
-    results.sessionFolders?.map((each) => `  moved the replaced files of an earlier session to ${each}`) ?? [],
-    results.movedFolders?.map((each) => `  moved earlier results to ${each}, because the grid does not have them`) ?? [],
-    edited === undefined ? [] : `  kept ${counted(edited, 'earlier file')} that you edited`,
+      : `  the job deleted ${counted(deleted, 'input')}, which shards.json lists; \`${CLI} results JOB --apply\` deletes them here too`,
+    movedLines(results),
+  ].flat();
+}
+
+/** Where a download has moved the files that were in its way. */
+export function movedLines({ sessionFolders, movedFolders, edited }: MovedAside): string[] {
+  return [
+    sessionFolders?.map((each) => `  moved the replaced files of an earlier session to ${each}`) ?? [],
+    movedFolders?.map((each) => `  moved earlier results to ${each}, because they may be the only copy`) ?? [],
+    edited === undefined ? [] : `  moved ${counted(edited.files, 'file')} of yours to ${edited.folder}, to make room for new results`,
   ].flat();
 }

@@ -2,10 +2,13 @@ import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { ABSENT, type Change, FOLDER, versionOf } from './workspace.ts';
 
-/** The three-way merge of a session's changes with the user's present files. `--continue` and `--apply` share it, so they agree. */
+/** The three-way merge of a session's or a job's changes with the user's present files. `--continue` and `--apply` share it, so they agree. */
 
 /** A name has at most 255 bytes, and a character at most three for each of its UTF-16 units. */
 const MAX_STEM_LENGTH = 64;
+
+/** What has made the changes. The name of its version of a conflicting file has this word. */
+export type Side = 'session' | 'job';
 
 /** Both sides have changed a path. */
 export interface Conflict {
@@ -27,7 +30,7 @@ export interface LocalTree {
   childrenOf(path: string): readonly string[];
 }
 
-export function mergeChanges(given: readonly Change[], local: LocalTree): Merged {
+export function mergeChanges(given: readonly Change[], local: LocalTree, side: Side = 'session'): Merged {
   const byPath = new Map(given.map((change) => [change.path, change]));
   // The folders of a new file may have become something else locally.
   for (const path of given.flatMap((change) => (change.after === undefined ? [] : parentsOf(change.path))))
@@ -45,7 +48,7 @@ export function mergeChanges(given: readonly Change[], local: LocalTree): Merged
   function placeBeside(path: string, version: string): string {
     const [, folder = '', stem = '', extension = ''] = /^(.*\/)?(.+?)(\.\w{1,10})?$/s.exec(path) ?? [];
     for (let n = 1; ; n++) {
-      const name = `${folder}${stem.slice(0, MAX_STEM_LENGTH).toWellFormed()}.session${n === 1 ? '' : `-${n}`}${extension}`;
+      const name = `${folder}${stem.slice(0, MAX_STEM_LENGTH).toWellFormed()}.${side}${n === 1 ? '' : `-${n}`}${extension}`;
       const isFree = local.versionAt(name) === ABSENT || (local.versionAt(name) === version && version !== FOLDER);
       if (isFree && !byPath.has(name) && !merged.has(name)) return name;
     }
@@ -78,8 +81,8 @@ export function sortChanges(changes: Iterable<Change>): Change[] {
   return [...changes].sort((a, b) => comparePaths(a.path, b.path));
 }
 
-export function conflictText({ path, savedAs }: Conflict): string {
-  if (savedAs === undefined) return `${path} stays: the session deleted it, but you changed it locally`;
-  if (savedAs === path) return `${path} is back: you deleted it locally, but the session changed it`;
-  return `${path} changed both locally and in the session: it has the local version, and ${savedAs} has the session’s`;
+export function conflictText({ path, savedAs }: Conflict, side: Side = 'session'): string {
+  if (savedAs === undefined) return `${path} stays: the ${side} deleted it, but you changed it locally`;
+  if (savedAs === path) return `${path} is back: you deleted it locally, but the ${side} changed it`;
+  return `${path} changed both locally and in the ${side}: it has the local version, and ${savedAs} has the ${side}’s`;
 }

@@ -13,27 +13,28 @@ import type { ShardReport } from '../api/shard-reports.ts';
  *   shard-000123.failed/   the files that a failed shard left; no receipt covers them
  *   unverified/            the files that differ between the votes of a quorum
  *   session-1a2b3c4d/      the files of an earlier session that a later download would have replaced
+ *   replaced-1a2b3c4d/     the user's own or edited files whose paths that job needed
  *   shards.json      each shard's input, outcome, usage and files
  *   receipts.json    the receipts of the shards that have a result, if the job was sealed
  *   partial.json     in place of the receipts, for a job that was stopped: which outputs are there and which are missing
- *   .corpgrid-*      the client's own: outputs of earlier jobs that were kept, the jobs that read them, the receipts of the job's
- *                    sources, and downloads in progress
+ *   .corpgrid-*      the client's own: the records and receipts of earlier downloads, the receipts of the job's sources, and
+ *                    downloads in progress
  */
 
 export const RECORDS = { shards: 'shards.json', receipts: 'receipts.json', partial: 'partial.json' } as const;
 const HIDDEN_PREFIX = '.corpgrid-';
 export const STAGING_PREFIX = `${HIDDEN_PREFIX}download-`;
+/** The files of earlier jobs, as clients up to data format 8 listed them. */
 export const KEPT_RECORD = `${HIDDEN_PREFIX}kept.json`;
-export const INPUTS_RECORD = `${HIDDEN_PREFIX}inputs`;
-/** An empty marker file in a results folder that existed before the first download. Later jobs get that folder without its files. */
+export const EARLIER_FOLDER = `${HIDDEN_PREFIX}earlier`;
+/** An empty marker file in a results folder that existed before the first download. Later jobs get that folder, also if it is otherwise empty. */
 export const OUTPUT_FOLDER_RECORD = `${HIDDEN_PREFIX}output-folder`;
 export const SOURCE_PREFIX = `${HIDDEN_PREFIX}source-`;
 
 /** Whether a file or folder with this name is one that the client keeps in a results folder for itself. */
 export function isClientRecord(name: string): boolean {
-  return (
-    [KEPT_RECORD, INPUTS_RECORD, OUTPUT_FOLDER_RECORD].includes(name) || name.startsWith(STAGING_PREFIX) || name.startsWith(SOURCE_PREFIX)
-  );
+  const names = [EARLIER_FOLDER, KEPT_RECORD, OUTPUT_FOLDER_RECORD, `${HIDDEN_PREFIX}inputs`];
+  return names.includes(name) || name.startsWith(STAGING_PREFIX) || name.startsWith(SOURCE_PREFIX);
 }
 
 /** The list of the objects that this job has read from buckets. */
@@ -48,10 +49,6 @@ export function shardName(shard: number): string {
 /** The place of a declared output of a failed shard. */
 export function failedName(shard: number, path: string): string {
   return `${shardName(shard)}.failed/${path}`;
-}
-
-export function isFailedName(name: string): boolean {
-  return /^shard-\d{6,}\.failed\//.test(name);
 }
 
 export function stdoutName(shard: number, isMerge: boolean): string {

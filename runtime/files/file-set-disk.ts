@@ -1,6 +1,6 @@
 import { isExecutable } from './executable.ts';
 import { checkReadable, createSha256, lstatSync, open } from './file-platform.ts';
-import { encodeListing, type Entry, type FileEntry, FileSetError } from './file-set.ts';
+import { encodeListing, type FileEntry, FileSetError, type ResultEntry } from './file-set.ts';
 import { MEDIUM_FILE_BYTES, readSmallFile, shareEventLoop } from './small-files.ts';
 
 /** Makes file sets from files on disk. Memory use does not depend on the size of the files. */
@@ -45,7 +45,7 @@ export async function describeFile(location: string, name: string, { hashes = tr
  *
  * @throws FileSetError if the entries are invalid, or a file no longer matches its entry
  */
-export async function* fileSetBytes(entries: readonly Entry[], locate: (entry: FileEntry) => string): AsyncGenerator<Uint8Array> {
+export async function* fileSetBytes(entries: readonly ResultEntry[], locate: (entry: FileEntry) => string): AsyncGenerator<Uint8Array> {
   yield encodeListing(entries);
   for (const entry of entries) {
     if (entry.type !== 'file' || entry.size === 0) continue;

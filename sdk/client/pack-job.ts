@@ -36,6 +36,7 @@ import { readBounded } from './pack/read-bounded.ts';
 import { recordRoles } from './file-rules/record-roles.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
 import { byPath, isFolder } from './pack/walk-files.ts';
+import { findWritten } from './pack/written-paths.ts';
 
 /** Settings that replace those of the job file. `root` is an absolute path. */
 export interface PackOverrides {
@@ -65,7 +66,7 @@ export interface PackedJob {
   /** The number of the shards' input files, and their total size in bytes. */
   readonly files: number;
   readonly bytes: number;
-  /** The absolute paths of the local files that the job reads, and of the records that `protectInputs` creates for its output folders. */
+  /** The absolute paths of the local files that the job reads. */
   readonly locations: readonly string[];
   /** Files that the user may have expected in the job, each with the reason why it is not. */
   readonly leftOut: readonly LeftOut[];
@@ -233,6 +234,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
   const job = overrides.cache === true && given.run !== undefined ? { ...given, cache: given.cache ?? true } : given;
   const packing = new Packing(realpathSync(folder), { ...options, outFolders: (options.outFolders ?? []).map(withRealParent) });
   try {
+    await findWritten(packing);
     const { module, mergeModule, languages } = await packModules(packing, job);
     const merge = job.merge && { ...job.merge, module: mergeModule };
     const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));

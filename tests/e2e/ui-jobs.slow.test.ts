@@ -220,7 +220,9 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     const fromCli = await folderWith({});
     await grid.corpgrid('results', id, '--out', fromCli);
     expect(files['shards.json']).toBe(await readFile(path.join(fromCli, 'shards.json'), 'latin1'));
-    expect(await grid.corpgrid('verify', folder)).toMatchObject({ code: (await grid.corpgrid('verify', fromCli)).code });
+    expect(await grid.corpgrid('verify', folder, '--grid-key', grid.gridKey)).toMatchObject({
+      code: (await grid.corpgrid('verify', fromCli, '--grid-key', grid.gridKey)).code,
+    });
 
     await page.getByRole('button', { name: 'Retry failed shards' }).click();
     await page.getByText('2 results inherited from').waitFor();
@@ -286,7 +288,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
 
     const { folder, files } = await downloadResults(page);
     expect(files['shard-000001/page.html']).toBe('b\n');
-    expect(await grid.corpgrid('verify', folder)).toMatchObject({ code: 0 });
+    expect(await grid.corpgrid('verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   });
 
   it('name the form’s fields in a warning, and for an exceeded limit', async () => {
@@ -452,7 +454,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
       await page.getByRole('button', { name: 'Submit job' }).click();
       const { folder, files } = await downloadResults(page);
       expect(files['shard-000000'] === data.toString('latin1')).toBe(true);
-      expect(await other.corpgrid('verify', folder)).toMatchObject({ code: 0 });
+      expect(await other.corpgrid('verify', folder, '--grid-key', other.gridKey)).toMatchObject({ code: 0 });
     } finally {
       await other?.end();
       await s3.end();

@@ -69,7 +69,7 @@ it('a restore repeats the options of `up`, and the local agent keeps its device'
   expect(await grid.client.devices()).toMatchObject([{ id: before?.id, trusted: true }]);
   for (const name of ['old', 'new']) {
     await grid.corpgrid('results', name, '--out', at(name));
-    expect(await grid.corpgrid('verify', at(name))).toMatchObject({ code: 0 });
+    expect(await grid.corpgrid('verify', at(name), '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   }
 }, 240_000);
 

@@ -111,7 +111,7 @@ describe.each(['disk', 'S3'])('large objects on %s', { timeout: 120_000 }, (kind
     expect(await isSaved(edited)).toBe(true);
     expect(relay.down.take()).toBeLessThan(3 * MIB);
     expect((await readdir(path.join(cwd, 'results'))).toSorted()).toEqual(['receipts.json', 'shard-000000', 'shards.json']);
-    expect(await corpgrid(cwd, 'verify', 'results')).toMatchObject({ code: 0 });
+    expect(await corpgrid(cwd, 'verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   });
 
   it('a released client uploads in one request, and its object has no list', async () => {

@@ -37,5 +37,5 @@ it('lost outputs leave the others downloadable, and only their shards run again'
   const retried = await grid.corpgrid('retry', id, '--failed', '--json', '--out', folder('second'));
   expect(JSON.parse(retried.stdout), retried.stderr).toMatchObject({ state: 'done', inherited: { shards: 2 } });
   expect(await frames('second')).toHaveLength(6);
-  expect(await grid.corpgrid('verify', folder('second'))).toMatchObject({ code: 0 });
+  expect(await grid.corpgrid('verify', folder('second'), '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
 });

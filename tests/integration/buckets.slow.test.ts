@@ -66,9 +66,12 @@ it('reads and writes a bucket without the submitter’s machine, and its receipt
     ...['in/b c.txt', 'in/empty.txt', 'ref/head'].map((key) => ({ url: `s3://grid/${key}` })),
   ]);
   expect(await grid.client.receipts(id)).toMatchObject([{ manifest: { imported: { sha256: sha256Hex(Buffer.from(text)) } } }, {}, {}]);
-  expect(await corpgrid('verify', 'here')).toMatchObject({ code: 0, stdout: expect.stringContaining('objects read from buckets') });
+  expect(await corpgrid('verify', 'here', '--grid-key', grid.gridKey)).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('objects read from buckets'),
+  });
   await writeFile(list, text.replace('a.txt', 'z.txt'));
-  expect((await corpgrid('verify', 'here')).code).toBe(1);
+  expect((await corpgrid('verify', 'here', '--grid-key', grid.gridKey)).code).toBe(1);
 });
 
 it('exports the intact outputs, and names the lost ones', async () => {
@@ -293,7 +296,7 @@ it('gives objects, outputs of earlier jobs and uploaded files their own times, a
   expect(times.slice(0, 3)).toEqual([Date.UTC(2024) / 1000, Date.UTC(2023) / 1000, 1e9]);
   expect(times[3]).toBeGreaterThanOrEqual(Math.floor(source.submittedAt / 1000));
   expect(times[3]).toBeLessThanOrEqual((source.finishedAt ?? 0) / 1000);
-  expect((await corpgrid('verify', 'results')).code).toBe(0);
+  expect((await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).code).toBe(0);
   expect((await corpgrid('run', ...flags, '--cache', '--', 'true')).stderr).toContain('have a fixed modification time');
 });
 

@@ -32,7 +32,7 @@ it('a pattern finds the files of every shard, and the first job leads to its rep
   const [first, repair] = run.jobs;
   expect(await shell(`corpgrid results ${first}`)).toMatchObject({ stdout: lines(3), warnings: [] });
   expect(JSON.parse((await shell(`corpgrid jobs ${first} --json`)).stdout)).toMatchObject({ id: first, repairedBy: repair });
-  expect(await shell(`corpgrid results ${first} --out got; corpgrid verify got`)).toMatchObject({ code: 0 });
+  expect(await shell(`corpgrid results ${first} --out got; corpgrid verify got --grid-key ${grid.gridKey}`)).toMatchObject({ code: 0 });
 });
 
 it('a sample sheet needs two trials, which send its folder without hidden files and secrets', async () => {

@@ -9,7 +9,8 @@ import { AppendAnswer, ResultsPage } from '#contract/api/open-jobs.ts';
 import { connect, type Job } from '#sdk/index.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { runInside, startWaitingJob } from '#tests/support/entered-jobs.ts';
-import { readFiles } from '#tests/support/file-sets.ts';
+import { readFiles, writeFiles } from '#tests/support/file-sets.ts';
+import { checkAppliedRuns, checkDownloadedRuns } from '#tests/support/generated-programs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { START_PROBE, startOf } from '#tests/support/start-probe.ts';
@@ -70,11 +71,11 @@ it('runs a script on each file, delivers the good shards of a failed job with re
   ]);
   expect((await corpgrid('logs', 'top', '--stderr', '--shard', '1')).stdout).toBe('no rows in in/empty.txt\n');
   expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({
-    code: 0,
-    stdout: expect.stringContaining('2 of 2 receipts'),
+    code: 1,
+    stdout: expect.stringMatching(/2 of 2 receipts are valid\n.*1 of them have no receipt/),
   });
   await writeFile(path.join(results, 'top/a'), '9pear\n');
-  expect(await corpgrid('verify', 'results')).toMatchObject({
+  expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({
     code: 1,
     stdout: expect.stringContaining('top/a is not the accepted output'),
   });
@@ -83,9 +84,34 @@ it('runs a script on each file, delivers the good shards of a failed job with re
   expect(retried).toMatchObject({ state: 'failed', votes: 0, inherited: { shards: 2 }, results: { files: 2, receipts: 2 } });
   await writeFile(path.join(results, '../again/top/added'), 'not an output\n');
   expect(await corpgrid('verify', 'again', '--grid-key', grid.gridKey)).toMatchObject({
-    code: 0,
+    code: 1,
     stdout: expect.stringContaining('no receipt covers 2 of the files in this folder: "shard-000001.failed/top/empty", "top/added"'),
   });
+});
+
+describe.each([1, 2])('the generated programs of seed %i', (seed) => {
+  it('change the project as the local loop does, with --apply', () => checkAppliedRuns(grid, seed));
+  it('deliver every written file below results/', () => checkDownloadedRuns(grid, seed));
+});
+
+it('applies neither a conflict between shards nor a hidden file, and fails', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b' });
+  const run = await corpgrid('run', '--each', '*.txt', '--apply', '--', 'sh', '-c', 'mv {file} out; touch {stem}.done .{stem}');
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/out was not applied: it is a conflict between shard 0.*--hidden/s) });
+  expect((await readdir(folder)).sort()).toEqual(['a.done', 'a.txt', 'b.done', 'b.txt', 'results']);
+  expect(await readFiles(path.join(folder, 'results'))).toMatchObject({ 'shard-000000/out': 'a', 'shard-000001/out': 'b' });
+});
+
+it('retries with the first run’s --apply, stdout and table, and keeps a file that was edited in between', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b', 'step.sh': '[ $1 = a.txt ] && printf 1 >> $1' });
+  const first = await corpgrid('run', '--name', 'edit', '--each', '*.txt', '--apply', '--table', 't.csv', '--', 'sh', 'step.sh', '{file}');
+  expect([first.code, (await readFiles(folder))['a.txt']]).toEqual([1, 'a1']);
+  await writeFiles(folder, { 'a.txt': 'mine', 'step.sh': 'printf 2 >> $1; echo $1' });
+  const retried = await corpgrid('retry', 'edit', '--failed', '--update');
+  expect(retried.stdout, retried.stderr).toContain('b.txt\n');
+  const files = await readFiles(folder);
+  expect(files, retried.stderr).toMatchObject({ 'b.txt': 'b2', 't.csv': expect.stringContaining('b.txt') });
+  expect(files['a.txt']).toMatch(/^mine/);
 });
 
 it('runs one command with few modules and requests, and without `fetch`', async () => {

@@ -120,7 +120,7 @@ it('the next step keeps its inputs although it is downloaded later, and a job wa
   succeeded(await corpgrid('run', '--output', 'parts/*', '--', 'sh', '-c', 'mkdir -p parts; echo 1 > parts/a; echo 2 > parts/b'));
   const sum = ['--input', 'results/parts', '--output', 'all', '--', 'sh', '-c', 'cat results/parts/* > all'];
   succeeded(await corpgrid('run', '--name', 'sum', '--no-wait', ...sum));
-  expect(succeeded(await corpgrid('results', 'sum', '--wait')).stderr).toContain('kept 2 earlier files');
+  succeeded(await corpgrid('results', 'sum', '--wait'));
   expect(await readFiles(path.join(folder, 'results'))).toMatchObject({ 'parts/a': '1\n', 'parts/b': '2\n', all: '1\n2\n' });
   succeeded(await corpgrid('verify', 'results', '--grid-key', grid.gridKey));
   expect(succeeded(await corpgrid('run', '--out', 'second', '--', 'true')).stderr).toContain(

@@ -60,7 +60,7 @@ describe('retry', () => {
     expect(exited(0, await corpgrid(...retry, '--update', '--out', 'got')).stdout).toBe('old 1 7\nnew 2 8\nold 3 7\n');
     const shards = JSON.parse(await readFile(path.join(folder, 'got/shards.json'), 'utf8')) as { beforeChange?: true }[];
     expect(shards.map(({ beforeChange }) => beforeChange)).toEqual([true, undefined, true]);
-    expect(exited(0, await corpgrid('verify', 'got')).stdout).toContain(
+    expect(exited(0, await corpgrid('verify', 'got', '--grid-key', grid.gridKey)).stdout).toContain(
       `job ${idOf(run)} computed results of this retry before its files were changed`,
     );
   });
@@ -71,7 +71,7 @@ describe('retry', () => {
     await writeFiles(folder, { 'in/b': '2', 'in/c': '33' });
     const retry = exited(0, await corpgrid(...hint(run, 'retry'), '--update', '--out', 'got'));
     expect([retry.stdout, retry.stderr]).toEqual(['1\n2\n33\n', expect.stringContaining('1 results are inherited')]);
-    exited(0, await corpgrid('verify', 'got'));
+    exited(0, await corpgrid('verify', 'got', '--grid-key', grid.gridKey));
   });
 
   it('takes other limits, and the summary suggests the one that was exceeded', async () => {
@@ -81,7 +81,7 @@ describe('retry', () => {
     expect(hint(run, 'retry').slice(2)).toEqual(['--failed', '--memory', '200M']);
     expect(exited(2, await corpgrid(...hint(run, 'retry'), '--time', '5')).stderr).toContain('--time: "5" is not a duration');
     expect(exited(0, await corpgrid(...hint(run, 'retry'), '--cpus', '2', '--time', '1m', '--out', 'got')).stdout).toBe('1\n2\n');
-    exited(0, await corpgrid('verify', 'got'));
+    exited(0, await corpgrid('verify', 'got', '--grid-key', grid.gridKey));
   });
 
   it('is in the SDK', async () => {
@@ -108,7 +108,7 @@ describe('the declared files of a failed shard', () => {
       '1.txt': 'ok\n',
       'shard-000001.failed/2.log': 'row 2\n',
     });
-    exited(0, await corpgrid('verify', 'results'));
+    exited(0, await corpgrid('verify', 'results', '--grid-key', grid.gridKey));
     const { url } = await grid.client.archiveLink(idOf(run), 'tar.gz');
     const archive = (await fetch(new URL(url, grid.url))).body?.pipeThrough(new DecompressionStream('gzip'));
     expect(await new Response(archive).text()).toContain('sh-results/shard-000001.failed/2.log');

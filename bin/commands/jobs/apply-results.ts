@@ -1,25 +1,28 @@
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { canAsk, confirm } from '#bin/terminal/confirm.ts';
 import { EXIT, note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 import { conflictText } from '#contract/exec/merge-changes.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
-import { findJob, newest } from '#sdk/client/find-one.ts';
 import { followJob } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { recallOrigin } from '#sdk/client/missed/job-misses.ts';
 import { counted, listed } from '#sdk/client/pack/amounts.ts';
+import { applyJob } from '#sdk/client/results/apply-job.ts';
 import { projectIdOf } from '#sdk/client/sessions/applied-record.ts';
-import { applyChanges } from '#sdk/client/sessions/apply-changes.ts';
+import type { AppliedChanges } from '#sdk/client/sessions/apply-changes.ts';
 
 import { interruptible } from '../interruptible.ts';
-import { clientOf, type GridOptions } from '../settings.ts';
+import type { GridOptions } from '../settings.ts';
 
 export interface ApplyFlags extends GridOptions {
   readonly wait?: boolean;
-  readonly hidden?: boolean;
+  readonly partial?: boolean;
+  readonly hidden?: boolean | undefined;
 }
 
 async function askForHidden(paths: readonly string[]): Promise<boolean> {
@@ -27,13 +30,13 @@ async function askForHidden(paths: readonly string[]): Promise<boolean> {
   return (await confirm('Change these hidden files and folders too?')) ?? process.exit(EXIT.interrupted);
 }
 
-/** The session's own folder if the user is in it, or else the current one if that is empty or a copy of the project. */
-async function projectFolder(client: GridClient, id: string): Promise<string> {
+/** The job's own folder if the user is in it, or else the current one if that is empty or a copy of the project. */
+export async function projectFolder(client: GridClient, id: string): Promise<string> {
   const origin = recallOrigin(id);
   const here = realpathSync('.');
   const { session } = await client.job(id);
   for (let folder = here; folder !== path.dirname(folder); folder = path.dirname(folder)) {
-    // With --workdir, the session's paths start in that folder.
+    // With --workdir, the job's paths start in that folder.
     if (folder === origin?.folder) return origin.isBare ? folder : origin.root;
     if (projectIdOf(folder) === session?.project) return folder;
   }
@@ -45,23 +48,49 @@ async function projectFolder(client: GridClient, id: string): Promise<string> {
   });
 }
 
+/** Applies an ended job, and describes the outcome with `say`. A job fails if anything was not applied, and a session if a write failed. */
+export async function applyAndReport(
+  client: GridClient,
+  job: JobSummary,
+  folder: string,
+  {
+    hidden: allowsHidden,
+    signal,
+    say,
+  }: Pick<ApplyFlags, 'hidden'> & { readonly signal: AbortSignal; readonly say: (line: string) => void },
+): Promise<AppliedChanges> {
+  const applied = await applyJob(client, job, folder, { signal, hidden: allowsHidden ?? (canAsk() && askForHidden) });
+  const { changes, conflicts, hidden, refused, failed } = applied;
+  const side = job.session ? 'session' : 'job';
+  const id = shortId(job.id);
+  for (const { action, path: name } of changes) say(`${action.padEnd(7)} ${onOneLine(name)}`);
+  say(`applied ${counted(changes.length, 'change')} of ${side} ${id} to ${folder}`);
+  const problems = [
+    ...conflicts.map((conflict) => conflictText(conflict, side)),
+    ...[...refused, ...failed].map(({ path: name, reason }) => `${name} was not applied: ${reason}`),
+    ...(hidden.length > 0
+      ? [`hidden files were not applied: ${listed(hidden)}. ${job.session ? 'Add' : `Run ${CLI} results ${id} --apply`} --hidden`]
+      : []),
+  ];
+  for (const problem of problems) note(onOneLine(`${job.session ? 'warning' : 'error'}: ${problem}`));
+  if ((job.session ? failed : problems).length > 0) process.exitCode = EXIT.failed;
+  return applied;
+}
+
 /** `corpgrid results --apply`. */
-export async function applyResults(given: string, options: ApplyFlags): Promise<void> {
-  const client = clientOf(options);
-  const id = await findJob(client, given, newest, note);
-  const folder = await projectFolder(client, id);
+export async function applyResults(client: GridClient, found: JobSummary, options: ApplyFlags): Promise<void> {
+  const folder = await projectFolder(client, found.id);
   await interruptible(async (signal) => {
-    if (options.wait === true) await followJob(client, id, {}, signal);
-    const applied = await applyChanges(client, id, folder, { signal, hidden: options.hidden ?? (canAsk() && askForHidden) });
-    const { changes, conflicts, hidden, refused, failed } = applied;
-    if (options.json === true) printJson({ job: id, ...applied });
-    else {
-      for (const { action, path: name } of changes) print(`${action.padEnd(7)} ${onOneLine(name)}`);
-      print(`applied ${counted(changes.length, 'change')} of session ${shortId(id)} to ${folder}`);
+    const job = options.wait === true ? await followJob(client, found.id, {}, signal) : found;
+    const applied = await applyAndReport(client, job, folder, {
+      hidden: options.hidden,
+      signal,
+      say: options.json === true ? () => {} : print,
+    });
+    if (options.json === true) printJson({ job: job.id, ...applied });
+    if (!job.session && job.state !== 'done' && options.partial !== true) {
+      note(`job ${shortId(job.id)} is ${job.state}, so only the changes of its successful shards were applied`);
+      process.exitCode = EXIT.failed;
     }
-    for (const conflict of conflicts) note(onOneLine(`warning: ${conflictText(conflict)}`));
-    for (const { path: name, reason } of [...refused, ...failed]) note(onOneLine(`warning: ${name} was not applied: ${reason}`));
-    if (hidden.length > 0) note(onOneLine(`warning: hidden files were not applied: ${listed(hidden)}. Add --hidden`));
-    if (failed.length > 0) process.exitCode = EXIT.failed;
   });
 }

@@ -24,6 +24,7 @@ import type { BackgroundUpload } from './background-upload.ts';
 import { EarlyDownloads } from './early-downloads.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
+import { rememberDelivery } from './first-delivery.ts';
 import { interruptible } from '../interruptible.ts';
 import { printStreams, type StreamOptions } from './print-streams.ts';
 import type { Repairer } from './run/repair-run.ts';
@@ -57,6 +58,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
   const asJson = (jobs: readonly object[]): void => printJson(jobs.length === 1 ? jobs[0] : { jobs });
   if (!options.wait && options.json === true) return asJson(submitted);
   for (const { id, name } of submitted) (options.wait ? note : print)(`job ${id}: ${onOneLine(name)}`);
+  if (options.out !== undefined) for (const [id, out] of folders) rememberDelivery(id, { out });
   if (!options.wait) return commands.forEach((command) => print(`results: ${command}`));
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, ${wayBack}`));
   await interruptible(async (signal) => {

@@ -22,10 +22,11 @@ import { missedBy } from '#sdk/client/missed/job-misses.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
 import { logReader, readLogs } from '#sdk/client/read-logs.ts';
-import { type FetchedResults, fetchResults, outputOpener } from '#sdk/client/results/fetch-results.ts';
+import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import { EarlyDownloads } from './early-downloads.ts';
+import { rememberDelivery } from './first-delivery.ts';
 import type { Repairer } from './run/repair-run.ts';
 import type { SessionOptions } from './run/run-session.ts';
 import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
@@ -39,6 +40,10 @@ export interface RunDelivery extends SessionOptions, Pick<Following, 'upload'> {
   readonly repairer?: Repairer | undefined;
   /** Called if the advice about the job is to add `--capture`. */
   readonly onNeedsCapture?: () => void;
+  /** With `project`: hidden files are changed too. */
+  readonly hidden?: boolean | undefined;
+  /** Takes the document of `--json`. Default: it is printed. */
+  readonly onJson?: (document: object) => void;
 }
 
 /** Follows a job of `corpgrid run` to its end and delivers its results. Ctrl-C cancels the job. */
@@ -47,6 +52,7 @@ export async function finishRun(
   submitted: JobSummary,
   options: RunDelivery & { readonly wait: boolean },
 ): Promise<void> {
+  rememberDelivery(submitted.id, options);
   if (!options.wait && options.json === true) return printJson(submitted);
   if (!options.wait) {
     printJob(submitted);
@@ -69,7 +75,10 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
   const delivered: Delivered = { printedShards: 0 };
   try {
     let job = await deliverOne(client, submitted, options, delivered);
-    while (job !== undefined) job = await deliverOne(client, job, { ...options, upload: undefined }, delivered);
+    while (job !== undefined) {
+      rememberDelivery(job.id, options);
+      job = await deliverOne(client, job, { ...options, upload: undefined }, delivered);
+    }
   } finally {
     await delivered.staging?.remove();
   }
@@ -82,14 +91,15 @@ async function deliverOne(
   options: RunDelivery & Following,
   delivered: Delivered,
 ): Promise<JobSummary | undefined> {
-  const { repairer } = options;
+  const { repairer, project } = options;
   let repair: JobSummary | undefined;
-  const folder = path.resolve(options.out ?? DEFAULT_OUT);
-  const isStdout = submitted.hasOutputs !== true && options.json !== true;
+  const folder = path.resolve(options.out ?? path.join(options.base ?? '', DEFAULT_OUT));
   const prefix = prefixOf(options);
   const prints = options.json !== true && options.table !== TO_STDOUT && (prefix === undefined || submitted.hasOutputs === true);
-  const staging =
-    prefix === undefined && (!isStdout || options.out !== undefined) ? (delivered.staging ??= new Staging(folder)) : undefined;
+  const savesStdout = submitted.hasOutputs === true ? !prints : options.json === true || options.out !== undefined;
+  const staging = prefix === undefined ? (delivered.staging ??= new Staging(folder, savesStdout)) : undefined;
+  /** A job that has only printed needs no results folder. */
+  let needsFolder = savesStdout || submitted.hasOutputs === true;
   const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
   await whileAttached(client, submitted, options, async (signal) => {
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
@@ -104,7 +114,8 @@ async function deliverOne(
       await printer?.print(unprinted.slice(0, count));
       delivered.printedShards += count;
       held.push(...unprinted.slice(count));
-      if (!isOver(job)) await early.add(staging?.addEarly(reports, open, early.signal));
+      needsFolder ||= reports.some(hasChanges);
+      if (!isOver(job) && project === undefined) await early.add(staging?.addEarly(reports, open, early.signal));
     }
     try {
       const followed = await followToEnd(client, submitted, { signal, onReports, prints, isMidLine: () => printer?.isMidLine === true });
@@ -126,13 +137,20 @@ async function deliverOne(
       const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: compared.needsCapture === true });
       if (compared.needsCapture ?? failures.needsCapture) options.onNeedsCapture?.();
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
-      const saves = staging !== undefined && (hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
+      // The reports that were followed may be outdated, or lack the shards after one that never ended.
+      if (!needsFolder && (job.state !== 'done' || followed !== job))
+        for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(hasChanges);
+      const applying = project === undefined ? undefined : await import('./apply-results.ts');
+      const applied = await applying?.applyAndReport(client, job, project ?? '', { hidden: options.hidden, signal, say: note });
+      // What cannot be applied arrives as it does without --apply.
+      const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
+      const saves = staging !== undefined && (hasFiles || (applied ? applied.refused.length > 0 : needsFolder && hasResults));
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
         ...failures.lines,
         ...(results === undefined ? [] : resultsLines(results, job)),
-        ...(job.session && results
+        ...(job.session && results && !applied
           ? [`  --continue resumes this work; to write it into your project: ${CLI} results ${shortId(job.id)} --apply`]
           : []),
       ])
@@ -145,7 +163,7 @@ async function deliverOne(
       if (exported !== undefined) note(exportLine(exported));
       const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
-      if (options.json === true) printJson({ ...job, ...missed, results: results ?? exported, table });
+      if (options.json === true) (options.onJson ?? printJson)({ ...job, ...missed, results: results ?? exported, applied, table });
       exitFor(job);
       // A result was replaced before the job was sealed. Saved files are the final ones, but printed output cannot be taken back.
       if (prints && followed instanceof ResultsChanged) {
@@ -192,6 +210,10 @@ export async function exportTo(
   });
   for (const text of exported.warnings ?? []) note(`warning: ${onOneLine(text)}`);
   return exported;
+}
+
+function hasChanges({ attachment }: ShardReport): boolean {
+  return attachment?.kind === 'files';
 }
 
 function isSingle({ shards, shardsUnknown }: JobSummary): boolean {

@@ -141,7 +141,7 @@ export function jobCommands(program: Command): void {
     .option('--wait', 'follow the job until it has ended, and deliver as `run` does; Ctrl-C leaves it running')
     .option(
       '--out <dir>',
-      'folder or s3://BUCKET/PREFIX to write to (default for output files: ./results); another job’s results there are replaced',
+      'folder or s3://BUCKET/PREFIX to write to (default for output files: ./results); files with the same paths are replaced',
     )
     .option(...PRUNE)
     .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
@@ -149,9 +149,7 @@ export function jobCommands(program: Command): void {
       '--partial',
       'for a failed or cancelled job, download the outputs of the shards that are done; with only --table, also for a running job',
     )
-    .addOption(
-      new Option('--apply', 'write a session’s changes into this folder; local edits are kept').conflicts(['out', 'table', 'prune']),
-    )
+    .addOption(new Option('--apply', 'write the changed files into the project; local edits are kept').conflicts(['out', 'prune']))
     .option('--hidden', 'with --apply: also change hidden files, without asking')
     .action(async (id: string, options: ResultsOptions) => (await import('./results-command.ts')).fetchJobResults(id, options));
 
@@ -170,8 +168,8 @@ export function jobCommands(program: Command): void {
     .option('--processes <n>', 'another limit of processes and threads')
     .option('--scratch <size>', 'another limit of what a shard writes')
     .option('--max-output <size>', 'another limit of a shard’s outputs')
-    .option('--out <dir>', 'write the results to this folder or s3://BUCKET/PREFIX when it ends')
-    .option('--table <file.csv>', 'write the table of all shards when it ends; - for stdout')
+    .option('--out <dir>', 'write the results to this folder or s3://BUCKET/PREFIX (default: as the first run did)')
+    .option('--table <file.csv>', 'write the table of all shards; - for stdout (default: as the first run did)')
     .option('--no-wait', 'return as soon as the job is submitted')
     .action(async (ids: string[], options: RetryOptions) => (await import('./retry-command.ts')).retryCommand(ids, options));
 

@@ -21,7 +21,6 @@ import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
 
 export interface ResultsOptions extends ApplyFlags, Destinations {
   readonly apply?: boolean;
-  readonly partial?: boolean;
 }
 
 /** The results of a captured job that was repaired are those of its repair. */
@@ -34,17 +33,18 @@ async function lastRepairOf(client: GridClient, id: string): Promise<JobSummary>
 
 /** `corpgrid results`. With `--wait`, or without a place to write to, it delivers as `run` does. */
 export async function fetchJobResults(given: string, options: ResultsOptions): Promise<void> {
-  if (options.apply === true) return (await import('./apply-results.ts')).applyResults(given, options);
-  if (options.hidden === true) throw badFlag('--hidden', 'it says what --apply may change', 'add --apply');
+  if (options.hidden === true && options.apply !== true) throw badFlag('--hidden', 'it says what --apply may change', 'add --apply');
   const { out, table, wait = false, partial = false } = options;
   const client = clientOf(options);
-  if (wait || (out === undefined && table === undefined)) {
+  if (wait || options.apply === true || (out === undefined && table === undefined)) {
     const job = await lastRepairOf(client, await findJob(client, given, newest, note));
+    const applying = options.apply === true ? await import('./apply-results.ts') : undefined;
+    if (applying && table === undefined && (job.session || !wait)) return applying.applyResults(client, job, options);
     if (!wait && !isOver(job)) throw notFinalError(job);
-    checkWritable(options, job.hasOutputs === true);
+    checkWritable(options, job.hasOutputs === true && applying === undefined);
     if (!isOver(job)) note(`following job ${shortId(job.id)}; Ctrl-C leaves it running`);
-    await deliver(client, job, { ...options, cancels: false });
-    if (partial && process.exitCode === EXIT.failed) process.exitCode = EXIT.done;
+    await deliver(client, job, { ...options, project: await applying?.projectFolder(client, job.id), cancels: false });
+    if (partial && applying === undefined && process.exitCode === EXIT.failed) process.exitCode = EXIT.done;
     return;
   }
   const completed = partial ? newestFailedOrCancelled : newestDone;

@@ -18,7 +18,8 @@ import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { coresOf, limitsOf, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
-import { finishRun } from './finish-run.ts';
+import { deliver, finishRun } from './finish-run.ts';
+import { recallDelivery, rememberDelivery } from './first-delivery.ts';
 import { forEachJob } from './for-each-job.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
@@ -34,29 +35,42 @@ export interface RetryOptions
   readonly workdir?: string;
 }
 
-/** `corpgrid retry`. With a place to write to, it delivers as `run` does. Several jobs are all submitted before it waits for any. */
+/** `corpgrid retry`. It delivers each job as its first run did. Several jobs are all submitted before it waits for any. */
 export async function retryCommand(ids: readonly string[], options: RetryOptions): Promise<void> {
   if (options.shard !== undefined) return restartShard(ids, parseWhole(options.shard, '--shard', 0, 1_000_000), options);
   if (options.workdir !== undefined && options.update !== true)
     throw badFlag('--workdir', 'it says where --update finds the files', 'add --update');
-  const delivers = options.out !== undefined || options.table !== undefined;
-  if (delivers && ids.length > 1)
-    throw badFlag(options.out === undefined ? '--table' : '--out', 'it takes the results of one job', 'retry each job on its own');
-  if (delivers && options.wait) checkWritable(options, false);
+  const { out, table, json, wait } = options;
+  const hasPlace = out !== undefined || table !== undefined;
+  if (hasPlace && ids.length > 1)
+    throw badFlag(out === undefined ? '--table' : '--out', 'it takes the results of one job', 'retry each job on its own');
   const changes = { limits: limitsOf(options), resources: options.cpus === undefined ? undefined : { cores: coresOf(options.cpus) } };
   const client = clientOf(options);
-  const submit = (given: string): Promise<JobSummary> => submitAgain(client, given, changes, options);
-  if (delivers) return finishRun(client, await submit(ids[0] ?? ''), options);
-  const submitted = new Map<string, JobSummary>();
+  async function submit(given: string): Promise<readonly [JobSummary, Destinations | undefined]> {
+    const id = await findJob(client, given, newestFailedOrCancelled, note);
+    const first = recallDelivery(id);
+    const places = hasPlace ? { ...first, ...(out !== undefined && { out, project: undefined }), table: table ?? first?.table } : first;
+    if (places !== undefined && wait) checkWritable({ ...places, json }, false);
+    const job = await submitAgain(client, id, changes, options, places ?? {});
+    if (places !== undefined) rememberDelivery(job.id, places);
+    return [job, places];
+  }
+  if (hasPlace) return submit(ids[0] ?? '').then(([job, places]) => finishRun(client, job, { ...places, json, wait }));
+  const submitted = new Map<string, Awaited<ReturnType<typeof submit>>>();
   await forEachJob(ids, false, async (given) => submitted.set(given, await submit(given)));
-  const jobs: JobSummary[] = [];
-  for (const started of submitted.values()) {
-    const job = options.wait ? await showJobProgress(client, started.id) : started;
+  const jobs: object[] = [];
+  for (const [started, places] of submitted.values()) {
+    if (places !== undefined && wait) {
+      note(`job ${started.id}`);
+      await deliver(client, started, { ...places, json, cancels: false, onJson: (document) => jobs.push(document) });
+      continue;
+    }
+    const job = wait ? await showJobProgress(client, started.id) : started;
     jobs.push(...(await withMissed(client, [job])));
-    if (!options.json) await printOutcome(client, job);
+    if (!json) await printOutcome(client, job);
     exitFor(job);
   }
-  if (options.json) printJson(ids.length === 1 ? jobs[0] : jobs);
+  if (json) printJson(ids.length === 1 ? jobs[0] : jobs);
 }
 
 async function restartShard(ids: readonly string[], shard: number, options: RetryOptions): Promise<void> {
@@ -70,12 +84,12 @@ async function restartShard(ids: readonly string[], shard: number, options: Retr
 
 async function submitAgain(
   client: GridClient,
-  given: string,
+  id: string,
   changes: Pick<RetryChanges, 'limits' | 'resources'>,
   options: RetryOptions,
+  places: Destinations,
 ): Promise<JobSummary> {
   const { failed = false, update = false, workdir } = options;
-  const id = await findJob(client, given, newestFailedOrCancelled, note);
   const { job: submitted, notes } = await step((show) =>
     retryJob(client, id, {
       id: randomUUID(),
@@ -85,7 +99,7 @@ async function submitAgain(
       out: prefixOf(options),
       folder: '.',
       workdir,
-      outFolders: [...writtenPaths({}), ...writtenPaths(options)],
+      outFolders: [...writtenPaths({}), ...writtenPaths(places)],
       fromFlags: true,
       onProgress: show,
       onBytes: (done, total) => show(`uploading ${sizeText(done)} of ${sizeText(total)}`),

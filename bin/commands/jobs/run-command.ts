@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 
 import { PRUNE, repeated, withGrid, withNotify } from './job-commands.ts';
 import type { RunOptions } from './run/run-options.ts';
@@ -47,6 +47,7 @@ export function runCommand(program: Command): void {
     .option('--from <job>', 'start with the output files of this job, which --each then matches; waits for it; repeatable', repeated)
     .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
     .option('--out <dir>', 'where the outputs are downloaded (default: ./results), or s3://BUCKET/PREFIX')
+    .addOption(new Option('--apply', 'write the changed files into the project instead').conflicts(['out', 'local', 'print']))
     .option(...PRUNE)
     .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
     .optionsGroup(

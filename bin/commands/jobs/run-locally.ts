@@ -10,12 +10,13 @@ import { createDrivers } from '#agent/driver-registry.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { missingProgramAdvice } from '#bin/advice/missing-program.ts';
+import { movedLines } from '#bin/terminal/job-summary.ts';
 import { missedLines } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import { usageOf } from '#contract/agent/attempt-report.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { inputLabel, resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { hasRandomIds, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
@@ -38,7 +39,7 @@ import type { PackedJob } from '#sdk/client/pack-job.ts';
 import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import type { OpenOutput } from '#sdk/client/results/shard-output.ts';
-import { protectInputs } from '#sdk/client/results/used-results.ts';
+import { Staging } from '#sdk/client/results/staging.ts';
 
 import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
 import { installForSandbox } from '../agent/install-for-sandbox.ts';
@@ -89,20 +90,15 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const report = { ...reportOf(job, shard, result, outputRef), ...(await attachmentOf(job, result, attachmentPath)) };
       const open: OpenOutput = async (_shard, _size, _earlier, part) => createReadStream(part === 'attachment' ? attachmentPath : file);
       if (json !== true && table !== TO_STDOUT && stdoutLog !== process.stdout) await new OutputPrinter(open, signal).print([report]);
-      if (outputRef !== null && (job.spec.outputs !== undefined || json === true || out !== undefined)) {
+      const savesStdout = job.spec.outputs === undefined && (json === true || out !== undefined);
+      const hasFiles = (resultPart(report, 'files') ?? report.failedOutput) !== undefined;
+      if (hasFiles || (savesStdout && result.ok)) {
         const target = targetOf(options);
-        await protectInputs(job.locations, [job.id]);
-        const {
-          files,
-          failedFiles,
-          movedFolders = [],
-        } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
-        for (const each of movedFolders) note(`moved the results of an earlier job to ${each}`);
-        if (failedFiles !== undefined) note(`the files that it left are in ${failedFiles.first}`);
-        else
-          note(
-            `${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`,
-          );
+        const source = { job: job.id, mergeShard: null, pages: [[report]], open };
+        const saved = await saveResults(target, source, { staging: new Staging(target, savesStdout) });
+        if (saved.failedFiles !== undefined) note(`the files that it left are in ${saved.failedFiles.first}`);
+        else note(`${hasFiles ? `${saved.files} output files are` : 'the output is'} in ${target}; a local run has no receipts`);
+        for (const line of movedLines(saved)) note(line);
       }
       if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, place.outputPath, table, signal))) note(line);
       if (!result.ok) note(`shard ${index} failed: ${result.reason}`);

@@ -8,7 +8,6 @@ import { rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { leftOutLines } from '#sdk/client/pack/packing.ts';
-import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { fieldsOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { type SubmitListener, uploadJobs } from '#sdk/client/submit-job.ts';
 
@@ -82,7 +81,6 @@ export async function showSubmission(
   for (const job of packed) jobs.push(job.spec.publish ? await (await import('./run/offer-continue.ts')).offerContinue(client, job) : job);
   const upload = new BackgroundUpload(client, jobs, onAccepted);
   const submitted = await step((update, end) => upload.untilSubmitted({ update, end }));
-  for (const [n, { id, module }] of submitted.entries()) await protectInputs(jobs[n]?.locations ?? [], [id, module]);
   for (const { id, origin } of jobs) rememberOrigin(id, origin);
   if (!submitted.some(lacksInputs)) return { submitted };
   if (wait) return { submitted, upload };

@@ -16,10 +16,14 @@ import { interruptible } from '../interruptible.ts';
 /** What becomes of a job when the command that follows it ends early, and how the user returns to it. */
 
 export interface Destinations {
-  /** The folder or the prefix in a bucket that the user named. Without one, declared outputs go to `./results`, and standard output is only printed. */
+  /** The folder or the prefix in a bucket that the user named. Without one, files go to `./results`, and standard output is only printed. */
   readonly out?: string | undefined;
   /** Deletes the files that only earlier jobs wrote to that prefix. */
   readonly prune?: boolean | undefined;
+  /** The folder that `./results` is in. Default: the current one. */
+  readonly base?: string | undefined;
+  /** With `--apply`: the folder that gets the changes. */
+  readonly project?: string | undefined;
   /** The CSV file for the job's table; `-` is stdout. */
   readonly table?: string | undefined;
 }
@@ -35,9 +39,9 @@ export function prefixOf({ out, prune }: Destinations): string | undefined {
 }
 
 /** The command that follows a job again and delivers to the same places. */
-export function returnCommand(id: string, { out, table, prune }: Destinations): string {
+export function returnCommand(id: string, { out, table, prune, project }: Destinations): string {
   const flags = Object.entries({ out, table }).map(([name, value]) => (value === undefined ? '' : ` --${name} ${shellWord(value)}`));
-  return `${CLI} results ${id} --wait${flags.join('')}${prune === true ? ' --prune' : ''}`;
+  return `${CLI} results ${id} --wait${flags.join('')}${prune === true ? ' --prune' : ''}${project === undefined ? '' : ' --apply'}`;
 }
 
 export interface Following extends Destinations {

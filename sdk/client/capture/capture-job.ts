@@ -23,7 +23,6 @@ import { chooseRepair } from './choose-repair.ts';
 import { INSTEAD_OF_EACH } from './describe-checks.ts';
 import { besideOriginal, type MovedFile, movedFile } from './moved-files.ts';
 import { outputPatternOf } from './outer-outputs.ts';
-import { ownResults } from './own-results.ts';
 import { renewList } from './renew-list.ts';
 import { SecretFiles } from './secret-files.ts';
 import { withFindings } from './trial-findings.ts';
@@ -128,7 +127,8 @@ class JobCapture implements Capturing {
     const packing = this.#packing;
     const { capture, variables } = this.#settings;
     const stillOut = packing.leftOut.filter(({ reason }) => !SENT_IF_USED.has(reason));
-    const outFolders = await ownResults(packing.options.outFolders ?? []);
+    // The destinations that hold nothing of the user's. A job must not depend on its own earlier download.
+    const outFolders = (packing.options.outFolders ?? []).filter((location) => packing.written.has(location));
     const base: Base = {
       packing,
       spec: { ...given, env: { ...variables, ...given.env, ...captureVariable(capture) } },

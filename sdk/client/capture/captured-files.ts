@@ -121,7 +121,7 @@ export class CapturedFiles {
     const links = restoredLinks(new Set([...this.tree.links.keys(), ...others]), capture.workdir);
     const { length } = packing.locations;
     const outside = await packTree(packing, 'captured files', root, [packStandIns(packing, this.standIns, { absent, links })]);
-    // No download can overwrite these, and they were checked for secrets.
+    // These were checked for secrets.
     packing.locations.length = length;
     return [...inProject, { ...outside, readOnly: true }];
   }

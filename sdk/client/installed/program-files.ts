@@ -146,7 +146,7 @@ export class ProgramFiles {
   }
 
   #walk(given: string): void {
-    const location = this.#packing.options.outFolders?.includes(given) ? undefined : this.#tree.add(given);
+    const location = this.#packing.written.has(given) ? undefined : this.#tree.add(given);
     if (location === undefined || !this.#tree.folders.has(location) || !this.#markExamined(location)) return;
     for (const { name } of this.#entriesOf(location)) this.#walk(`${location}/${name}`);
   }

@@ -262,7 +262,7 @@ function outsideWarning({ packing, job, root }: ReviewedJob, name: string): stri
 function isUnsent({ packing, job: { outputs = [] }, root, sent }: ReviewedJob, word: string): boolean {
   const name = path.isAbsolute(word) ? null : pathBelow(root, path.resolve(root, word));
   const location = name === null || name === '' ? null : realPathOf(path.resolve(root, name));
-  if (name === null || location === null || sent.has(location) || packing.options.outFolders?.includes(location) === true) return false;
+  if (name === null || location === null || sent.has(location) || packing.written.has(location)) return false;
   const isWritten = (start: string): boolean => `${start}/`.startsWith(`${name}/`) || name.startsWith(`${start}/`);
   if (globMatcher(outputs)(name) || outputs.map(literalStartOf).some(isWritten)) return false;
   if (statSync(location).isFile()) return true;

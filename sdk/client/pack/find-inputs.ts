@@ -82,7 +82,7 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
         exclude: [],
         followsLinks: true,
         takesFolders,
-        outFolders: packing.options.outFolders ?? [],
+        skipsWritten: true,
       });
     }
     const real = withRealParent(location);
@@ -111,7 +111,7 @@ export async function findFiles(packing: Packing, root: string, { include, exclu
       ...patterns,
       ignoresCase: system === 'darwin' || system === 'win32',
       followsLinks: false,
-      outFolders: isPlaced ? (packing.options.outFolders ?? []) : [],
+      skipsWritten: isPlaced,
     });
   } catch (error) {
     throw packing.unreadable(`the folder ${root}`, 'shards.files.root', error);

@@ -55,7 +55,7 @@ function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['soft
 
 export function originOf(packing: Packing, job: FileWork, shardFiles: readonly FoundFile[], spec: JobSpec): JobOrigin {
   const { workdir, inputs = [], outputs = [], environment } = job;
-  const { folder, options, startedAt } = packing;
+  const { folder, written, startedAt } = packing;
   const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
   const own = shardFiles.slice(0, MAX_FILES);
   const shared = inputs.map((given) => path.resolve(folder, given)).map((location) => ({ path: placeOf(packing, location), location }));
@@ -65,7 +65,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     inputs: shared.map((file) => file.path),
     shardFiles: own.map((file) => file.path),
     moved: [...shared, ...own].filter((file) => file.location !== path.join(root, file.path)).map((file) => [file.path, file.location]),
-    outFolders: [...(options.outFolders ?? [])],
+    outFolders: [...written.keys()],
     outputs,
     isBare: workdir === false || !isFolder(root),
     software: softwareOf(spec),

@@ -4,15 +4,14 @@ import { existsSync, path } from '#runtime/files/file-platform.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
-import type { Packing } from './packing.ts';
 import { isFolder } from './walk-files.ts';
 import type { Tree } from './walk-tree.ts';
 
 /**
- * Adds the folders of the job's outputs that exist below `root` but were left out of its tree, such as `results` or one that git ignores.
+ * Adds the folders of the job's outputs that exist below `root` but were left out of its tree, such as one that git ignores.
  * Other folders are not created, because a program that creates its own may refuse one that exists.
  */
-export function addOutputFolders({ options, locations }: Packing, tree: Tree, root: string, { outputs = [], run = [] }: FileWork): void {
+export function addOutputFolders(tree: Tree, root: string, { outputs = [], run = [] }: FileWork): void {
   const created = createdBy([run].flat().join(' '));
   for (const pattern of outputs) {
     const named = parentsOf(`${literalStartOf(pattern)}/`).filter((name) => pathProblem(name) === null);
@@ -23,8 +22,6 @@ export function addOutputFolders({ options, locations }: Packing, tree: Tree, ro
     const isBehindLink = tree.others.some(({ type, path: name }) => type === 'link' && folder.startsWith(`${name}/`));
     if (isBehindLink || tree.files.some(isSent) || tree.others.some(isSent)) continue;
     tree.others.push({ type: 'folder', path: folder });
-    for (const location of parentsOf(`${folder}/`).map((name) => path.join(root, name)))
-      if (options.outFolders?.includes(location) === true) locations.push(path.join(location, OUTPUT_FOLDER_RECORD));
   }
 }
 

@@ -181,7 +181,7 @@ async function packWorkdir(
       withholds,
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
-    addOutputFolders(packing, tree, root, job);
+    addOutputFolders(tree, root, job);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }
@@ -193,12 +193,18 @@ async function packWorkdir(
  * Whether a file is left out of a pipeline step's working directory. It would add stale files to the step's input or, with `cache`, make
  * the step run again although nothing that it reads has changed.
  */
-function isLeftOutOfStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isDirectory: boolean): boolean {
+function isLeftOutOfStep(
+  { options: { pipeline, outFolders = [] }, leftOut }: Packing,
+  location: string,
+  name: string,
+  isDirectory: boolean,
+): boolean {
   if (pipeline === undefined) return false;
   if (name === pipeline.file) return true;
   const has = (record: string): boolean => existsSync(path.join(location, record));
   const source = isDirectory ? undefined : pipeline.sourceOf(name);
-  if (isDirectory && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial)) && !pipeline.mayEnter(name))
+  const hasResults = isDirectory && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial));
+  if (hasResults && !outFolders.includes(location) && !pipeline.mayEnter(name))
     leftOut.push({ path: `${name}/`, reason: 'holds the results of an earlier job' });
   else if (!isDirectory && pipeline.isOfOthers(name))
     leftOut.push({ path: name, reason: `is used only by other steps, so ${pipeline.step} does not get it` });

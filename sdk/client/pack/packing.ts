@@ -3,7 +3,7 @@ import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { OuterInput } from '#contract/data/outer-inputs.ts';
 import { GridError } from '#runtime/errors.ts';
-import { yieldToEventLoop } from '#runtime/files/file-platform.ts';
+import { path, yieldToEventLoop } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
 
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
@@ -58,7 +58,7 @@ export interface CaptureHost {
 }
 
 export interface PackOptions {
-  /** Absolute paths of the folders and files that results are written to. They are not uploaded again as part of a job. */
+  /** Absolute paths of the folders and files that results are written to. What a download wrote there is not uploaded again. */
   readonly outFolders?: readonly string[];
   /** The absolute path of the job file, which may have any name. */
   readonly jobFile?: string;
@@ -142,7 +142,9 @@ export class Packing {
   readonly warnings: string[] = [];
   /** The inputs outside the working directory that a shard also has at their relative paths, such as `../data`. */
   readonly outerInputs: OuterInput[] = [];
-  /** The absolute paths of the files that were read, and of the records of output folders. */
+  /** What the client itself has written or will write, by absolute path, each with its entry of `outFolders`. `findWritten` fills it. */
+  readonly written = new Map<string, { readonly destination: string; readonly reason: string }>();
+  /** The absolute paths of the files that were read. */
   readonly locations: string[] = [];
   /** The patterns of the shards' files, for their paths in the working directory. */
   readonly shardPatterns: string[] = [];
@@ -175,6 +177,12 @@ export class Packing {
   /** What relative paths start from, as a message names it. */
   get base(): string {
     return this.options.fromFlags === true ? 'the current folder' : this.options.hasNoFile === true ? this.folder : 'the job file';
+  }
+
+  /** Why a search that starts at `root` leaves this path out, or null. One that starts in a results folder is meant to find results. */
+  writtenReason(location: string, root: string): string | null {
+    const found = this.written.get(location);
+    return found === undefined || (root + path.sep).startsWith(found.destination + path.sep) ? null : found.reason;
   }
 
   /** Temporary storage that lasts until `close`. */

@@ -24,8 +24,8 @@ export interface Search {
   readonly followsLinks: boolean;
   /** Finds folders, and links to folders, instead of files. */
   readonly takesFolders?: boolean;
-  /** Absolute paths of result folders, which are not entered. */
-  readonly outFolders: readonly string[];
+  /** Leaves out what downloads wrote, and what the command itself writes. */
+  readonly skipsWritten: boolean;
 }
 
 export const REASONS = {
@@ -37,7 +37,7 @@ export const REASONS = {
   folder: 'is a folder',
   link: 'is a symbolic link',
   special: 'is not a regular file',
-  results: 'is the folder for results',
+  results: 'was written by a download',
   written: 'is written by this command',
 } as const;
 
@@ -72,31 +72,31 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
   const folderPatterns = folderPatternsOf(include);
   const matchFolder = folderPatterns === null ? () => true as const : nearMissMatcher(folderPatterns, search);
   const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
+  const unlessWritten = (verdict: boolean | string, location: string): boolean | string =>
+    verdict === true && search.skipsWritten ? (packing.writtenReason(location, root) ?? true) : verdict;
 
   function takeFolder(file: string, location: string): void {
-    const verdict = matchFile(file);
-    if (verdict === true && !search.outFolders.includes(location)) files.push(folderAt(location, prefix + file));
-    else if (verdict !== false) leaveOut(`${file}/`, verdict === true ? REASONS.results : verdict);
+    const verdict = unlessWritten(matchFile(file), location);
+    if (verdict === true) files.push(folderAt(location, prefix + file));
+    else if (verdict !== false) leaveOut(`${file}/`, verdict);
   }
 
   async function visitFolder(file: string, location: string): Promise<void> {
     if (takesFolders) takeFolder(file, location);
-    const verdict = matchFolder(file);
-    if (verdict === true && search.outFolders.includes(location)) leaveOut(`${file}/`, REASONS.results);
-    else if (verdict === true) await visit(`${file}/`, location);
+    const verdict = unlessWritten(matchFolder(file), location);
+    if (verdict === true) await visit(`${file}/`, location);
     else if (verdict !== false) leaveOut(`${file}/`, verdict);
     else if (!takesFolders && matchFile(file) === true) leaveOut(`${file}/`, REASONS.folder);
   }
 
   function visitFile(file: string, location: string, entry: FolderEntry): void {
-    const verdict = matchFile(file);
+    const verdict = unlessWritten(matchFile(file), location);
     const isLink = entry.isSymbolicLink();
     if (verdict === false) {
       if (isLink && matchFolder(file) === true && isFolder(location)) leaveOut(file, REASONS.link);
     } else if (takesFolders) {
       if (isLink && isFolder(location)) takeFolder(file, location);
     } else if (verdict !== true) leaveOut(file, verdict);
-    else if (search.outFolders.includes(location)) leaveOut(file, REASONS.written);
     else {
       const found = isLink && !search.followsLinks ? null : fileAt(location, prefix + file);
       if (found === null) leaveOut(file, isLink ? REASONS.link : REASONS.special);

@@ -32,7 +32,7 @@ export interface Tree {
 export interface TreeRules {
   /** What comes before each path below the root: empty, or a path that ends in `/`. */
   readonly prefix: string;
-  /** Leaves out hidden and git-ignored files and the folders for results. */
+  /** Leaves out hidden and git-ignored files and what downloads wrote. */
   readonly isFiltered: boolean;
   /** Takes a link to a file outside the root as that file. */
   readonly followsOuterLinks?: boolean;
@@ -66,8 +66,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
 
   function filterReason(location: string, entry: FolderEntry, ignored: GitIgnore): string | null {
     if (entry.name.startsWith('.')) return REASONS.hidden;
-    if (packing.options.outFolders?.includes(location) === true) return entry.isDirectory() ? REASONS.results : REASONS.written;
-    return ignored.ignores(location, entry.isDirectory()) ? REASONS.ignored : null;
+    return packing.writtenReason(location, root) ?? (ignored.ignores(location, entry.isDirectory()) ? REASONS.ignored : null);
   }
 
   async function takeFolder(name: string, location: string, ignored: GitIgnore | null): Promise<null> {

@@ -1,10 +1,11 @@
 import { lstat, readdir } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { ShardAttachment } from '#contract/api/shard-reports.ts';
 import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 
-import { savedShardsIn } from './results-folder.ts';
+import { type SavedShard, savedShardsIn } from './results-folder.ts';
 
 /** The files on this machine that probably have chunks of a large output. The files of one output are joined in its order. */
 
@@ -30,15 +31,17 @@ export async function interruptedIn(tries: string): Promise<ByteFile> {
   return longest;
 }
 
-/** Returns a function that gives the output of a shard with this index that the last download saved in the folder. */
-export function savedOutputsIn(folder: string): (shard: number) => Promise<ByteFile> {
-  async function read(): Promise<ReadonlyMap<number, readonly string[]>> {
-    const saved = new Map<number, readonly string[]>();
-    for await (const { shard, stdout, files = [] } of savedShardsIn(folder))
-      saved.set(shard, stdout === undefined ? files.map(({ savedAs }) => savedAs) : [stdout]);
+/** Returns a function that gives the stdout or the files of a shard with this index that the last download saved in the folder. */
+export function savedOutputsIn(folder: string): (shard: number, kind: ShardAttachment['kind']) => Promise<ByteFile> {
+  async function read(): Promise<ReadonlyMap<number, SavedShard>> {
+    const saved = new Map<number, SavedShard>();
+    for await (const element of savedShardsIn(folder)) saved.set(element.shard, element);
     return saved;
   }
   let saved: ReturnType<typeof read> | undefined;
-  return async (shard) =>
-    joined(((await (saved ??= read().catch(() => new Map<number, string[]>()))).get(shard) ?? []).map((name) => path.join(folder, name)));
+  return async (shard, kind) => {
+    const { stdout = [], files = [] } = (await (saved ??= read().catch(() => new Map<number, SavedShard>()))).get(shard) ?? {};
+    const names = kind === 'stdout' ? [stdout].flat() : files.map(({ savedAs }) => savedAs);
+    return joined(names.map((name) => path.join(folder, name)));
+  };
 }

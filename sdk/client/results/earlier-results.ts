@@ -1,127 +1,207 @@
-import { lstat, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
+import { lstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 
-import { fileNameOf, isFailedName } from '#contract/jobs/results-layout.ts';
+import { EARLIER_FOLDER, fileNameOf, KEPT_RECORD, RECORDS, SOURCE_PREFIX } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
-import { mapBounded } from '#runtime/map-bounded.ts';
+import { shareEventLoop } from '#runtime/files/small-files.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { type Download, downloadsIn, type KeptFile } from './folder-history.ts';
-import { sourcesOf } from './used-results.ts';
-
-const CONCURRENT_READS = 8;
-
-/** What a download does with the outputs that earlier ones wrote into its folder. */
-export interface EarlierResults {
-  /** Relative paths of the outputs that it deletes. It may replace or delete no other file. */
-  readonly files: ReadonlySet<string>;
-  /** Those of `files` that are moved aside instead, because they may be the only copy: their downloads, by path. */
-  readonly movedAside: ReadonlyMap<string, Download>;
-  /** The latest other job whose outputs are in `files`. */
-  readonly job: string | null;
-  /** Outputs that were edited since their download. They are the user's now. */
-  readonly edited: ReadonlySet<string>;
-  /** Outputs that stay, and that a later download may replace. */
-  readonly kept: readonly KeptFile[];
-  /** The jobs whose outputs are inputs of the new one. */
-  readonly sources: readonly string[];
-}
+import {
+  EARLIER_SHARDS,
+  earlierReceiptsOf,
+  type FolderHistory,
+  type RecordedShard,
+  REPLACED_FILES,
+  type Written,
+  writtenFor,
+} from './folder-history.ts';
+import { keyOf } from './place-outputs.ts';
+import { writeJsonArray } from './write-json-array.ts';
 
 export interface NewResults {
   readonly job: string;
-  /** The ids and hashes under which `protectInputs` may have recorded this job as a reader of the folder's files. */
-  readonly users: readonly string[];
-  readonly hasFiles: boolean;
-  /** The hashes of its files, and whether it is a session. */
-  readonly hashes: ReadonlySet<string>;
-  readonly isSession: boolean;
-  /** Whether the grid still has all outputs of a job. A local run has no grid, and replaces only other local runs. */
+  /** The jobs of which nothing stays: this one, and the one whose results it has inherited. */
+  readonly supersedes: readonly string[];
+  /** Whether the grid still has all outputs of a job. A local run has no grid, and deletes only the files of other local runs. */
   readonly isOnGrid: ((job: string) => Promise<boolean>) | undefined;
+  /** The SHA-256 of each new file, or the target of a new link, by its place. */
+  readonly versions: ReadonlyMap<string, string>;
+  /** The paths that are in the way. */
+  readonly obstacles: ReadonlySet<string>;
 }
 
-/**
- * A job that read outputs from the folder is a later step: it keeps those outputs and the steps before them. A job without files keeps
- * everything but the files of failed shards. Any other job replaces all that is unedited.
- *
- * @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it
- */
-export async function readEarlierResults(folder: string, results: NewResults): Promise<EarlierResults> {
-  const { job, users, hasFiles, hashes, isSession, isOnGrid } = results;
-  const downloads = await downloadsIn(folder);
-  const used = await sourcesOf(folder, users);
-  const keptUpTo = hasFiles ? downloads.findLastIndex((download) => used.has(download.job)) : downloads.length;
-  const isFolder = realFolders(folder);
-  const files = new Set<string>();
-  const movedAside = new Map<string, Download>();
-  const edited = new Set<string>();
-  const kept = [] as KeptFile[];
-  let replaced: string | null = null;
-  for (const [n, download] of downloads.entries()) {
-    let asked: Promise<boolean> | undefined;
-    const mayDelete = async (): Promise<boolean> =>
-      download.job === job || (isOnGrid === undefined ? download.isLocal : !download.isLocal && (asked ??= isOnGrid(download.job)));
-    await mapBounded([...download.files], CONCURRENT_READS, async ([savedAs, sha256]) => {
-      const file = path.join(folder, savedAs);
-      if (!(await isFolder(parentsOf(savedAs))) || (await lstat(file).catch(() => null))?.isFile() !== true) return;
-      if (n <= keptUpTo && download.job !== job && !isFailedName(savedAs))
-        kept.push({ job: download.job, savedAs, sha256, ...(download.isSession && { session: true }) });
-      else if (sha256 !== null && (await describeFile(file, savedAs).catch(() => null))?.sha256 !== sha256) edited.add(savedAs);
-      else {
-        files.add(savedAs);
-        const isWrittenAgain = hashes.has(sha256 ?? '');
-        if (download.isSession ? !(isSession && isWrittenAgain) : !isWrittenAgain && !(await mayDelete()))
-          movedAside.set(savedAs, download);
-        if (download.job !== job && n > keptUpTo) replaced = download.job;
-      }
-    });
+/** The folders to which replaced files were moved: the user's own or edited ones, and the only copies of earlier results. */
+export interface MovedAside {
+  edited?: { readonly files: number; readonly folder: string };
+  sessionFolders?: readonly string[];
+  movedFolders?: readonly string[];
+}
+
+const isSession = ({ session, entered, shard, stdout }: RecordedShard): boolean =>
+  // Version 0.3.0 recorded only that someone had entered the job.
+  session ?? (entered === true && shard === 0 && stdout === undefined);
+
+/** What earlier downloads wrote into a folder. A new download takes the places that it needs, and the rest stays on record. */
+export class EarlierResults {
+  readonly #folder: string;
+  readonly #history: FolderHistory;
+  readonly #shards: RecordedShard[];
+  /** What is still there, by `keyOf`. */
+  readonly #present = new Map<string, Written & { readonly shard: RecordedShard }>();
+  readonly #realFolders = new Set<string>();
+
+  constructor(folder: string, history: FolderHistory) {
+    this.#folder = folder;
+    this.#history = history;
+    this.#shards = [...history.earlier, ...history.latest];
+    for (const shard of this.#shards)
+      for (const each of writtenFor(shard)) if (this.#exists(each.savedAs)) this.#present.set(keyOf(each.savedAs), { ...each, shard });
   }
-  return {
-    files,
-    movedAside,
-    job: replaced,
-    edited,
-    kept,
-    sources: downloads.flatMap((download) => (used.has(download.job) ? download.job : [])),
-  };
-}
 
-/** Returns a test of whether these paths, outermost first, are all folders and none is a link. */
-function realFolders(folder: string): (names: readonly string[]) => Promise<boolean> {
-  const known = new Set<string>();
-  return async (names) => {
-    for (const name of names) {
-      if (!known.has(name) && (await lstat(path.join(folder, name)).catch(() => null))?.isDirectory() !== true) return false;
-      known.add(name);
+  /** The paths that downloads wrote and that are still there, by `keyOf`. */
+  get names(): ReadonlySet<string> {
+    return new Set(this.#present.keys());
+  }
+
+  hasFilesOf(jobs: readonly string[]): boolean {
+    return [...this.#present.values()].some(({ shard }) => jobs.includes(shard.job));
+  }
+
+  /** Frees the places of new results, and the names of the records. `staging` is a folder for temporary files. */
+  async makeRoom(results: NewResults, staging: string): Promise<MovedAside> {
+    const { job, supersedes, versions, obstacles } = results;
+    const superseded = [...this.#present.values()].filter(({ shard }) => supersedes.includes(shard.job) && shard.kept === undefined);
+    const leaving = new Map(
+      [...superseded.map(({ savedAs }) => savedAs), ...obstacles].map((name) => [name, this.#present.get(keyOf(name))]),
+    );
+    for (const name of leaving.keys()) this.#present.delete(keyOf(name));
+    const staying = this.#shards.flatMap((shard) => this.#whatStays(shard));
+    const needed = new Set(staying.flatMap(({ files = [], gone }) => goneFiles(files, gone)));
+    const hashes = new Set(versions.values());
+    const isOnlyCopy = onlyCopyTest(results);
+    const aside = new AsideFolders(this.#folder, [...versions.keys()]);
+    const moved: MovedAside = {};
+
+    for (const [name, earlier] of leaving) {
+      const location = path.join(this.#folder, name);
+      if (lstatSync(location).isDirectory()) continue;
+      const version = await versionAt(location);
+      const isOwn = earlier !== undefined && (earlier.sha256 === null || version === (earlier.sha256 ?? earlier.target));
+      if (!isOwn && !obstacles.has(name)) continue;
+      if (!isOwn && version !== versions.get(name)) {
+        const folder = await aside.move(name, 'replaced', job);
+        moved.edited = { files: (moved.edited?.files ?? 0) + 1, folder: path.join(this.#folder, folder) };
+      } else if (!isOwn || earlier.sha256 === undefined || hashes.has(version)) rmSync(location);
+      else if (await isOnlyCopy(earlier.shard)) {
+        const session = isSession(earlier.shard);
+        const folder = await aside.move(name, session ? 'session' : 'job', earlier.shard.job);
+        const field = session ? 'sessionFolders' : 'movedFolders';
+        moved[field] = [...new Set([...(moved[field] ?? []), path.join(this.#folder, folder)])];
+        staying.push({ job: earlier.shard.job, session, shard: 0, kept: [{ savedAs: `${folder}/${name}`, sha256: earlier.sha256 }] });
+      } else if (needed.has(version)) {
+        mkdirSync(path.join(this.#folder, EARLIER_FOLDER), { recursive: true });
+        mkdirSync(path.join(this.#folder, REPLACED_FILES), { recursive: true, mode: 0o700 });
+        await rename(location, path.join(this.#folder, REPLACED_FILES, version));
+      } else rmSync(location);
     }
-    return true;
+    // A folder that is not empty stays.
+    const emptied = new Set([...leaving.keys()].flatMap((name) => parentsOf(`${name}/`)));
+    for (const name of [...emptied].sort((a, b) => b.length - a.length))
+      if (obstacles.has(name) || superseded.length > 0) ifPossible(() => rmdirSync(path.join(this.#folder, name)));
+    await this.#record(staying, needed, staging);
+    return moved;
+  }
+
+  /** The shard with the places that it has lost, unless it has lost all. */
+  #whatStays(shard: RecordedShard): RecordedShard[] {
+    const names = writtenFor(shard).map(({ savedAs }) => savedAs);
+    const lost = names.filter((name) => this.#present.get(keyOf(name))?.shard.job !== shard.job);
+    return lost.length === names.length ? [] : [{ ...shard, gone: [...(shard.gone ?? []), ...lost] }];
+  }
+
+  async #record(shards: readonly RecordedShard[], needed: ReadonlySet<string>, staging: string): Promise<void> {
+    const at = (name: string): string => path.join(this.#folder, name);
+    const namesIn = (name: string): string[] => ifPossible(() => readdirSync(at(name))) ?? [];
+    const remove = (name: string): void => rmSync(at(name), { force: true, recursive: true });
+    if (shards.length === 0) [EARLIER_FOLDER, ...namesIn('').filter((name) => name.startsWith(SOURCE_PREFIX))].forEach(remove);
+    else {
+      mkdirSync(at(EARLIER_FOLDER), { recursive: true });
+      await writeJsonArray(path.join(staging, EARLIER_FOLDER), shards);
+      await rename(path.join(staging, EARLIER_FOLDER), at(EARLIER_SHARDS));
+      const [latest] = this.#history.latest;
+      if (latest?.isSealed === true) await rename(at(RECORDS.receipts), at(earlierReceiptsOf(latest.job)));
+      const used = new Set([EARLIER_SHARDS, REPLACED_FILES, ...shards.map(({ job }) => earlierReceiptsOf(job))]);
+      for (const name of namesIn(EARLIER_FOLDER)) if (!used.has(`${EARLIER_FOLDER}/${name}`)) remove(`${EARLIER_FOLDER}/${name}`);
+      for (const name of namesIn(REPLACED_FILES)) if (!needed.has(name)) remove(`${REPLACED_FILES}/${name}`);
+    }
+    [KEPT_RECORD, RECORDS.receipts, RECORDS.partial].forEach(remove);
+  }
+
+  /** It follows no link. */
+  #exists(name: string): boolean {
+    const statsOf = (each: string) => ifPossible(() => lstatSync(path.join(this.#folder, each), { throwIfNoEntry: false }));
+    for (const parent of parentsOf(name)) {
+      if (!this.#realFolders.has(parent) && statsOf(parent)?.isDirectory() !== true) return false;
+      this.#realFolders.add(parent);
+    }
+    return statsOf(name) !== undefined;
+  }
+}
+
+/** The hashes of the files that are gone from their places. */
+function goneFiles(files: NonNullable<RecordedShard['files']>, gone: readonly string[] | undefined): string[] {
+  const names = new Set(gone);
+  return files.flatMap(({ savedAs, sha256 }) => (names.has(savedAs) ? sha256 : []));
+}
+
+/** The SHA-256 of a file, or the target of a link. Empty if it cannot be read. */
+async function versionAt(location: string): Promise<string> {
+  await shareEventLoop();
+  if (lstatSync(location).isSymbolicLink()) return readlinkSync(location);
+  return (await describeFile(location, '').catch(() => null))?.sha256 ?? '';
+}
+
+/** Returns a test of whether a shard's files cannot be downloaded or computed again. */
+function onlyCopyTest({ job, isOnGrid }: NewResults): (shard: RecordedShard) => Promise<boolean> {
+  const asked = new Map<string, boolean>();
+  return async (shard) => {
+    if (shard.job === job || isSession(shard)) return shard.job !== job;
+    const isLocal = shard.device === null && shard.isSealed !== true;
+    if (isLocal || isOnGrid === undefined) return !isLocal || isOnGrid !== undefined;
+    if (!asked.has(shard.job)) asked.set(shard.job, await isOnGrid(shard.job));
+    return asked.get(shard.job) !== true;
   };
 }
 
-/** Deletes the earlier outputs, and the folders that this leaves empty. Returns the new folders with the files that were moved aside. */
-export async function removeEarlierResults(
-  folder: string,
-  { files, movedAside }: EarlierResults,
-  newNames: readonly string[],
-): Promise<ReadonlyMap<Download, string>> {
-  const places = new Map<Download, string>();
-  for (const [name, download] of movedAside) {
-    const wanted = `${download.isSession ? 'session' : 'job'}-${fileNameOf(shortId(download.job))}`;
-    const place = places.get(download) ?? path.join(folder, freeName(wanted, [...(await readdir(folder)), ...newNames]));
-    places.set(download, place);
-    await mkdir(path.dirname(path.join(place, name)), { recursive: true });
-    await rename(path.join(folder, name), path.join(place, name));
-  }
-  for (const name of files) await rm(path.join(folder, name), { force: true });
-  const parents = new Set([...files].flatMap(parentsOf));
-  for (const name of [...parents].sort((a, b) => b.length - a.length)) await rmdir(path.join(folder, name)).catch(() => {});
-  return places;
-}
+/** New folders for the files that move aside. Only their owner may enter them, because a file may come from a private folder. */
+class AsideFolders {
+  readonly #folder: string;
+  readonly #newNames: readonly string[];
+  readonly #chosen = new Map<string, string>();
 
-function freeName(wanted: string, paths: readonly string[]): string {
-  const taken = new Set(paths.map((each) => each.split('/', 1)[0]?.toLowerCase()));
-  let name = wanted;
-  for (let n = 2; taken.has(name); n++) name = `${wanted}-${n}`;
-  return name;
+  constructor(folder: string, newNames: readonly string[]) {
+    this.#folder = folder;
+    this.#newNames = newNames;
+  }
+
+  /** Returns the name of the folder. */
+  async move(name: string, kind: string, job: string): Promise<string> {
+    const wanted = `${kind}-${fileNameOf(shortId(job))}`;
+    const chosen = this.#chosen.get(wanted) ?? this.#freeName(wanted);
+    this.#chosen.set(wanted, chosen);
+    const target = path.join(this.#folder, chosen, name);
+    mkdirSync(path.dirname(target), { recursive: true, mode: 0o700 });
+    await rename(path.join(this.#folder, name), target);
+    return chosen;
+  }
+
+  #freeName(wanted: string): string {
+    const taken = new Set([...readdirSync(this.#folder), ...this.#newNames].map((each) => each.split('/', 1)[0]?.toLowerCase()));
+    let name = wanted;
+    for (let n = 2; taken.has(name); n++) name = `${wanted}-${n}`;
+    return name;
+  }
 }

@@ -17,20 +17,13 @@ import type { OpenOutput } from './shard-output.ts';
 import { saveSourceReceipts } from './source-receipts.ts';
 import type { Staging } from './staging.ts';
 
-export interface FetchedResults extends Partial<
-  Pick<
-    SavedResults,
-    'files' | 'relocated' | 'renamed' | 'empty' | 'emptyShards' | 'kept' | 'edited' | 'failedFiles' | 'sessionFolders' | 'movedFolders'
-  >
-> {
+export interface FetchedResults extends Partial<SavedResults> {
   readonly folder: string;
   /** Shards with a result. */
   readonly outputs: number;
   readonly receipts: number;
   /** Shards without a result; left out if the job is done. */
   readonly missing?: number;
-  /** Another job whose results the folder held before. */
-  readonly replaced?: string;
 }
 
 export interface FetchOptions {
@@ -87,7 +80,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     retrying(async () => writeFile(file, bytesOf(await client.downloadReceipts(job.id), signal)), signal);
   const source: ResultSource = {
     job: job.id,
-    aliases: [job.module, job.inherited?.job ?? []].flat(),
+    inherits: job.inherited?.job,
     mergeShard: job.hasMerge ? job.shards - 1 : null,
     pages: shardReportsOf(client, job, signal),
     open: outputOpener(client, job.id, signal, () => followJob(client, job.id, {}, signal)),
@@ -108,7 +101,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     },
   };
   const total = job.counts.provisional + job.counts.sealed;
-  const { outputs, missing, replaced, kept, edited, sessionFolders, movedFolders, ...files } = await saveResults(folder, source, {
+  const { outputs, missing, files, relocated, empty, ...rest } = await saveResults(folder, source, {
     signal,
     staging,
     onOutput: (number) => options.onOutput?.(number, total),
@@ -118,13 +111,8 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     outputs,
     receipts: hasReceipts ? outputs : 0,
     ...(hasEnded && { missing }),
-    ...(job.hasOutputs && files),
     // An interactive job (`session`) need not change any file, so empty outputs get no warning.
-    ...(job.session && { empty: 0 }),
-    ...(replaced !== null && { replaced }),
-    ...(kept && { kept }),
-    ...(sessionFolders && { sessionFolders }),
-    ...(movedFolders && { movedFolders }),
-    ...(edited !== undefined && { edited }),
+    ...((job.hasOutputs === true || files > 0) && { files, relocated, empty: job.session ? 0 : empty }),
+    ...rest,
   };
 }

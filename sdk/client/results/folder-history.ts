@@ -1,101 +1,108 @@
-import { lstat } from 'node:fs/promises';
-import path from 'node:path';
-
 import { z } from 'zod';
 
-import { KEPT_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
+import { EARLIER_FOLDER, KEPT_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { existsSync, lstatSync, path } from '#runtime/files/file-platform.ts';
 
 import { readJsonArray } from './json-array-file.ts';
-import { SavedPath, savedShardsIn, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+import { receiptsIn, SavedPath, SavedShard, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+
+/** What the downloads into a folder have written, according to its records. Browser-safe. */
 
 const Partial = z.object({ job: z.string(), outputs: z.array(z.string().regex(STDOUT_NAME)) });
+const KeptFile = z.object({ savedAs: SavedPath, sha256: Sha256.nullable() });
+const KeptElement = KeptFile.extend({ job: z.string(), session: z.boolean().optional() });
 
-/** An element of the record of kept files. */
-const KeptFile = z.object({ job: z.string(), savedAs: SavedPath, sha256: Sha256.nullable(), session: z.literal(true).optional() });
-export type KeptFile = z.infer<typeof KeptFile>;
+const RecordedShard = SavedShard.extend({
+  /** Files that no receipt covers at their place, such as those that were moved aside. */
+  kept: z.array(KeptFile).optional(),
+  /** The places that no longer have what was written for this shard. */
+  gone: z.array(SavedPath).optional(),
+  /** The download has brought the job's receipts. */
+  isSealed: z.boolean().optional(),
+  /** The modification time that the download gave its files, in ms. */
+  savedAt: z.number().optional(),
+});
+export type RecordedShard = z.infer<typeof RecordedShard>;
 
-/** What one download wrote into a folder. */
-export interface Download {
-  readonly job: string;
-  /** A person has made the files. Version 0.3.0 recorded only that someone had entered the job. */
-  readonly isSession: boolean;
-  /** `run --local` has made the files. */
-  readonly isLocal: boolean;
-  /** The SHA-256 of each output by its relative path. It is null where a client up to data format 2 recorded none. */
-  readonly files: ReadonlyMap<string, string | null>;
+export interface FolderHistory {
+  /** Oldest first. */
+  readonly earlier: readonly RecordedShard[];
+  readonly latest: readonly RecordedShard[];
 }
 
-export function fileExistsError(folder: string, name: string, why = 'exists and was not written by CorpGrid', job = 'JOB'): GridError {
-  return new GridError('BAD_REQUEST', `${path.join(folder, name)} ${why}`, {
+/** A path that a download wrote. A file has `sha256`, which is null where a client up to data format 2 recorded none. */
+export interface Written {
+  readonly savedAs: string;
+  readonly sha256?: string | null;
+  readonly size?: number;
+  /** Of a link. */
+  readonly target?: string;
+}
+
+/** The paths that were written for a shard, and that no later download has replaced. */
+export function writtenFor(shard: RecordedShard): Written[] {
+  const { stdout, output, attachment, files = [], failedFiles = [], links = [], folders = [], kept = [] } = shard;
+  const printed = attachment?.kind === 'stdout' ? attachment : output;
+  const stdouts = stdout === undefined ? [] : [{ savedAs: stdout, sha256: printed?.sha256 ?? null }];
+  const gone = new Set(shard.gone);
+  return [...stdouts, ...files, ...failedFiles, ...links, ...folders, ...kept].filter(({ savedAs }) => !gone.has(savedAs));
+}
+
+export const EARLIER_SHARDS = `${EARLIER_FOLDER}/${RECORDS.shards}`;
+/** Replaced files, named after their hashes. A receipt signs a shard's files together, so it needs them to prove the others. */
+export const REPLACED_FILES = `${EARLIER_FOLDER}/replaced`;
+
+export function earlierReceiptsOf(job: string): string {
+  return `${EARLIER_FOLDER}/${encodeURIComponent(job)}.receipts.json`;
+}
+
+export function fileExistsError(folder: string, name: string, job = 'JOB'): GridError {
+  return new GridError('BAD_REQUEST', `${path.join(folder, name)} exists and was not written by CorpGrid`, {
     path: '--out',
     fix: `move it away, or name another folder: corpgrid results ${shortId(job)} --wait --out DIR`,
   });
 }
 
-/** The outputs of earlier jobs that the latest download left in place. @throws if the record is damaged */
-export async function* keptFilesIn(folder: string): AsyncGenerator<KeptFile> {
-  const file = path.join(folder, KEPT_RECORD);
-  if ((await lstat(file).catch(() => null)) !== null) for await (const element of readJsonArray(file)) yield KeptFile.parse(element);
-}
-
-/**
- * The downloads whose outputs a folder has according to its records, oldest first.
- *
- * @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it
- */
-export async function downloadsIn(folder: string): Promise<Download[]> {
-  const jobs = new Map<string, Map<string, string | null>>();
-  const sessions = new Set<string>();
-  const onGrid = new Set<string>();
-  const filesOf = (job: string): Map<string, string | null> => jobs.get(job) ?? jobs.set(job, new Map()).get(job) ?? new Map();
-
-  async function read(name: string, consume: (file: string) => Promise<void>): Promise<void> {
-    const file = path.join(folder, name);
-    const stats = await lstat(file).catch(() => null);
-    if (stats === null) return;
-    if (!stats.isFile()) throw fileExistsError(folder, name);
-    await consume(file).catch(() => {
+/** @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it */
+export async function historyOf(folder: string): Promise<FolderHistory> {
+  const statsOf = (name: string) => ifPossible(() => lstatSync(path.join(folder, name)));
+  async function read<T>(name: string, parse: (element: unknown) => T, limit = Infinity): Promise<T[]> {
+    const elements: T[] = [];
+    if (statsOf(name) === undefined) return elements;
+    try {
+      if (statsOf(name)?.isFile() !== true) throw new TypeError('a record must be a regular file');
+      for await (const element of readJsonArray(path.join(folder, name))) if (elements.push(parse(element)) >= limit) break;
+      return elements;
+    } catch {
       throw fileExistsError(folder, name);
-    });
+    }
   }
 
-  await read(KEPT_RECORD, async () => {
-    for await (const { job, savedAs, sha256, session } of keptFilesIn(folder)) {
-      filesOf(job).set(savedAs, sha256);
-      if (session) sessions.add(job);
-    }
+  for (const name of [EARLIER_FOLDER, REPLACED_FILES]) if (statsOf(name)?.isDirectory() === false) throw fileExistsError(folder, name);
+  const kept = await read(KEPT_RECORD, (element): RecordedShard => {
+    const { job, session, ...file } = KeptElement.parse(element);
+    return { job, session, shard: 0, kept: [file] };
   });
-  let hasShards = false;
-  let latest: string | undefined;
-  await read(RECORDS.shards, async () => {
-    for await (const { job, shard, stdout, output, files = [], failedFiles = [], session, entered, device } of savedShardsIn(folder)) {
-      hasShards = true;
-      if (device !== null) onGrid.add(job);
-      latest = job;
-      // A session has one shard.
-      if ((session ?? entered) === true && shard === 0 && stdout === undefined) sessions.add(job);
-      else sessions.delete(job);
-      if (stdout !== undefined) filesOf(job).set(stdout, output?.sha256 ?? null);
-      for (const { savedAs, sha256 } of [...files, ...failedFiles]) filesOf(job).set(savedAs, sha256);
-    }
-  });
+  const earlier = await read(EARLIER_SHARDS, (element) => RecordedShard.parse(element));
+  const download = { isSealed: existsSync(receiptsIn(folder)), savedAt: statsOf(RECORDS.shards)?.mtimeMs };
+  const shards = await read(RECORDS.shards, (element) => ({ ...SavedShard.parse(element), ...download }));
   // Clients of data format 1 wrote no shards.json, so the other two records name their outputs.
-  await read(RECORDS.receipts, async (file) => {
-    for await (const element of readJsonArray(file)) {
+  const sealed = await read(
+    RECORDS.receipts,
+    (element): RecordedShard => {
       const receipt = Receipt.parse(element);
-      if (hasShards) return;
-      filesOf(receipt.manifest.job).set(stdoutNameOf(receipt), receipt.leaf.output.sha256);
-    }
+      const { shard, output } = receipt.leaf;
+      return { job: receipt.manifest.job, shard, output, stdout: stdoutNameOf(receipt), ...download };
+    },
+    shards.length > 0 ? 1 : Infinity,
+  );
+  const stopped = await read(RECORDS.partial, (element): RecordedShard => {
+    const { job, outputs } = Partial.parse(element);
+    return { job, shard: 0, kept: outputs.map((savedAs) => ({ savedAs, sha256: null })) };
   });
-  await read(RECORDS.partial, async (file) => {
-    for await (const element of readJsonArray(file)) {
-      const { job, outputs } = Partial.parse(element);
-      if (!hasShards) for (const name of outputs) filesOf(job).set(name, null);
-    }
-  });
-  return Array.from(jobs, ([job, files]) => ({ job, files, isSession: sessions.has(job), isLocal: job === latest && !onGrid.has(job) }));
+  return { earlier: [...kept, ...earlier], latest: shards.length > 0 ? shards : [...sealed, ...stopped] };
 }

@@ -1,6 +1,6 @@
-import { open } from 'node:fs/promises';
+import { readChunks } from '#runtime/files/file-platform.ts';
 
-/** JSON arrays with one element per line. Any JSON parser reads them, and this file reads and writes them without holding them whole. */
+/** JSON arrays with one element per line. Any JSON parser reads them, and this file reads and writes them without holding them whole. Browser-safe. */
 
 export function* jsonArrayLines(elements: Iterable<unknown>): Generator<string> {
   let before = '[\n';
@@ -22,42 +22,39 @@ export const MAX_WHOLE_JSON_BYTES = 256 * 1024 * 1024;
  * @throws SyntaxError, JsonTooLarge, or an error of the file system
  */
 export async function* readJsonArray(file: string): AsyncGenerator {
-  const handle = await open(file);
-  try {
-    const stats = await handle.stat();
-    if (stats.size <= SMALL_BYTES || !(await startsLineLayout(handle))) {
-      if (stats.size > MAX_WHOLE_JSON_BYTES) throw new JsonTooLarge();
-      const parsed: unknown = JSON.parse(await handle.readFile('utf8'));
-      return yield* Array.isArray(parsed) ? parsed : [parsed];
+  const decoder = new TextDecoder();
+  let text = '';
+  let size = 0;
+  let state: 'whole' | 'lines' | 'closed' = 'whole';
+  function* elementsIn(lines: readonly string[]): Generator {
+    for (const line of lines) {
+      if (state === 'closed' && line !== '') throw new SyntaxError('there is text after the end of the array');
+      if (line === ']') state = 'closed';
+      if (state !== 'closed') yield JSON.parse(line.endsWith(',') ? line.slice(0, -1) : line);
     }
-    let isClosed = false;
-    for await (const line of linesOf(handle.createReadStream({ start: 2, encoding: 'utf8', autoClose: false }))) {
-      if (isClosed && line !== '') throw new SyntaxError('there is text after the end of the array');
-      isClosed ||= line === ']';
-      if (!isClosed) yield JSON.parse(line.endsWith(',') ? line.slice(0, -1) : line);
-    }
-    if (!isClosed) throw new SyntaxError('the array has no end');
-  } finally {
-    await handle.close();
   }
+  for await (const chunk of readChunks(file)) {
+    const piece = decoder.decode(chunk, { stream: true });
+    const hasBecomeLarge = size <= SMALL_BYTES && size + chunk.length > SMALL_BYTES;
+    text += piece;
+    size += chunk.length;
+    if (hasBecomeLarge && text.startsWith('[\n{"')) {
+      state = 'lines';
+      text = text.slice(2);
+    }
+    if (state === 'whole' && size > MAX_WHOLE_JSON_BYTES) throw new JsonTooLarge();
+    if (state === 'whole' || !piece.includes('\n')) continue;
+    const lines = text.split('\n');
+    text = lines.pop() ?? '';
+    yield* elementsIn(lines);
+  }
+  if (state === 'whole') {
+    const parsed: unknown = JSON.parse(text);
+    return yield* Array.isArray(parsed) ? parsed : [parsed];
+  }
+  yield* elementsIn(text.split('\n'));
+  if (state === 'lines') throw new SyntaxError('the array has no end');
 }
 
-/** Splits at line feeds only. `node:readline` also splits at U+2028 and U+2029, which JSON leaves unescaped in strings. */
-async function* linesOf(chunks: AsyncIterable<string>): AsyncGenerator<string> {
-  let unfinished = '';
-  for await (const chunk of chunks) {
-    const [first = '', ...others] = chunk.split('\n');
-    const lines = [unfinished + first, ...others];
-    unfinished = lines.pop() ?? '';
-    yield* lines;
-  }
-  yield unfinished;
-}
-
-/** A file up to this size is parsed whole. That includes a pipe, which has the size 0 and cannot be read twice. */
+/** A file up to this size is parsed whole. */
 const SMALL_BYTES = 1024 * 1024;
-
-async function startsLineLayout(handle: Awaited<ReturnType<typeof open>>): Promise<boolean> {
-  const { buffer } = await handle.read(Buffer.alloc(4), { position: 0 });
-  return buffer.toString('latin1') === '[\n{"';
-}

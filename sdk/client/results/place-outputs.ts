@@ -1,59 +1,94 @@
-import { lstatSync } from 'node:fs';
-import { readdir } from 'node:fs/promises';
+import { lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
-import { collisionTest, shardName } from '#contract/jobs/results-layout.ts';
+import { collisionTest } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
+import type { Entry } from '#runtime/files/file-set.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
-import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 /** Equal for the paths that name one file on this system. */
 export const keyOf = process.platform === 'linux' ? (name: string): string => name : foldedName;
 
-/** Knows where a file can be written without replacing one of the user's, and without passing through a link. */
+/**
+ * Knows where a download can write, and what must give way. That is a regular file or what a download wrote. It is never a folder or a link
+ * of the user's, nor one of the user's hidden files, which other programs may run or trust.
+ */
 export class FreePlaces {
+  /** What is in the way of the places that were taken. */
+  readonly obstacles = new Set<string>();
   readonly #folder: string;
-  readonly #replaceable: ReadonlySet<string>;
-  readonly #parents = new Map<string, 'absent' | 'folder' | 'blocked'>();
+  readonly #downloaded: ReadonlySet<string>;
+  readonly #downloadedParents: ReadonlySet<string>;
+  readonly #kinds = new Map<string, 'absent' | 'folder' | 'movable' | 'blocked'>();
 
-  /** `replaceable`: relative paths of files that will be deleted first. */
-  constructor(folder: string, replaceable: ReadonlySet<string>) {
+  /** `downloaded`: the paths that earlier downloads wrote, by `keyOf`. */
+  constructor(folder: string, downloaded: ReadonlySet<string>) {
     this.#folder = folder;
-    this.#replaceable = replaceable;
+    this.#downloaded = downloaded;
+    this.#downloadedParents = new Set([...downloaded].flatMap(parentsOf));
   }
 
-  async has(name: string): Promise<boolean> {
-    for (const parent of parentsOf(name)) {
-      const kind = this.#parents.get(parent) ?? (await this.#kindOf(parent));
-      this.#parents.set(parent, kind);
-      if (kind !== 'folder') return kind === 'absent';
+  /** False if the place cannot be freed. */
+  take(name: string, isFolder = false): boolean {
+    for (const step of parentsOf(`${name}/`)) {
+      const kind = this.#kinds.get(step) ?? this.#kindOf(step);
+      this.#kinds.set(step, kind);
+      if (kind === 'movable') this.obstacles.add(step);
+      if (kind !== 'folder') return kind !== 'blocked';
     }
-    const kind = await this.#kindOf(name);
-    return kind === 'absent' || (kind === 'folder' && (await this.#willBeRemoved(name)));
+    if (isFolder) return true;
+    const contents = this.#downloadedTree(name);
+    for (const each of contents ?? []) this.obstacles.add(each);
+    return contents !== undefined;
   }
 
-  async #kindOf(name: string): Promise<'absent' | 'folder' | 'blocked'> {
-    if (this.#replaceable.has(name)) return 'absent';
-    await shareEventLoop();
+  /** Frees a path that a download wrote, so that it does not show an older result than the new ones in their shards' folders. */
+  vacate(name: string): void {
+    if (this.#downloaded.has(keyOf(name)) && this.#kindOf(name) === 'movable') this.obstacles.add(name);
+  }
+
+  #kindOf(name: string): 'absent' | 'folder' | 'movable' | 'blocked' {
     const stats = ifPossible(() => lstatSync(path.join(this.#folder, name), { throwIfNoEntry: false }));
-    return stats === undefined ? 'absent' : stats.isDirectory() ? 'folder' : 'blocked';
+    if (stats === undefined) return 'absent';
+    const isDownloaded = this.#downloaded.has(keyOf(name));
+    if (path.basename(name).startsWith('.') && !isDownloaded && !this.#downloadedParents.has(keyOf(name))) return 'blocked';
+    if (stats.isDirectory()) return 'folder';
+    return stats.isFile() || isDownloaded ? 'movable' : 'blocked';
   }
 
-  async #willBeRemoved(folder: string): Promise<boolean> {
-    const entries = await readdir(path.join(this.#folder, folder), { withFileTypes: true });
-    for (const entry of entries) {
+  /** The paths in a folder and then the folder, if downloads wrote them all. */
+  #downloadedTree(folder: string): string[] | undefined {
+    const entries = readdirSync(path.join(this.#folder, folder), { withFileTypes: true });
+    const trees = entries.map((entry) => {
       const name = `${folder}/${entry.name}`;
-      if (!(entry.isDirectory() ? await this.#willBeRemoved(name) : this.#replaceable.has(name))) return false;
-    }
-    return entries.length > 0;
+      if (entry.isDirectory()) return this.#downloadedTree(name);
+      return this.#downloaded.has(keyOf(name)) ? [name] : undefined;
+    });
+    const isDownloaded = entries.length === 0 ? this.#downloaded.has(keyOf(folder)) : !trees.includes(undefined);
+    return isDownloaded ? [...trees.flatMap((tree) => tree ?? []), folder] : undefined;
   }
 }
 
+/** An entry of a result, with the name under which this system can store it. */
+export type NamedEntry = Entry & { readonly name: string };
+
 /**
- * Returns a function that gives the place of a declared output: its own path, or that path below its shard's folder if another output, a
- * record or a file of the user's collides with it. `all` are the paths of the outputs of all shards.
+ * Returns a test of whether an entry of one of these shards must go below its shard's folder. A link follows its target there.
+ *
+ * @param mergesEqual equal files and links of several shards are one, and do not collide
  */
-export function outputPlacer(all: Iterable<string>, free: FreePlaces): (shard: number, name: string) => Promise<string> {
-  const collides = collisionTest(all, keyOf);
-  return async (shard, name) => (collides(name) || !(await free.has(name)) ? `${shardName(shard)}/${name}` : name);
+export function entryCollisions(entries: readonly NamedEntry[], mergesEqual: boolean): (entry: NamedEntry) => boolean {
+  const leaves = entries.filter(({ type }) => type !== 'folder');
+  const distinct = mergesEqual ? [...new Map(leaves.map((entry) => [identityOf(entry), entry])).values()] : leaves;
+  const folders = entries.flatMap(({ type, name }) => (type === 'folder' ? name : []));
+  const collides = collisionTest(
+    distinct.map(({ name }) => name),
+    keyOf,
+    folders,
+  );
+  return (entry) => collides(entry.name) || (entry.type === 'link' && collides(path.posix.join(entry.name, '..', entry.target)));
+}
+
+function identityOf(entry: NamedEntry): string {
+  return JSON.stringify(entry.type === 'file' ? [entry.path, entry.sha256, entry.executable, entry.mode] : entry);
 }

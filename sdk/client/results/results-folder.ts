@@ -1,10 +1,9 @@
-import path from 'node:path';
-
 import { z } from 'zod';
 
 import { RECORDS, stdoutName } from '#contract/jobs/results-layout.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
+import { path } from '#runtime/files/file-platform.ts';
 import { outputPathProblem } from '#runtime/files/relative-path.ts';
 
 import { readJsonArray } from './json-array-file.ts';
@@ -15,7 +14,7 @@ export function receiptsIn(folder: string): string {
   return path.join(folder, RECORDS.receipts);
 }
 
-/** The names of files that hold a standard output. */
+/** The names of files that hold a shard's output. */
 export const STDOUT_NAME = /^(result|shard-\d{6,})$/;
 
 export function stdoutNameOf({ leaf, manifest }: Receipt): string {
@@ -24,28 +23,31 @@ export function stdoutNameOf({ leaf, manifest }: Receipt): string {
 
 const SafePath = z.string().refine((name) => outputPathProblem(name) === null);
 
-/** The folder of a shard does not count toward the limits of a path. */
-export const SavedPath = z.string().refine((name) => outputPathProblem(name.replace(/^shard-\d{6,}(\.failed)?\//, '')) === null);
+/** The folders that a download puts before a path do not count toward the limits of its length and depth. */
+export const SavedPath = z.string().refine((name) => name.split('/').every((part) => outputPathProblem(part) === null));
 
-const SavedFile = z.object({
-  path: SafePath,
-  savedAs: SavedPath,
-  size: z.number().int().nonnegative(),
-  sha256: Sha256,
-  executable: z.boolean(),
-});
+const Place = z.object({ path: SafePath, savedAs: SavedPath });
+const Mode = z.int().optional();
+const SavedFile = Place.extend({ size: z.int().nonnegative(), sha256: Sha256, executable: z.boolean(), mode: Mode });
 
 /** The fields of an element of shards.json that say what was written. */
-const SavedShard = z.object({
+export const SavedShard = z.object({
   job: z.string(),
   session: z.boolean().optional(),
   entered: z.boolean().optional(),
   device: z.string().nullish(),
-  shard: z.number().int().nonnegative(),
+  shard: z.int().nonnegative(),
   output: z.object({ sha256: Sha256 }).nullish(),
-  stdout: z.string().regex(STDOUT_NAME).optional(),
+  attachment: z.object({ sha256: Sha256, kind: z.enum(['files', 'stdout']) }).optional(),
+  stdout: z
+    .string()
+    .regex(/^(result|shard-\d{6,}(\.stdout)?)$/)
+    .optional(),
   files: z.array(SavedFile).optional(),
   failedFiles: z.array(SavedFile).optional(),
+  links: z.array(Place.extend({ target: z.string() })).optional(),
+  folders: z.array(Place.extend({ mode: Mode })).optional(),
+  deleted: z.array(SafePath).optional(),
 });
 export type SavedShard = z.infer<typeof SavedShard>;
 

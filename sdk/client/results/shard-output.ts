@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto';
+import { chmodSync } from 'node:fs';
 
 import { type ResultPart, resultPart, type ShardAttachment, type ShardReport } from '#contract/api/shard-reports.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { undeclaredOutput } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import { type Entry, type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 
 /** Opens the output of a shard that is too large to be in its report. `earlier` are local bytes that may have many of its chunks. */
@@ -63,29 +64,36 @@ export async function* outputBytes(
   });
 }
 
+/** `staged` is the place of a file's verified contents. */
+export type StagedEntry = Exclude<Entry, FileEntry> | (FileEntry & { readonly staged: string });
+
+export interface StagedFiles {
+  readonly entries: readonly StagedEntry[];
+  /** The inputs that the shard has deleted. */
+  readonly deleted: readonly string[];
+}
+
 /**
- * Writes each declared output of a shard to a new file, whose place `stage` chooses. The names from the device are not used as paths.
+ * Writes each file of a shard's result to a new file, whose place in a private folder `stage` chooses. The names from the device are not
+ * used as paths.
  *
  * @throws GridError BAD_BUNDLE if the output is not a valid set of the declared files
  */
-export async function stageFiles(
-  report: AcceptedShard,
-  open: OpenOutput,
-  stage: () => string,
-): Promise<(FileEntry & { readonly staged: string })[]> {
+export async function stageFiles(report: AcceptedShard, open: OpenOutput, stage: () => string): Promise<StagedFiles> {
   try {
     return await readFileSet(outputBytes(report, open), async (reader) => {
-      const files = reader.entries.filter((entry) => entry.type === 'file').map((entry) => ({ ...entry, staged: stage() }));
-      const problem =
-        outputsProblem(reader, report.output.size) ??
-        undeclaredOutput(
-          files.map(({ path }) => path),
-          report.outputPatterns ?? [],
-        );
+      const { outputPatterns, output } = report;
+      const entries = reader.entries.map((entry) => (entry.type === 'file' ? { ...entry, staged: stage() } : entry));
+      // The folders above a declared output have entries if they have modes.
+      const names = [...entries.flatMap(({ type, path }) => (type === 'folder' ? [] : path)), ...reader.deleted];
+      const problem = outputsProblem(reader, output.size) ?? undeclaredOutput(names, outputPatterns ?? ['.']);
       if (problem !== null) throw new FileSetError(problem);
-      for (const file of files) await writeNewFile(file.staged, reader.contents(file), file.executable ? 0o777 : 0o666, file.size);
+      for (const file of entries.filter((entry) => entry.type === 'file')) {
+        await writeNewFile(file.staged, reader.contents(file), file.executable ? 0o777 : 0o666, file.size);
+        if (file.mode !== undefined) chmodSync(file.staged, file.mode);
+      }
       await reader.finish();
-      return files;
+      return { entries, deleted: reader.deleted };
     });
   } catch (cause) {
     if (!(cause instanceof FileSetError)) throw cause;

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { JobSummary } from '#contract/api/live.ts';
@@ -23,9 +23,8 @@ import { readJsonArray } from './json-array-file.ts';
 
 const fileOf = (job: string): string => `${SOURCE_PREFIX}${job}.json`;
 
-/** Replaces the files of an earlier download. A source that was deleted has no receipts any more. */
+/** A source that was deleted has no receipts any more. */
 export async function saveSourceReceipts(client: GridClient, job: JobSummary, folder: string, signal?: AbortSignal): Promise<void> {
-  for (const name of await readdir(folder)) if (name.startsWith(SOURCE_PREFIX)) await rm(path.join(folder, name), { force: true });
   async function saveAs(name: string, open: () => Promise<Response>): Promise<void> {
     const file = path.join(folder, name);
     await writeFile(`${file}.part`, bytesOf(await open(), signal));

@@ -5,20 +5,20 @@ import { hostname } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { ShardAttachment, ShardReport } from '#contract/api/shard-reports.ts';
 import { MAX_WHOLE_BYTES } from '#contract/data/uploads.ts';
-import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
+import { isClientRecord, RECORDS, STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import type { FileEntry } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
+import { pathBelow } from '../pack/find-inputs.ts';
 import { interruptedIn, savedOutputsIn } from './earlier-bytes.ts';
 import { batchesOf, withBytes } from './output-batches.ts';
-import { type AcceptedShard, isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
+import { type AcceptedShard, type OpenOutput, outputBytes, partOf, type StagedFiles, stageFiles } from './shard-output.ts';
 
 const PARALLEL_DOWNLOADS = 8;
 const PARALLEL_BATCHES = 3;
@@ -28,23 +28,28 @@ const ABANDONED_AFTER_MS = 24 * 3_600_000;
 /** A download that changes the results folder has this file in its staging folder, and writes it again and again. */
 const LOCK = { name: 'lock', renewMs: 5_000, staleMs: 120_000, retryMs: 100 };
 
-/** The verified output of a shard: the file with its standard output, or its declared files. */
+/** A verified object of a shard's result: the file with its standard output, or its files. */
 export interface StagedOutput {
   readonly sha256: string;
   readonly stdout?: string;
-  readonly files?: readonly (FileEntry & { readonly staged: string })[];
+  readonly files?: StagedFiles;
 }
 
+type Kind = ShardAttachment['kind'];
+
 export interface StageOptions {
-  /** Called before each shard's output is staged. */
-  readonly onOutput?: (() => void) | undefined;
+  /** Called before each object is staged. */
+  readonly onOutput?: ((shard: number) => void) | undefined;
   /** With this, an output that the grid has lost is reported and left out. */
   readonly onLost?: (shard: number) => void;
   readonly signal?: AbortSignal | undefined;
 }
 
-function isOnDisk({ stdout, files = [] }: StagedOutput): boolean {
-  return (stdout === undefined || existsSync(stdout)) && files.every(({ staged }) => existsSync(staged));
+function isOnDisk({ stdout, files }: StagedOutput): boolean {
+  return (
+    (stdout === undefined || existsSync(stdout)) &&
+    (files?.entries ?? []).every((entry) => entry.type !== 'file' || existsSync(entry.staged))
+  );
 }
 
 /** Names the set of processes in which this one's id is valid. A results folder may be shared between machines and containers. */
@@ -90,13 +95,20 @@ process.once('exit', () => {
  */
 export class Staging {
   readonly #folder: string;
-  readonly #outputs = new Map<number, StagedOutput>();
+  readonly #outputs = { stdout: new Map<number, StagedOutput>(), files: new Map<number, StagedOutput>() };
+  /** False if the caller prints the standard outputs instead. */
+  readonly #savesStdout: boolean;
+  /** The results folder is in the project, and is older than its first download. */
+  readonly isUsersFolder: boolean;
   /** The folders of large outputs. */
   readonly #largeOutputFolders = new Set<string>();
   readonly #savedOutput: ReturnType<typeof savedOutputsIn>;
   #fileCount = 0;
 
-  constructor(parent: string) {
+  constructor(parent: string, savesStdout = true) {
+    this.#savesStdout = savesStdout;
+    const names = pathBelow(process.cwd(), parent) ? ifPossible(() => readdirSync(parent)) : undefined;
+    this.isUsersFolder = names?.every((name) => name !== RECORDS.shards && !isClientRecord(name)) === true;
     this.#folder = path.join(parent, `${STAGING_PREFIX}${machineTag()}-${process.pid}-${randomUUID().slice(0, 8)}`);
     this.#savedOutput = savedOutputsIn(parent);
   }
@@ -132,8 +144,22 @@ export class Staging {
     }
   }
 
-  /** Downloads the outputs that are not staged yet, or were staged with other bytes. Returns the output of each report that has one. */
-  async add(reports: readonly ShardReport[], open: OpenOutput, options: StageOptions = {}): Promise<(StagedOutput | undefined)[]> {
+  /** Downloads the objects that are not staged yet, or were staged with other bytes. Returns those of each report, in their order. */
+  async add(
+    reports: readonly ShardReport[],
+    open: OpenOutput,
+    options: StageOptions = {},
+  ): Promise<Record<Kind, (StagedOutput | undefined)[]>> {
+    const files = await this.#addParts(reports, 'files', open, options);
+    return { files, stdout: this.#savesStdout ? await this.#addParts(reports, 'stdout', open, options) : [] };
+  }
+
+  async #addParts(
+    reports: readonly ShardReport[],
+    kind: Kind,
+    open: OpenOutput,
+    options: StageOptions,
+  ): Promise<(StagedOutput | undefined)[]> {
     const failures: unknown[] = [];
     function failed(report: ShardReport, error: unknown): undefined {
       if (options.onLost !== undefined && error instanceof GridError && error.code === 'OBJECT_MISSING') options.onLost(report.shard);
@@ -141,19 +167,19 @@ export class Staging {
     }
     const staged = new Map<number, StagedOutput | undefined>();
     const wanted: AcceptedShard[] = [];
-    for (const report of reports.filter(isAccepted)) {
-      const known = this.#outputs.get(report.shard);
+    for (const report of reports.flatMap((each) => partOf(each, kind) ?? [])) {
+      const known = this.#outputs[kind].get(report.shard);
       if (known?.sha256 !== report.output.sha256 || !isOnDisk(known)) wanted.push(report);
       else {
         options.signal?.throwIfAborted();
-        options.onOutput?.();
+        options.onOutput?.(report.shard);
         staged.set(report.shard, known);
       }
     }
     // All downloads end before a failure is thrown, so none writes into the folder while it is being removed.
     const stage = async (report: AcceptedShard): Promise<void> => {
       if (failures.length > 0) return;
-      staged.set(report.shard, await this.#stage(report, open, options).catch((error: unknown) => failed(report, error)));
+      staged.set(report.shard, await this.#stage(report, kind, open, options).catch((error: unknown) => failed(report, error)));
     };
     const alone: AcceptedShard[] = [];
     await mapBounded(batchesOf(wanted), PARALLEL_BATCHES, async (group) => {
@@ -174,7 +200,7 @@ export class Staging {
     await this.add(reports, open, { signal }).catch(() => {});
   }
 
-  /** Downloads the declared files that failed shards left. Those that are lost or invalid must not cost the accepted results. */
+  /** Downloads the files that failed shards left. Those that are lost or invalid must not cost the accepted results. */
   addFailed(reports: readonly ShardReport[], open: OpenOutput): Promise<(StagedOutput['files'] | undefined)[]> {
     return mapBounded(reports, PARALLEL_DOWNLOADS, async (report) => {
       if (report.failedOutput === undefined) return undefined;
@@ -204,30 +230,30 @@ export class Staging {
     inUse.delete(this.#folder);
   }
 
-  async #stage(report: AcceptedShard, open: OpenOutput, { onOutput, signal }: StageOptions): Promise<StagedOutput> {
+  async #stage(report: AcceptedShard, kind: Kind, open: OpenOutput, { onOutput, signal }: StageOptions): Promise<StagedOutput> {
     signal?.throwIfAborted();
-    onOutput?.();
+    onOutput?.(report.shard);
     const folder = await this.folder();
     const { size } = report.output;
     const write = (from: OpenOutput): Promise<StagedOutput> =>
-      size > MAX_WHOLE_BYTES ? this.#writeLarge(report, from) : this.#write(report, from, folder);
+      size > MAX_WHOLE_BYTES ? this.#writeLarge(report, kind, from) : this.#write(report, kind, from, folder);
     const first = size > MAX_BATCH_BYTES ? (open.unchecked ?? open) : open;
     const output = await write(first).catch((error: unknown) => {
       if (first === open || !(error instanceof GridError) || !['HASH_MISMATCH', 'BAD_BUNDLE'].includes(error.code)) throw error;
       return write(open);
     });
-    this.#outputs.set(report.shard, output);
+    this.#outputs[kind].set(report.shard, output);
     return output;
   }
 
-  async #writeLarge(report: AcceptedShard, open: OpenOutput): Promise<StagedOutput> {
+  async #writeLarge(report: AcceptedShard, kind: Kind, open: OpenOutput): Promise<StagedOutput> {
     const resumeFolder = path.join(path.dirname(this.#folder), STAGING_PREFIX + report.output.sha256);
-    const earlier = [await interruptedIn(resumeFolder), await this.#savedOutput(report.shard)].filter(({ size }) => size > 0);
+    const earlier = [await interruptedIn(resumeFolder), await this.#savedOutput(report.shard, kind)].filter(({ size }) => size > 0);
     const own = path.join(resumeFolder, `${path.basename(this.#folder)}.${randomUUID()}`);
     await mkdir(own, { recursive: true, mode: 0o700 });
     this.#largeOutputFolders.add(resumeFolder);
     try {
-      return await this.#write(report, (shard, size) => open(shard, size, earlier), own);
+      return await this.#write(report, kind, (shard, size) => open(shard, size, earlier, report.part), own);
     } catch (error) {
       // The next download would copy these bytes, so they would keep the disk full.
       if (['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? ''))
@@ -239,10 +265,10 @@ export class Staging {
     }
   }
 
-  async #write(report: AcceptedShard, open: OpenOutput, folder: string): Promise<StagedOutput> {
+  async #write(report: AcceptedShard, kind: Kind, open: OpenOutput, folder: string): Promise<StagedOutput> {
     const { sha256 } = report.output;
     const newFile = (): string => path.join(folder, String((this.#fileCount += 1)));
-    if (report.outputPatterns !== undefined) return { sha256, files: await stageFiles(report, open, newFile) };
+    if (kind === 'files') return { sha256, files: await stageFiles(report, open, newFile) };
     const stdout = newFile();
     await writeNewFile(stdout, outputBytes(report, open), 0o666, report.output.size);
     return { sha256, stdout };

@@ -22,6 +22,7 @@ import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
+import { findWritten } from '../pack/written-paths.ts';
 import { shardReportsOf } from '../results/fetch-results.ts';
 
 /**
@@ -80,8 +81,10 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
 
   const outFolders = [...(place.outFolders ?? []), ...resultsFoldersIn(folder)].map(withRealParent);
   const known = new Set(workdir?.entries.flatMap((entry) => [entry.path, ...parentsOf(entry.path)].map((name) => path.join(folder, name))));
-  const packing = new Packing(folder, { ...place, outFolders: outFolders.filter((location) => !known.has(location)) });
+  const packing = new Packing(folder, { ...place, outFolders });
   try {
+    await findWritten(packing);
+    for (const location of known) packing.written.delete(location);
     const matches = await findEach(packing, presentShards);
     const work = { workdir: place.workdir ?? defaultWorkdir(workdir, place), inputs: presentInputs.map(([, name]) => name) };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
@@ -89,7 +92,6 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const packed: ListedBundle[] = [];
     for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, items))
       packed.push(await withEntries(bundle, packing));
-    for (const { location } of items) packing.locations.push(location);
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
     const table = hasAllShards ? await packFileTable(packing, items, true) : undefined;
 
@@ -198,7 +200,7 @@ async function shardFilesOf(client: GridClient, job: JobSummary): Promise<string
   return names;
 }
 
-/** The subfolders that hold downloaded results. They are left out, because any of them may have this job's outputs. */
+/** The subfolders that hold downloaded results. Any of them may have this job's outputs. */
 function resultsFoldersIn(folder: string): string[] {
   const has = (name: string, record: string): boolean => existsSync(path.join(folder, name, record));
   return readdirSync(folder)

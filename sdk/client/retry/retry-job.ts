@@ -9,7 +9,6 @@ import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
 import { leftOutLines } from '../pack/packing.ts';
-import { protectInputs } from '../results/used-results.ts';
 import { supersededIn } from '../sessions/applied-record.ts';
 import type { SubmitListener } from '../submit-job.ts';
 import { uploadAll } from '../upload-all.ts';
@@ -63,7 +62,6 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
     const superseded =
       job.session?.project === undefined ? undefined : await supersededIn(path.resolve(order.folder, order.workdir ?? '.'));
     const retried = await retry({ ...changes, superseded, ...(times && { fileTimes: times.ref }) });
-    await protectInputs(packing.locations, [retried.id, retried.module]);
     const fixed = [...fixedParts(job, files), ...kept];
     const notes = [
       differences.length === 0

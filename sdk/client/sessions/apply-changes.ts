@@ -2,8 +2,8 @@ import { chmodSync, lstatSync, mkdirSync, rmdirSync, symlinkSync, unlinkSync } f
 import { mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
 
-import { type Conflict, mergeChanges } from '#contract/exec/merge-changes.ts';
-import { ABSENT, type Change, filesOf, FOLDER, SessionChanges, UNSAVED } from '#contract/exec/workspace.ts';
+import { type Conflict, mergeChanges, type Side, sortChanges } from '#contract/exec/merge-changes.ts';
+import { ABSENT, type Change, filesOf, FOLDER, type Item, SessionChanges, UNSAVED, versionOf } from '#contract/exec/workspace.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
@@ -33,6 +33,18 @@ export interface AppliedChanges {
   readonly failed: readonly { readonly path: string; readonly reason: string }[];
 }
 
+/** The changes of a session or a job. */
+export interface ChangeSource {
+  readonly side: Side;
+  readonly changes: readonly Change[];
+  /** The permissions of those items whose mode is not the usual one. */
+  readonly modes?: ReadonlyMap<Item, number>;
+  /** Provides the verified contents of the changes' files, by path. `staging` is a private folder for them. */
+  stage(changes: readonly Change[], staging: string): Promise<ReadonlyMap<string, string>>;
+  /** Gets the changes that the folder now has. */
+  onApplied?(changes: readonly Change[]): void;
+}
+
 /** The names that some file system takes for `.git`. */
 const isGit = (name: string): boolean => /^(\.git[. ]*|git~\d+)(:.*)?$/i.test(name.replaceAll(/\p{Cf}/gu, ''));
 const outermost = (name: string, test: (part: string) => boolean): string | undefined =>
@@ -51,57 +63,67 @@ function refusalOf({ path: name, after }: Change): AppliedChanges['refused'][num
   return reason === null ? undefined : { path: name, reason };
 }
 
-/**
- * Writes the changes of an ended session into a folder. Everything is downloaded and verified first. It replaces and deletes only the
- * versions that the session started with, and follows no link. A repeated call completes an interrupted one.
- *
- * @throws GridError CONFLICT if the job is no session or has not ended; BAD_REQUEST if the folder cannot be written
- */
+/** `applyFrom` for an ended session. @throws GridError CONFLICT if the job is no session or has not ended */
 export async function applyChanges(
   client: Pick<GridClient, 'sessionChanges' | 'sessionPart'>,
   job: string,
   folder: string,
-  { hidden = false, signal }: ApplyOptions = {},
+  options: ApplyOptions = {},
 ): Promise<AppliedChanges> {
+  const { id, changes, parts, postponed = [] } = SessionChanges.parse(await client.sessionChanges(job));
+  const openPart = resumingOpener((part, ended, range, headers) => client.sessionPart(job, part, ended, range, headers), options);
+  async function* open(part: number): AsyncGenerator<Uint8Array> {
+    yield* await openPart(part, parts[part]?.size ?? 0);
+  }
+  const source: ChangeSource = {
+    side: 'session',
+    changes,
+    stage: (merged, staging) => stageContents(filesOf(merged), open, staging, 0o777),
+    onApplied: (written) => rememberApplied(folder, id, written),
+  };
+  const applied = await applyFrom(source, folder, options);
+  return { ...applied, failed: [...applied.failed, ...postponed.map((name) => ({ path: name, reason: UNSAVED }))] };
+}
+
+/**
+ * Writes changes into a folder. Everything is downloaded and verified first. It replaces and deletes only the versions that the work
+ * started with, and follows no link. A repeated call completes an interrupted one.
+ *
+ * @throws GridError BAD_REQUEST if the folder cannot be written
+ */
+export async function applyFrom(source: ChangeSource, folder: string, { hidden = false, signal }: ApplyOptions): Promise<AppliedChanges> {
   if (folder.split(/[\\/]/).some(isGit))
     throw new GridError('BAD_REQUEST', `${folder} belongs to Git`, { fix: 'use the project’s folder' });
-  const saved = SessionChanges.parse(await client.sessionChanges(job));
-  const openPart = resumingOpener((part, ended, range, headers) => client.sessionPart(job, part, ended, range, headers), { signal });
-  async function* open(part: number): AsyncGenerator<Uint8Array> {
-    yield* await openPart(part, saved.parts[part]?.size ?? 0);
-  }
+  const { side, modes = new Map<Item, number>() } = source;
   // The submission has generated folders such as `.corpgrid-python`.
-  const own = saved.changes.filter((change) => !change.path.startsWith('.corpgrid-'));
+  const own = source.changes.filter((change) => !change.path.startsWith('.corpgrid-'));
   const refused = new Map(own.flatMap((change) => refusalOf(change) ?? []).map((refusal) => [refusal.path, refusal]));
   const safe = own.filter((change) => refusalOf(change) === undefined);
   let staging: string | undefined;
   try {
     const local = await new ProjectFiles(folder).read(safe.map((change) => change.path));
-    const parents = new Set(mergeChanges(safe, local).conflicts.map((conflict) => parentsOf(conflict.path).at(-1) ?? ''));
-    // An earlier call may have written the session's side of a conflict already.
-    await local.read([...parents].flatMap((parent) => local.childrenOf(parent)).filter((name) => name.includes('.session')));
-    const asked = [...new Set(mergeChanges(safe, local).changes.flatMap((change) => hiddenPartOf(change.path) ?? []))];
+    const merge = (given: readonly Change[]) => {
+      const { changes, conflicts } = mergeChanges(given, local, side);
+      return { changes: sortChanges([...changes, ...modeChanges(folder, local, given, modes)]), conflicts };
+    };
+    const parents = new Set(merge(safe).conflicts.map((conflict) => parentsOf(conflict.path).at(-1) ?? ''));
+    // An earlier call may have written the other side of a conflict already.
+    await local.read([...parents].flatMap((parent) => local.childrenOf(parent)).filter((name) => name.includes(`.${side}`)));
+    const asked = [...new Set(merge(safe).changes.flatMap((change) => hiddenPartOf(change.path) ?? []))];
     const isAllowed = asked.length === 0 || (typeof hidden === 'boolean' ? hidden : await hidden(asked));
     const wanted = safe.filter((change) => isAllowed || hiddenPartOf(change.path) === undefined);
-    const { changes, conflicts } = mergeChanges(wanted, local);
+    const { changes, conflicts } = merge(wanted);
     staging = await mkdtemp(path.join(folder, STAGING_PREFIX));
-    const failed = write(folder, local, changes, await stageContents(filesOf(changes), open, staging, 0o777));
+    const failed = write(folder, local, changes, await source.stage(changes, staging), modes);
     const unwritten = new Set([...failed.keys(), ...(failed.size === 0 ? [] : conflicts.map((conflict) => conflict.path))]);
-    rememberApplied(
-      folder,
-      saved.id,
-      wanted.filter((change) => !parentsOf(`${change.path}/`).some((name) => unwritten.has(name))),
-    );
+    source.onApplied?.(wanted.filter((change) => !parentsOf(`${change.path}/`).some((name) => unwritten.has(name))));
     return {
       folder,
       changes: changes.flatMap((change) => (failed.has(change.path) ? [] : describe(change))),
       conflicts,
       hidden: isAllowed ? [] : asked,
       refused: [...refused.values()],
-      failed: [
-        ...Array.from(failed, ([name, reason]) => ({ path: name, reason })),
-        ...(saved.postponed ?? []).map((name) => ({ path: name, reason: UNSAVED })),
-      ],
+      failed: Array.from(failed, ([name, reason]) => ({ path: name, reason })),
     };
   } catch (cause) {
     if (cause instanceof GridError || signal?.aborted === true) throw cause;
@@ -117,8 +139,34 @@ function describe({ path: name, before: [before], after }: Change): AppliedChang
   return { path: isFolder ? `${name}/` : name, action: after === undefined ? 'deleted' : before === ABSENT ? 'added' : 'changed' };
 }
 
+/**
+ * The permissions of a local file or folder after a change. The work saw it with the usual mode, so it gains none of those bits: a private
+ * file stays private.
+ */
+export function modeAfter(present: number, after: Item, mode: number | undefined): number {
+  const isExecutable = (present & 0o100) !== 0;
+  if (mode !== undefined) return mode & (present | ~(isExecutable ? 0o755 : 0o644));
+  if (after.type !== 'file' || after.executable === isExecutable) return present & 0o777;
+  return after.executable ? (present & 0o777) | ((present & 0o444) >> 2) : present & 0o666;
+}
+
+/** The changes that leave the local contents as they are, but not their permissions. */
+function modeChanges(folder: string, local: ProjectFiles, changes: readonly Change[], modes: ReadonlyMap<Item, number>): Change[] {
+  return changes.flatMap(({ path: name, after }) => {
+    if (after === undefined || !modes.has(after) || local.versionAt(name) !== versionOf(after)) return [];
+    const present = lstatSync(path.join(folder, name)).mode & 0o1777;
+    return modeAfter(present, after, modes.get(after)) === present ? [] : { path: name, before: [versionOf(after)], after };
+  });
+}
+
 /** Removes what is deleted or changes its type, and then creates the rest. Returns the reasons of the failures, by path. */
-function write(folder: string, local: ProjectFiles, changes: readonly Change[], staged: ReadonlyMap<string, string>): Map<string, string> {
+function write(
+  folder: string,
+  local: ProjectFiles,
+  changes: readonly Change[],
+  staged: ReadonlyMap<string, string>,
+  modes: ReadonlyMap<Item, number>,
+): Map<string, string> {
   const failed = new Map<string, string>();
   const statsOf = (name: string) => lstatSync(path.join(folder, name), { throwIfNoEntry: false });
   function attempt(name: string, step: (location: string) => void): void {
@@ -130,16 +178,26 @@ function write(folder: string, local: ProjectFiles, changes: readonly Change[], 
     }
   }
   const replaced = new Set<string>();
-  for (const { path: name, before } of changes.toReversed()) {
+  const folderModes: (readonly [string, number])[] = [];
+  /** The folder is closed to others before its files arrive, and to its owner afterwards. */
+  function protect(name: string, mode: number): void {
+    chmodSync(path.join(folder, name), mode | 0o700 | ((statsOf(name)?.mode ?? 0) & 0o2000));
+    if ((mode & 0o700) !== 0o700) folderModes.push([name, mode]);
+  }
+  for (const { path: name, before, after } of changes.toReversed()) {
     if (before[0] === ABSENT) continue;
     attempt(name, (location) => {
       const file = staged.get(name);
       if (local.versionAt(name) !== before[0]) throw new Error('it was edited meanwhile');
-      if (before[0] === FOLDER) return rmdirSync(location);
-      if (file === undefined) return unlinkSync(location);
-      // A private file stays private.
-      if ((lstatSync(location).mode & 0o077) === 0) chmodSync(file, lstatSync(file).mode & 0o700);
-      renameSync(file, location);
+      const stats = lstatSync(location);
+      const mode = after && modeAfter(stats.mode, after, modes.get(after));
+      if (stats.isDirectory() && after?.type === 'folder') protect(name, mode ?? stats.mode);
+      else if (stats.isDirectory()) return rmdirSync(location);
+      else if (file === undefined) return unlinkSync(location);
+      else {
+        if (stats.isFile()) chmodSync(file, mode ?? stats.mode);
+        renameSync(file, location);
+      }
       replaced.add(name);
     });
   }
@@ -147,10 +205,13 @@ function write(folder: string, local: ProjectFiles, changes: readonly Change[], 
     if (after === undefined || failed.has(name) || replaced.has(name)) continue;
     attempt(name, (location) => {
       if (statsOf(name) !== undefined) throw new Error('another file has this name');
-      if (after.type === 'folder') mkdirSync(location);
-      else if (after.type === 'link') symlinkSync(after.target, location);
-      else renameSync(staged.get(name) ?? '', location);
+      if (after.type === 'link') return symlinkSync(after.target, location);
+      if (after.type === 'file') return renameSync(staged.get(name) ?? '', location);
+      mkdirSync(location);
+      const mode = modes.get(after);
+      if (mode !== undefined) protect(name, mode);
     });
   }
+  for (const [name, mode] of folderModes.sort(([a], [b]) => b.length - a.length)) attempt(name, (location) => chmodSync(location, mode));
   return failed;
 }

@@ -91,7 +91,8 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
     expect(receipt.statement).toMatchObject({ images: [sha256Hex(RED)], projector: sha256Hex(readFileSync(file('eyes.gguf'))) });
     const files = { 'receipt.json': JSON.stringify(receipt), 'text.txt': red.text, 'red.png': RED, 'blue.png': BLUE };
     for (const [name, content] of Object.entries(files)) writeFileSync(file(name), content);
-    const verify = (image: string) => grid.corpgrid('verify', file('receipt.json'), '--answer', file('text.txt'), '--image', file(image));
+    const verify = (image: string) =>
+      grid.corpgrid('verify', file('receipt.json'), '--grid-key', grid.gridKey, '--answer', file('text.txt'), '--image', file(image));
     expect(await verify('red.png')).toMatchObject({ code: 0 });
     expect(await verify('blue.png')).toMatchObject({ code: 1, stdout: expect.stringContaining('answer-images') });
   });

@@ -40,7 +40,7 @@ describe.runIf(process.platform === 'linux')('native programs as jobs', () => {
       ),
     );
     expect(sums.sort()).toEqual(expected.sort());
-    expect((await grid.corpgrid('verify', path.join(file('sums'), 'receipts.json'))).code).toBe(0);
+    expect((await grid.corpgrid('verify', path.join(file('sums'), 'receipts.json'), '--grid-key', grid.gridKey)).code).toBe(0);
   });
 
   it('run on machines that accept them', async () => {

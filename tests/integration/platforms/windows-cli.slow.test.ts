@@ -61,20 +61,20 @@ it('the Windows CLI submits, follows, downloads and verifies a job whose outputs
   const id = /job ([\da-f-]{36})/.exec(run.stderr)?.[1] ?? '';
   for (const args of [
     ['results', id, '--out', 'results'],
-    ['verify', 'results'],
+    ['verify', 'results', '--grid-key', grid.gridKey],
   ]) {
     const ended = await wine.corpgrid(grid, args, { cwd });
     expect(ended.code, ended.stdout + ended.stderr).toBe(0);
   }
   const folder = wine.pathOf(`${cwd}\\results`);
-  expect((await runCorpgrid(['verify', folder], login())).code).toBe(0);
+  expect((await runCorpgrid(['verify', folder, '--grid-key', grid.gridKey], login())).code).toBe(0);
 
   // shards.json is not signed, so it cannot vouch for two files that were exchanged.
   const list = path.join(folder, 'shards.json');
   const other = (name: string): string => (name === 'A.log' ? 'a (2).log' : 'A.log');
   writeFileSync(list, readFileSync(list, 'utf8').replaceAll(/(?<="savedAs": ?"out\/)(A|a \(2\))\.log/g, other));
   wine.write(`${cwd}\\results\\out`, Object.entries({ 'A.log': 'a.log\n', 'a (2).log': 'A.log\n' }));
-  const exchanged = await runCorpgrid(['verify', folder], login());
+  const exchanged = await runCorpgrid(['verify', folder, '--grid-key', grid.gridKey], login());
   expect([exchanged.code, exchanged.stdout + exchanged.stderr]).toEqual([1, expect.stringContaining('is not the expected path')]);
 });
 

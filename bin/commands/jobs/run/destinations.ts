@@ -8,7 +8,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 /** The absolute paths that this command writes to. They are not uploaded with the job. */
-export function writtenPaths({ out = DEFAULT_OUT, table }: Destinations): string[] {
+export function writtenPaths({ base = '.', out = path.join(base, DEFAULT_OUT), table }: Destinations): string[] {
   return [
     path.resolve(prefixOf({ out }) === undefined ? out : DEFAULT_OUT),
     ...(table === undefined ? [] : [path.resolve(table)]),

@@ -17,7 +17,6 @@ import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
 import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
-import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
 
 const MAX_ROUNDS = 3;
@@ -117,7 +116,6 @@ export class Repairer {
       const submitted = await client.repair(job.id, repair.request);
       this.#rounds += 1;
       rememberOrigin(submitted.id, this.#origin);
-      await protectInputs(this.#packed.locations, [submitted.id, submitted.module]);
       note(`job ${submitted.id} repeats ${counted(submitted.shards - (submitted.inherited?.shards ?? 0), 'shard')}`);
       return submitted;
     } catch (error) {

@@ -52,7 +52,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
     throw badFlag('--publish', 'a local run has no published ports', 'leave --local out, or start the program without corpgrid');
   if (options.local !== true && options.shard !== undefined) throw badFlag('--shard', 'it selects the shard of a local run', 'add --local');
   if (options.local === true && options.notify !== undefined) note('note: a local run sends no notice');
-  if (wait) checkWritable(options, job.outputs !== undefined);
+  if (wait) checkWritable(options, job.outputs !== undefined && options.apply !== true);
   noteExpansion(options.each ?? [], typed);
   warnOfUnreadInput(options);
   const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options);
@@ -75,6 +75,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
           finishRun(client, summary, {
             out: options.out,
             table: options.table,
+            project: options.apply && (await (await import('#bin/commands/jobs/apply-results.ts')).projectFolder(client, summary.id)),
             json,
             wait,
             ports,

@@ -4,6 +4,7 @@ import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 /** The flags of `corpgrid run` as they were typed. */
 export interface RunOptions extends GridOptions, JobFlags {
   readonly table?: string;
+  readonly apply?: true;
   readonly wait?: boolean;
   readonly print?: boolean;
   readonly local?: boolean;

@@ -76,7 +76,7 @@ describe('on the built-in engine', () => {
     expect(text).toContain(ID);
     expect(headers.get('x-corpgrid-schema')).toBe('narrowed=additionalProperties');
     writeFileSync(file('receipt.json'), JSON.stringify(await grid.client.get(`/api/receipts/${headers.get('x-corpgrid-receipt')}`)));
-    expect(await grid.corpgrid('verify', file('receipt.json'))).toMatchObject({ code: 0 });
+    expect(await grid.corpgrid('verify', file('receipt.json'), '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   });
 
   it('an admin sets the effort, variables and template, and a request overrides the first two', async () => {

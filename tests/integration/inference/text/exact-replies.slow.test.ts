@@ -29,7 +29,7 @@ async function join(name: string): Promise<string> {
 async function expectConfirmed({ status, text, headers }: Awaited<ReturnType<typeof chat>>): Promise<void> {
   expect(status, text).toBe(200);
   writeFileSync(file('receipt.json'), JSON.stringify(await grid.client.get(`/api/receipts/${headers.get('x-corpgrid-receipt')}`)));
-  expect(await grid.corpgrid('verify', file('receipt.json'))).toMatchObject({ code: 0 });
+  expect(await grid.corpgrid('verify', file('receipt.json'), '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
 }
 
 beforeAll(async () => {

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { downloadFiles } from '#tests/support/downloaded-results.ts';
 import { folderWith, packIn } from '#tests/support/packed-jobs.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { uploadSink } from '#tests/support/upload-sink.ts';
@@ -15,8 +16,8 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
     'in/a.txt': 'a',
     'in/B.TXT': 'b',
     'ref.bin': 'r',
-    'out/old': '',
   });
+  await downloadFiles(`${folder}/out`, { old: '' });
   const { env, specs } = await uploadSink();
   const flags = ['--each', 'in/*.txt', '--input', 'ref.bin', '--out', 'out', '--no-wait'];
   const command = ['--', 'python3', 'main.py', '--name', '{file}', '007', '{typo}', '--'];
@@ -27,7 +28,7 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
   expect(linesOf(first.stderr)).toEqual([
     'left out: .env, .git/ (each is hidden)',
     'left out: in/B.TXT matches the pattern only in another letter case',
-    'left out: out/ is the folder for results',
+    'left out: out/ was written by a download',
     'warning: {typo} is not a placeholder of this job and stays as typed. The job has {shard}, {shards}, {file}, {name}, {stem}',
     expect.stringMatching(/^working directory: 2 files, \d+ B, uploaded$/),
     expect.stringMatching(/^input ref\.bin: 1 file, \d+ B, uploaded$/),

@@ -133,10 +133,10 @@ export class MergedFiles {
       const before = this.#own.get(path) ?? this.shared.before.get(path);
       const getsShard = this.#shardsOf(path).length > 0;
       const isWanted = before !== undefined || withRole.includes(path) || name === (csv ?? jsonl) || this.shared.isInInput(path);
-      const isResult = path.startsWith('results/') && !each.some((pattern) => pattern.startsWith('results/'));
-      if (!isWanted && (isResult || !(getsShard || unfiltered.has(name)))) {
-        const reasons = [...parentsOf(name), name].flatMap((part) => filtered.get(part) ?? []);
-        packing.leftOut.push(...(isResult ? [{ path: 'results/', reason: REASONS.results }] : reasons));
+      const reasons = [...parentsOf(name), name].flatMap((part) => filtered.get(part) ?? []);
+      const isDownloaded = reasons.some(({ reason }) => reason === REASONS.results) && !each.some((glob) => glob.startsWith('results/'));
+      if (!isWanted && (isDownloaded || !(getsShard || unfiltered.has(name)))) {
+        packing.leftOut.push(...reasons);
         continue;
       }
       packing.step = `reading ${name}`;

@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { planPacks } from '#sdk/client/pack/file-shards.ts';
+import { downloadFiles } from '#tests/support/downloaded-results.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { folderWith, packIn, refusalOf, rowsOf, tableOf } from '#tests/support/packed-jobs.ts';
 
@@ -71,7 +72,8 @@ describe('one shard for each file', () => {
   });
 
   it('follows links to files, keeps the executable bit, and skips folders and earlier results', async () => {
-    const folder = await folderWith({ 'in/run': 'r', 'in/sub/a': 'a', target: 't', 'results/old': 'o' });
+    const folder = await folderWith({ 'in/run': 'r', 'in/sub/a': 'a', target: 't' });
+    await downloadFiles(path.join(folder, 'results'), { old: 'o' });
     chmodSync(path.join(folder, 'in/run'), 0o755);
     symlinkSync('../target', path.join(folder, 'in/link'));
     symlinkSync('..', path.join(folder, 'in/loop'));
@@ -83,7 +85,7 @@ describe('one shard for each file', () => {
     expect(job.leftOut.map((entry) => `${entry.path} ${entry.reason}`)).toEqual([
       'in/loop is a symbolic link',
       'in/sub/ is a folder',
-      'results/ is the folder for results',
+      'results/ was written by a download',
     ]);
   });
 

@@ -2,10 +2,10 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 
 import type { PackedJob } from '#sdk/client/pack-job.ts';
-import { protectInputs } from '#sdk/client/results/used-results.ts';
+import { downloadFiles } from '#tests/support/downloaded-results.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
 import { bundlesOf, folderWith, packIn, refusalOf } from '#tests/support/packed-jobs.ts';
 
@@ -20,25 +20,25 @@ describe('the working directory', () => {
       'lib/helper.py': 'h',
       'empty/': '',
       '.env': 'secret',
-      'results/old': 'o',
       'data/big': 'd',
       'clips/a.mov': 'a',
     });
+    await downloadFiles(path.join(folder, 'results'), { old: 'o' });
     chmodSync(path.join(folder, 'main.sh'), 0o755);
     execFileSync('mkfifo', [path.join(folder, 'pipe')]);
     const job = await packIn(folder, { ...RUN, inputs: ['./data/'], shards: { each: 'clips/*' } });
     expect(await bundlesOf(job)).toEqual([{ 'empty/': '', 'lib/helper.py': 'h', 'main.sh*': 'm' }, { 'data/big': 'd' }]);
     expect(job.spec.bundles?.map(({ readOnly }) => readOnly)).toEqual([undefined, true]);
-    expect(reasonsOf(job)).toEqual(['.env is hidden', 'pipe is not a regular file', 'results/ is the folder for results']);
+    expect(reasonsOf(job)).toEqual(['.env is hidden', 'pipe is not a regular file', 'results/ was written by a download']);
   });
 
   it('has the folders of declared outputs that exist here, empty, unless the command creates them', async () => {
     const files = { '.git/': '', '.gitignore': 'out/\nlogs/\n', 'results/old': 'o', 'out/figs/old': 'o', 'logs/old': 'o', 'kept/a': 'a' };
     const folder = await folderWith(files);
     const outputs = ['results/m.csv', './out/figs/{shard}/*.png', 'out/*', 'logs', 'kept/*', 'new/m.csv', '*/x'];
-    expect(await namesOf(await packIn(folder, { ...RUN, outputs }))).toEqual([['kept/a', 'logs/', 'out/figs/', 'results/']]);
+    expect(await namesOf(await packIn(folder, { ...RUN, outputs }))).toEqual([['kept/a', 'logs/', 'out/figs/', 'results/old']]);
     const run = 'mkdir results "logs/" && mkdir -p out';
-    expect(await namesOf(await packIn(folder, { run, outputs }))).toEqual([['kept/a', 'out/figs/']]);
+    expect(await namesOf(await packIn(folder, { run, outputs }))).toEqual([['kept/a', 'out/figs/', 'results/old']]);
   });
 
   it.each([[[]], [['results/']]])('does not change with the first download, if it had the folders %j', async (folders: string[]) => {
@@ -46,9 +46,17 @@ describe('the working directory', () => {
     const job = { run: 'sh a.sh', outputs: ['results/*'] };
     const first = await packIn(folder, job);
     expect(await namesOf(first)).toEqual([['a.sh', ...folders]]);
-    await protectInputs(first.locations, [first.id]);
-    await writeFiles(folder, { 'results/shards.json': '[]', 'results/receipts.json': '[]', 'results/results/m': '' });
+    const cwd = vi.spyOn(process, 'cwd').mockReturnValue(folder);
+    await downloadFiles(path.join(folder, 'results'), { 'results/m': '' }).finally(() => cwd.mockRestore());
     expect((await packIn(folder, job)).spec.bundles).toEqual(first.spec.bundles);
+  });
+
+  it('has the project’s own files in results/, but not the downloaded ones', async () => {
+    const folder = await folderWith({ 'results/baseline': '5' });
+    await downloadFiles(path.join(folder, 'results'), { model: 'm', 'plots/a': 'a' });
+    expect(await namesOf(await packIn(folder, RUN))).toEqual([['results/baseline']]);
+    expect((await packIn(folder, { ...RUN, shards: { each: '**/*' } })).files).toBe(1);
+    expect((await packIn(folder, { ...RUN, shards: { each: 'results/mod*' } })).files).toBe(1);
   });
 
   it('is not sent with `workdir: false`, if it is empty, or by default with `module`', async () => {

@@ -6,6 +6,7 @@ import { expect, it } from 'vitest';
 import { exitCodeOf } from '#bin/terminal/print.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { writeCredentials } from '#sdk/client/credentials.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { ResultsCheck } from '#sdk/client/results/check-results.ts';
 import { fetchResults } from '#sdk/client/results/fetch-results.ts';
@@ -81,31 +82,39 @@ it('`results` reports progress while it works', async () => {
   expect(JSON.parse(fetched.stdout)).toMatchObject({ outputs: 3 });
 });
 
-it('files left by a larger job are not taken for part of the next one', async () => {
+const keyFlag = ['--grid-key', receipts[0]?.manifest.gridKey ?? ''];
+
+it('`verify` checks the files of earlier jobs too, and no file passes for the output of another', async () => {
   const folder = await temporaryFolder('results');
-  for (const mine of ['result', 'shard-000009', 'notes']) await writeFile(path.join(folder, mine), 'mine');
   const large = doneJob('large', 5);
   await fetchResults(await gridWith({}, large), large.summary.id, folder);
   await fetchResults(await gridWith(stillHas(large)), id, folder);
-  const outputs = ['shard-000000', 'shard-000001', 'shard-000002'];
-  // No receipt names the other files, so they belong to the user.
-  expect((await readdir(folder)).sort()).toEqual(['notes', 'receipts.json', 'result', ...outputs, 'shard-000009', 'shards.json']);
-
-  const verified = await runCorpgrid(['verify', folder, '--json']);
-  expect(verified.code).toBe(1);
-  expect(JSON.parse(verified.stdout)).toMatchObject({ valid: 3, invalid: 0, unproven: ['result', 'shard-000009'] });
-  await rm(path.join(folder, 'result'));
-  expect(await runCorpgrid(['verify', folder])).toMatchObject({
-    code: 1,
-    stdout: expect.stringMatching(/^shard-000009: no receipt proves this file\n3 of 3 receipts are valid\n$/m) as string,
-  });
-  await rm(path.join(folder, 'shard-000009'));
-  expect((await runCorpgrid(['verify', folder])).code).toBe(0);
+  const verify = async () => {
+    const { code, stdout } = await runCorpgrid(['verify', folder, '--json', ...keyFlag]);
+    return { code, ...JSON.parse(stdout) };
+  };
+  expect(await verify()).toMatchObject({ code: 0, valid: 8 });
+  for (const name of ['shard-000004', 'shard-000009']) await writeFile(path.join(folder, name), 'forged');
+  expect(await verify()).toMatchObject({ code: 1, invalid: 1, unproven: ['shard-000009'] });
 });
 
-it('the help of `results` says that it replaces the results of another job', async () => {
-  const { stdout } = await runCorpgrid(['results', '--help']);
-  expect(stdout.replaceAll(/\s+/g, ' ')).toContain('another job’s results there are replaced');
+it('`verify` fails without a grid key, and if a shard’s receipt and output were removed', async () => {
+  const folder = await temporaryFolder('results');
+  await fetchResults(await gridWith(), id, folder);
+  expect(await runCorpgrid(['verify', folder])).toMatchObject({ code: 1, stdout: expect.stringContaining('add --grid-key') });
+  const login = { CORPGRID_CREDENTIALS: path.join(await temporaryFolder('login'), 'credentials.json') };
+  const gridOf = (gridKey = '') => ({ urls: ['http://127.0.0.1:1'], key: 'cg_test', gridKey });
+  writeCredentials(login.CORPGRID_CREDENTIALS, [gridOf('0'.repeat(64))]);
+  expect(await runCorpgrid(['verify', folder], login)).toMatchObject({ code: 1, stdout: expect.stringContaining('pinned grid key') });
+  writeCredentials(login.CORPGRID_CREDENTIALS, [gridOf('0'.repeat(64)), gridOf(keyFlag[1])]);
+  expect(await runCorpgrid(['verify', folder], login)).toMatchObject({ code: 0 });
+
+  await writeFile(receiptsIn(folder), JSON.stringify([receipts[0], receipts[1], receipts[1]]));
+  for (const name of ['shard-000002', 'shards.json']) await rm(path.join(folder, name));
+  expect(await runCorpgrid(['verify', folder], login)).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining('1 of them have no receipt'),
+  });
 });
 
 it('a broken connection leaves no partial output under its final name', async () => {
@@ -149,7 +158,6 @@ it('a file in place of the folder is not reported as an internal error', async (
 
 it('`--partial` fetches the good outputs of a failed job, and reports what is missing', async () => {
   const folder = await temporaryFolder('results');
-  await fetchResults(await gridWith(), id, folder);
   const failed = inventJob({
     name: 'half',
     shards: 4,
@@ -159,7 +167,7 @@ it('`--partial` fetches the good outputs of a failed job, and reports what is mi
   });
   const of = `/api/jobs/${failed.summary.id}`;
   const client = await gridWith(
-    { ...stillHas(picture), [`${of}/receipts`]: (response) => void response.writeHead(404).end('{"code":"NOT_FOUND","message":"none"}') },
+    { [`${of}/receipts`]: (response) => void response.writeHead(404).end('{"code":"NOT_FOUND","message":"none"}') },
     failed,
   );
   await expect(fetchResults(client, failed.summary.id, folder)).rejects.toMatchObject({
@@ -171,7 +179,6 @@ it('`--partial` fetches the good outputs of a failed job, and reports what is mi
     outputs: 1,
     receipts: 0,
     missing: 3,
-    replaced: id,
   });
   expect((await readdir(folder)).sort()).toEqual(['partial.json', 'shard-000002', 'shards.json']);
   expect(JSON.parse(await readFile(path.join(folder, 'partial.json'), 'utf8'))).toMatchObject({
@@ -181,5 +188,5 @@ it('`--partial` fetches the good outputs of a failed job, and reports what is mi
   });
   const small = doneJob('small', 1);
   await fetchResults(await gridWith(stillHas(failed), small), small.summary.id, folder);
-  expect((await readdir(folder)).sort()).toEqual(['receipts.json', 'shard-000000', 'shards.json']);
+  expect((await readdir(folder)).sort()).toEqual(['.corpgrid-earlier', 'receipts.json', 'shard-000000', 'shard-000002', 'shards.json']);
 });

@@ -47,7 +47,7 @@ describe('the output of a running job', () => {
 describe('a staged output', () => {
   const reports = [{ shard: 0, output: { sha256: sha256Hex(Buffer.from('abc')), size: 3 } }] as ShardReport[];
   const open = async () => body('abc');
-  const staged = async (staging: Staging) => (await staging.add(reports, open))[0]?.stdout ?? '';
+  const staged = async (staging: Staging) => (await staging.add(reports, open)).stdout[0]?.stdout ?? '';
 
   it.each(['file', 'results folder'])('is fetched again if the user has deleted its %s', async (what) => {
     const folder = path.join(await temporaryFolder('staging'), 'results');

@@ -1,15 +1,16 @@
 import { spawnSync } from 'node:child_process';
-import { mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, readlink, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { type ResultEntry, sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { downloadedIn } from '#sdk/client/results/downloaded-paths.ts';
 import { jsonArrayLines, readJsonArray } from '#sdk/client/results/json-array-file.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
-import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { entriesOf, type Files, fileSetOf, readFiles, uncheckedFileSet, writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -19,6 +20,10 @@ function reportOf(bytes: Buffer, shard: number, outputPatterns: string[] | undef
   const known = { shard, state: 'sealed', input: { file: `in/${shard}` }, device: 'dev-0000000001', deviceName: 'desk' } as const;
   return { ...known, ...usage, output, outputBase64: bytes.toString('base64'), ...(outputPatterns && { outputPatterns }) };
 }
+
+/** The files without the client's hidden records. */
+const visibleFiles = async (folder: string) =>
+  Object.fromEntries(Object.entries(await readFiles(folder)).filter(([name]) => !name.startsWith('.corpgrid-')));
 
 const saveReports = (folder: string, reports: ShardReport[], job = 'first') =>
   saveResults(folder, {
@@ -31,7 +36,7 @@ const saveReports = (folder: string, reports: ShardReport[], job = 'first') =>
 const save = (folder: string, shards: Files[], job?: string) =>
   saveReports(
     folder,
-    shards.map((files, n) => reportOf(fileSetOf(files), n, ['**'])),
+    shards.map((files, n) => reportOf(fileSetOf(files), n, ['.'])),
     job,
   );
 
@@ -42,7 +47,7 @@ it('keeps names, and puts only colliding paths below a folder per shard', async 
     { 'small/b.mp4': 'b', 'log.txt': '1', 'x/y': 'inner', 'shards.json': 'forged' },
     {},
   ]);
-  expect(saved).toEqual({ outputs: 3, missing: 0, files: 7, relocated: 5, empty: 1, emptyShards: 'shard 2 (in/2)', replaced: null });
+  expect(saved).toEqual({ outputs: 3, missing: 0, files: 7, relocated: 5, empty: 1, emptyShards: 'shard 2 (in/2)' });
   expect(await readFiles(folder)).toEqual({
     'small/a.mp4': 'a',
     'small/b.mp4': 'b',
@@ -56,16 +61,16 @@ it('keeps names, and puts only colliding paths below a folder per shard', async 
   expect(first).toMatchObject({ shard: 0, input: { file: 'in/0' }, exitCode: 0, deviceName: 'desk', seconds: 1.5, peakMemoryBytes: 1024 });
 });
 
-it('moves the outputs of a job that the grid no longer has aside, unless it writes the same again', async () => {
+it('moves a replaced output aside if the grid no longer has its job, unless it writes the same again', async () => {
   const folder = await temporaryFolder('results');
   await save(folder, [{ january: '1', total: '1', legend: 'same' }], 'deleted');
   const saved = await save(folder, [{ february: '2', total: '2', legend: 'same' }], 'second');
-  expect(saved).toMatchObject({ replaced: 'deleted', movedFolders: [path.join(folder, 'job-deleted')] });
-  expect(await readFiles(folder)).toEqual({
+  expect(saved).toMatchObject({ movedFolders: [path.join(folder, 'job-deleted')] });
+  expect(await visibleFiles(folder)).toEqual({
     february: '2',
     total: '2',
     legend: 'same',
-    'job-deleted/january': '1',
+    january: '1',
     'job-deleted/total': '1',
   });
 });
@@ -78,14 +83,101 @@ it('does not mix two downloads into one folder', async () => {
   expect(await readFiles(folder)).toEqual(filesOf(job));
 });
 
-it('replaces its own files, and neither a file of the user nor one that the user has edited', async () => {
+it('replaces only the paths that it writes, and moves a file of the user and an edited one aside', async () => {
   const folder = await temporaryFolder('results');
-  await writeFiles(folder, { mine: 'mine' });
-  await save(folder, [{ 'old/stale': '1', edited: '1', again: '1', mine: 'theirs' }]);
+  await writeFiles(folder, { mine: 'mine', 'folder/mine': 'mine', '.envrc': 'mine' });
+  await save(folder, [{ 'old/stays': '1', edited: '1', again: '1', 'tree/a': '1', leaf: '1' }]);
   await writeFile(path.join(folder, 'edited'), '!');
-  expect(await save(folder, [{ again: '2', edited: '2' }], 'second')).toMatchObject({ replaced: 'first', relocated: 1 });
-  expect(await readFiles(folder)).toEqual({ mine: 'mine', edited: '!', again: '2', 'shard-000000/edited': '2' });
-  expect(await readdir(folder)).not.toContain('old');
+  const files = { again: '2', edited: '2', mine: '2', tree: '2', 'leaf/a': '2' };
+  expect(await save(folder, [{ ...files, folder: '2', '.envrc': '2' }], 'second')).toMatchObject({ edited: { files: 2 }, relocated: 2 });
+  expect(await visibleFiles(folder)).toEqual({
+    ...files,
+    'old/stays': '1',
+    'replaced-second/edited': '!',
+    'replaced-second/mine': 'mine',
+    'folder/mine': 'mine',
+    '.envrc': 'mine',
+    'shard-000000/folder': '2',
+    'shard-000000/.envrc': '2',
+  });
+});
+
+it('keeps no replaced file and no record of a job that has no file left', async () => {
+  const folder = await temporaryFolder('results');
+  await save(folder, [{ a: '1', b: '1' }]);
+  await save(folder, [{ a: '2' }], 'second');
+  await save(folder, [{ a: '3', b: '3' }], 'third');
+  expect(await readFiles(folder)).toEqual({ a: '3', b: '3' });
+});
+
+it('leaves no older result at a path that several shards now write', async () => {
+  const folder = await temporaryFolder('results');
+  await save(folder, [{ log: 'old' }]);
+  await save(folder, [{ log: 'new' }, { log: 'new' }], 'second');
+  expect(await readFiles(folder)).toEqual({ 'shard-000000/log': 'new', 'shard-000001/log': 'new' });
+});
+
+it('takes over the kept files of version 0.5.0', async () => {
+  const folder = await temporaryFolder('results');
+  const kept = ['a', 'b'].map((savedAs) => ({ job: 'old', savedAs, sha256: sha256Hex(Buffer.from('1')) }));
+  await writeFiles(folder, { a: '1', b: '1', '.corpgrid-kept.json': JSON.stringify(kept), '.corpgrid-inputs': 'old first\n' });
+  expect(await save(folder, [{ a: '2' }])).not.toHaveProperty('edited');
+  expect(await visibleFiles(folder)).toEqual({ a: '2', b: '1' });
+  expect(await downloadedIn(folder)).toEqual([folder]);
+});
+
+it('knows which paths hold only what downloads wrote', async () => {
+  const folder = await temporaryFolder('results');
+  await save(folder, [{ 'whole/a': '1', 'mixed/a': '1', edited: '1' }]);
+  await save(folder, [{ new: '2' }], 'second');
+  await writeFiles(folder, { 'mixed/mine': '', edited: '!' });
+  await utimes(path.join(folder, 'edited'), 0, 0);
+  await utimes(path.join(folder, 'new'), 0, 0);
+  const names = (await downloadedIn(folder)).map((location) => path.relative(folder, location));
+  expect(names.sort()).toEqual(['.corpgrid-earlier', 'mixed/a', 'new', 'shards.json', 'whole']);
+});
+
+describe('the changed files of a job without declared outputs', () => {
+  function changesOf(shard: number, files: Files, others: readonly ResultEntry[] = [], more = {}): ShardReport {
+    const regular = entriesOf(files).map((file) => (file.path === 'key' ? { ...file, mode: 0o600 } : file));
+    const bytes = uncheckedFileSet(sortEntries([...regular, ...others]), regular.map((file) => files[file.path]).join(''));
+    const attachment = { kind: 'files', sha256: sha256Hex(bytes), size: bytes.length, base64: bytes.toString('base64'), ...more } as const;
+    return { ...reportOf(Buffer.from('printed'), shard, undefined), attachment };
+  }
+
+  it('arrive with their modes, links and empty folders, and deletions are recorded', async () => {
+    const folder = await temporaryFolder('results');
+    const others: ResultEntry[] = [
+      { type: 'folder', path: 'empty' },
+      { type: 'folder', path: 'private', mode: 0o700 },
+      { type: 'link', path: 'latest', target: 'private/log' },
+      { type: 'deleted', path: 'input' },
+    ];
+    const reports = [changesOf(0, { key: 'k', same: 's', 'private/log': '0' }, others), changesOf(1, { same: 's', 'private/log': '1' })];
+    expect(await saveReports(folder, reports)).toMatchObject({ files: 5, relocated: 3, deleted: 1 });
+    expect(await readFiles(folder)).toMatchObject({ 'shard-000000': 'printed', same: 's', 'shard-000001.files/private/log': '1' });
+    expect(await readlink(path.join(folder, 'shard-000000.files/latest'))).toBe('private/log');
+    expect(await readdir(path.join(folder, 'empty'))).toEqual([]);
+    expect((await stat(path.join(folder, 'key'))).mode & 0o777).toBe(0o600);
+    expect((await stat(path.join(folder, 'shard-000000.files/private'))).mode & 0o777).toBe(0o700);
+    expect(JSON.parse(await readFile(path.join(folder, 'shards.json'), 'utf8'))[0].deleted).toEqual(['input']);
+  });
+
+  it('arrive below unverified/ if the votes differ', async () => {
+    const folder = await temporaryFolder('results');
+    const reports = [changesOf(0, { a: '0' }, [], { unverified: true }), changesOf(1, { a: '1', 'unverified/a': '1' })];
+    expect(await saveReports(folder, reports)).toMatchObject({ unverified: 1 });
+    expect(await readFiles(folder)).toMatchObject({ 'unverified/a': '0', a: '1', 'shard-000001.files/unverified/a': '1' });
+  });
+
+  it('are not written through the link of another shard or of an earlier job', async () => {
+    const folder = await temporaryFolder('results');
+    await saveReports(folder, [changesOf(0, {}, [{ type: 'link', path: 'old', target: '.' }])]);
+    const reports = [changesOf(0, {}, [{ type: 'link', path: 'd', target: '.' }]), changesOf(1, { 'd/a': '1', 'old/b': '2' })];
+    await saveReports(folder, reports, 'second');
+    expect((await readdir(folder)).filter((name) => !name.startsWith('shard'))).toEqual(['old']);
+    expect(await readdir(path.join(folder, 'old'))).toEqual(['b']);
+  });
 });
 
 it.each([
@@ -105,30 +197,13 @@ it.each([
   });
   await save(folder, [{}], 'empty');
   await save(folder, [{ notes: 'batch' }], 'batch');
-  expect(await readFiles(folder)).toEqual({
+  expect(await visibleFiles(folder)).toEqual({
     notes: 'batch',
     [`session-first/${below}notes`]: 'monday',
-    [`session-second/${below}notes`]: 'tuesday',
-    [`session-second/${below}best`]: 'weights',
+    [below === '' ? 'session-second/notes' : `${below}notes`]: 'tuesday',
+    [`${below}model`]: 'weights',
+    [`${below}best`]: 'weights',
   });
-});
-
-const stdoutOf = (text: string) => [reportOf(Buffer.from(text), 0, undefined)];
-const outputsIn = async (folder: string) =>
-  Object.keys(await readFiles(folder))
-    .filter((name) => !name.startsWith('.'))
-    .sort();
-
-it('does not overwrite a standard output that the user has edited', async () => {
-  const folder = await temporaryFolder('results');
-  await saveReports(folder, stdoutOf('first'));
-  await writeFile(path.join(folder, 'shard-000000'), 'annotated');
-  await expect(saveReports(folder, stdoutOf('second'), 'second')).rejects.toMatchObject({
-    message: expect.stringContaining('shard-000000 was edited'),
-    fix: expect.stringContaining('corpgrid results second'),
-  });
-  expect(await save(folder, [{ other: '' }], 'third')).toMatchObject({ edited: 1 });
-  expect(await readFiles(folder)).toEqual({ 'shard-000000': 'annotated', other: '' });
 });
 
 it('does not overwrite a file that is edited during the download', async () => {
@@ -139,65 +214,7 @@ it('does not overwrite a file that is edited during the download', async () => {
     yield [reportOf(fileSetOf({ notes: '2' }), 0, ['**'])];
   }
   await saveResults(folder, { job: 'second', mergeShard: null, pages: pages(), open: () => Promise.reject(new Error('small')) });
-  expect(await readFiles(folder)).toEqual({ notes: 'edited', 'shard-000000/notes': '2' });
-});
-
-describe('steps that share a results folder', () => {
-  async function afterTwoSteps() {
-    const folder = await temporaryFolder('results');
-    await save(folder, [{ 'parts/a': '1', 'parts/b': '2' }], 'split');
-    await protectInputs([path.join(folder, 'parts/a')], ['sum', 'program']);
-    expect(await save(folder, [{ 'a.sum': '1' }], 'sum')).toMatchObject({
-      replaced: null,
-      kept: { job: 'split', files: 2, reason: 'inputs' },
-    });
-    return folder;
-  }
-
-  it('keep the files of all steps before them', async () => {
-    const folder = await afterTwoSteps();
-    await protectInputs([path.join(folder, 'a.sum')], ['merge']);
-    await save(folder, [{ total: '1' }], 'merge');
-    await save(folder, [{ total: '1' }], 'merge');
-    expect(await outputsIn(folder)).toEqual(['a.sum', 'parts/a', 'parts/b', 'total']);
-  });
-
-  it('replace their own earlier run, also as a retry, and never an input', async () => {
-    const folder = await afterTwoSteps();
-    const pages = [[reportOf(fileSetOf({ 'b.sum': '2', 'parts/a': 'changed' }), 0, ['**'])]];
-    await saveResults(folder, {
-      job: 'retry',
-      aliases: ['program'],
-      isOnGrid: async () => true,
-      mergeShard: null,
-      pages,
-      open: () => Promise.reject(new Error('small')),
-    });
-    expect(await outputsIn(folder)).toEqual(['b.sum', 'parts/a', 'parts/b', 'shard-000000/parts/a']);
-    expect(await readFile(path.join(folder, 'parts/a'), 'utf8')).toBe('1');
-  });
-
-  it('leave nothing stale when the first step runs again', async () => {
-    const folder = await afterTwoSteps();
-    await save(folder, [{ 'parts/a': 'new' }], 'split again');
-    expect(await readFiles(folder)).toEqual({ 'parts/a': 'new' });
-  });
-
-  it('refuse to write a standard output over an input', async () => {
-    const folder = await temporaryFolder('results');
-    await saveReports(folder, stdoutOf('input'));
-    await protectInputs([path.join(folder, 'shard-000000')], ['second']);
-    await expect(saveReports(folder, stdoutOf('output'), 'second')).rejects.toThrow('belongs to the inputs of this job');
-    expect(await readFile(path.join(folder, 'shard-000000'), 'utf8')).toBe('input');
-  });
-
-  it('are not emptied by a job without files', async () => {
-    const folder = await afterTwoSteps();
-    expect(await save(folder, [{}], 'empty')).toMatchObject({ kept: { job: 'sum', files: 3, reason: 'no-files' } });
-    expect(await outputsIn(folder)).toEqual(['a.sum', 'parts/a', 'parts/b']);
-    await save(folder, [{ other: '' }], 'unrelated');
-    expect(await readFiles(folder)).toEqual({ other: '' });
-  });
+  expect(await readFiles(folder)).toEqual({ notes: '2', 'replaced-second/notes': 'edited' });
 });
 
 it('deletes the staging folder of a killed download, and not that of a running one', async () => {
@@ -215,12 +232,12 @@ it('deletes the staging folder of a killed download, and not that of a running o
   expect((await readdir(folder)).sort()).toEqual([running, elsewhere, 'shards.json'].sort());
 });
 
-it('replaces its own results after a path of the greatest depth went below the folder of its shard', async () => {
+it('reads its own records after a path of the greatest depth went below the folder of its shard', async () => {
   const folder = await temporaryFolder('results');
   const deep = { [`${'d/'.repeat(63)}file`]: 'x' };
   await save(folder, [deep, deep]);
   await save(folder, [{ next: '2' }], 'second');
-  expect(await readFiles(folder)).toEqual({ next: '2' });
+  expect(await readFiles(folder)).toMatchObject({ next: '2' });
 });
 
 it('follows no link in the folder, when it writes or when it deletes', async () => {
@@ -232,12 +249,14 @@ it('follows no link in the folder, when it writes or when it deletes', async () 
   await writeFile(path.join(folder, 'shards.json'), JSON.stringify([{ job: 'earlier', shard: 0, files: listed }]));
   await save(folder, [{ 'dir/file': 'new', file: 'new' }]);
   await symlink(outside, path.join(folder, 'shard-000001'));
-  await expect(save(folder, [{ same: '0' }, { same: '1' }])).rejects.toThrow('shard-000001/same exists and was not written by CorpGrid');
+  await expect(save(folder, [{ same: '0' }, { same: '1' }], 'second')).rejects.toThrow(
+    'shard-000001/same exists and was not written by CorpGrid',
+  );
   expect(await readFiles(outside)).toEqual({ file: 'kept' });
   expect(await readFile(path.join(folder, 'shard-000000/dir/file'), 'utf8')).toBe('new');
 });
 
-it.each(['shard-000000', 'shards.json', 'receipts.json'])('refuses to replace a foreign %s', async (name) => {
+it.each(['shards.json', 'receipts.json'])('refuses to replace a foreign %s', async (name) => {
   const folder = await temporaryFolder('results');
   await writeFile(path.join(folder, name), '{"mine":true}');
   await expect(saveReports(folder, [reportOf(Buffer.from('out'), 0, undefined)])).rejects.toMatchObject({
@@ -253,7 +272,8 @@ const entry = (name: string) => ({ ...entriesOf({ a: 'x' })[0], path: name });
 it.each([
   ['contains ".."', uncheckedFileSet([entry('../escaped')], 'x')],
   ['backslash', uncheckedFileSet([entry('out/..\\..\\x')], 'x')],
-  ['not a regular file', uncheckedFileSet([{ type: 'link', path: 'out/a', target: '.' }])],
+  ['outside the folder', uncheckedFileSet([{ type: 'link', path: 'out/a', target: '../..' }])],
+  ['below a file or a link', uncheckedFileSet([{ type: 'link', path: 'out/a', target: '.' }, entry('out/a/b')], 'x')],
   ['matches none of the declared outputs', fileSetOf({ '.git/hooks/pre-commit': 'x' })],
   ['do not match their SHA-256', uncheckedFileSet([entry('out/a')], 'y')],
 ])('writes nothing when a device sends an output that %s', async (message, bytes) => {

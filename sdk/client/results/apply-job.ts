@@ -1,0 +1,124 @@
+import { chmodSync, lstatSync } from 'node:fs';
+import { join } from 'node:path';
+
+import { isOver } from '#contract/api/job-status.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { type Change, filesOf, type Item, versionOf } from '#contract/exec/workspace.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import type { GridClient } from '../grid-client.ts';
+import { listed } from '../pack/amounts.ts';
+import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, modeAfter } from '../sessions/apply-changes.ts';
+import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
+import { inputsOf, type ShardInputs } from './job-inputs.ts';
+import { Staging } from './staging.ts';
+
+interface ShardChange extends Change {
+  readonly report: Pick<ShardReport, 'shard' | 'input'>;
+  /** For a deleted file: the new path with its contents. */
+  readonly movedTo?: string | undefined;
+}
+
+type Refusal = AppliedChanges['refused'][number];
+
+/**
+ * Writes the changes of an ended job's accepted shards into a folder, as `applyChanges` does for a session. It refuses unverified files, and
+ * the paths on which shards conflict.
+ *
+ * @throws GridError CONFLICT if the job has not ended; those of a download
+ */
+export async function applyJob(client: GridClient, job: JobSummary, folder: string, options: ApplyOptions = {}): Promise<AppliedChanges> {
+  if (job.session) return applyChanges(client, job.id, folder, options);
+  if (!isOver(job)) throw notFinalError(job);
+  const { signal } = options;
+  const staging = new Staging(folder, false);
+  const inputs = new Map<string, ShardInputs>();
+  const all: ShardChange[] = [];
+  const refused: Refusal[] = [];
+  const stagedFiles: string[] = [];
+  const modes = new Map<Item, number>();
+  try {
+    for await (const page of shardReportsOf(client, job, signal)) {
+      const { files } = await staging.add(page, outputOpener(client, job.id, signal), { signal });
+      for (const [n, { shard, input, attachment, inheritedFrom, beforeChange }] of page.entries()) {
+        const { entries = [], deleted = [] } = files[n]?.files ?? {};
+        if (entries.length + deleted.length === 0) continue;
+        // An inherited result must not replace a file that the user has edited since the earlier job.
+        const source = (beforeChange && inheritedFrom) ?? job.id;
+        const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
+        inputs.set(source, inputsOfShard);
+        const versionAt = await inputsOfShard(shard);
+        const deletedByHash = new Map(deleted.map((path) => [versionAt(path).split(' ').at(-1), path]));
+        const moves = new Map<string, string>();
+        const add = (path: string, after?: Item): void => {
+          if (attachment?.kind === 'files' && attachment.unverified) refused.push({ path, reason: 'the machines of the quorum disagree' });
+          else if (job.isCaptured && path.startsWith(`${OUTER_OUTPUTS}/`)) refused.push({ path, reason: 'it is outside the project' });
+          else all.push({ path, before: [versionAt(path)], after, report: { shard, input }, movedTo: moves.get(path) });
+        };
+        for (const entry of entries) {
+          const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
+          if (entry.type !== 'link' && entry.mode !== undefined) modes.set(after, entry.mode);
+          add(entry.path, after);
+          const origin = after.type === 'file' ? deletedByHash.get(after.sha256) : undefined;
+          if (origin === undefined || after.type !== 'file') continue;
+          moves.set(origin, entry.path);
+          // A renamed file keeps its local permissions, which the shard did not see.
+          const stats = ifPossible(() => lstatSync(join(folder, origin)));
+          if (stats?.isFile() === true) chmodSync(after.staged, modeAfter(stats.mode, after, after.mode));
+        }
+        for (const path of deleted) add(path);
+      }
+    }
+    const { changes, conflicts } = combine(all, modes);
+    const stage = async (merged: readonly Change[]) => new Map(filesOf(merged).map(({ path, part }) => [path, stagedFiles[part] ?? '']));
+    const applied = await applyFrom({ side: 'job', changes, modes, stage }, folder, options);
+    return { ...applied, refused: [...applied.refused, ...refused, ...conflicts] };
+  } finally {
+    await staging.removeLarge();
+    await staging.remove();
+  }
+}
+
+/** One change for each path. A loop would have let each shard see the changes of the others, so they must not meet. */
+function combine(all: readonly ShardChange[], modes: ReadonlyMap<Item, number>): { changes: Change[]; conflicts: Refusal[] } {
+  const byPath = Map.groupBy(all, ({ path }) => path);
+  const outcomeOf = ({ after, movedTo }: ShardChange): string => `${versionOf(after)} ${after ? modes.get(after) : movedTo}`;
+  const disputed = new Map<string, Set<ShardChange>>();
+  const dispute = (path: string, changes: readonly ShardChange[]): void => {
+    const known = disputed.get(path) ?? new Set();
+    disputed.set(path, known);
+    for (const change of changes) known.add(change);
+  };
+  for (const [path, changes] of byPath) {
+    if (new Set(changes.map(outcomeOf)).size > 1) dispute(path, changes);
+    // One shard has written into a folder that another has deleted or replaced.
+    for (const parent of changes.some(({ after }) => after !== undefined) ? parentsOf(path) : []) {
+      const above = byPath.get(parent) ?? [];
+      if (above.some(({ after }) => after?.type !== 'folder')) dispute(parent, disputed.has(parent) ? changes : [...above, ...changes]);
+    }
+  }
+  const shardsOf = (changes: Iterable<ShardChange>): string =>
+    listed([...new Set(Array.from(changes, ({ report }) => shardLabel(report)))]);
+  const conflicts = Array.from(disputed, ([path, changes]) => ({ path, reason: `it is a conflict between ${shardsOf(changes)}` }));
+  // Such a shard may have renamed a file to the disputed path, so it deletes nothing.
+  const involved = new Set([...disputed.values()].flatMap((changes) => Array.from(changes, ({ report }) => report.shard)));
+  const changes: Change[] = [];
+  for (const [path, [first, ...others]] of byPath) {
+    if (first === undefined || parentsOf(`${path}/`).some((name) => disputed.has(name))) continue;
+    const { after, before, report } = first;
+    if (after === undefined && involved.has(report.shard)) {
+      conflicts.push({ path, reason: `${shardLabel(report)} deleted it, but has a conflict` });
+      continue;
+    }
+    changes.push({ path, before, after });
+    const isRewritten = after?.type === 'file' && after.size > 0 && before[0]?.endsWith(after.sha256) !== true;
+    if (others.length > 0 && isRewritten) {
+      const reason = `it is a conflict between ${shardsOf([first, ...others])}, which wrote equal contents. The file has those of one shard`;
+      conflicts.push({ path, reason });
+    }
+  }
+  return { changes, conflicts };
+}

@@ -1,0 +1,47 @@
+import { isClientRecord, OUTPUT_FOLDER_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { type FolderEntry, listFolder, lstatSync, path } from '#runtime/files/file-platform.ts';
+import { describeFile } from '#runtime/files/file-set-disk.ts';
+
+import { historyOf, type Written, writtenFor } from './folder-history.ts';
+
+/**
+ * The outermost absolute paths in a results folder that hold only what downloads wrote, which may be the folder itself. An edited file is
+ * the user's. Browser-safe.
+ */
+export async function downloadedIn(folder: string): Promise<string[]> {
+  const { earlier, latest } = await historyOf(folder).catch(() => ({ earlier: [], latest: [] }));
+  const written = new Map<string, readonly [Written, number | undefined]>();
+  for (const shard of [...earlier, ...latest]) for (const each of writtenFor(shard)) written.set(each.savedAs, [each, shard.savedAt]);
+  const records: readonly string[] = latest.length > 0 ? Object.values(RECORDS) : [];
+
+  async function isUnedited(name: string, entry: FolderEntry): Promise<boolean> {
+    const [recorded, savedAt] = written.get(name) ?? [];
+    if (recorded?.sha256 === undefined) return recorded !== undefined && entry.isSymbolicLink();
+    const location = path.join(folder, name);
+    const { size, mtimeMs } = lstatSync(location);
+    if (size !== (recorded.size ?? size)) return false;
+    return mtimeMs === savedAt || recorded.sha256 === null || (await describeFile(location, name)).sha256 === recorded.sha256;
+  }
+
+  /** `name` is empty for the results folder. */
+  async function visit(name: string): Promise<string[]> {
+    const location = path.join(folder, name);
+    const entries = ifPossible(() => listFolder(location)) ?? [];
+    const found: string[][] = [];
+    let isWhole = entries.length > 0 || written.has(name);
+    for (const entry of entries) {
+      const inner = name === '' ? entry.name : `${name}/${entry.name}`;
+      const place = path.join(location, entry.name);
+      let own: string[] = [];
+      if (isClientRecord(inner) || records.includes(inner)) own = inner === OUTPUT_FOLDER_RECORD ? [] : [place];
+      else if (entry.isDirectory()) own = await visit(inner);
+      else if (await isUnedited(inner, entry).catch(() => false)) own = [place];
+      isWhole &&= own[0] === place;
+      found.push(own);
+    }
+    return isWhole ? [location] : found.flat();
+  }
+
+  return visit('');
+}

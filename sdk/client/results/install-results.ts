@@ -1,0 +1,136 @@
+import { chmodSync, lstatSync, mkdirSync, symlinkSync, utimesSync } from 'node:fs';
+import path from 'node:path';
+
+import {
+  failedName,
+  RECORDS,
+  type SavedEntry,
+  type ShardEntry,
+  shardFolder,
+  shardName,
+  UNVERIFIED_FOLDER,
+} from '#contract/jobs/results-layout.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+import { shareEventLoop } from '#runtime/files/small-files.ts';
+import { storedPaths } from '#runtime/files/windows-names.ts';
+import { rename } from '#runtime/os/rename.ts';
+
+import { fileExistsError } from './folder-history.ts';
+import { entryCollisions, type FreePlaces, type NamedEntry } from './place-outputs.ts';
+import type { StagedEntry, StagedFiles } from './shard-output.ts';
+
+/** Chooses the place of everything that a download has staged, and moves it there. */
+
+export interface StagedShard {
+  readonly entry: ShardEntry;
+  /** The shard was accepted, but the grid has lost a part of its result. */
+  readonly isLost: boolean;
+  readonly stdout?: { readonly name: string; readonly staged: string; readonly sha256: string } | undefined;
+  /** The files of its result, or those that it left when it failed. */
+  readonly files?: StagedFiles | undefined;
+}
+
+export type PlacedEntry = StagedEntry & NamedEntry & SavedEntry & { readonly isRelocated: boolean };
+
+export interface PlacedShard extends StagedShard {
+  readonly placed: readonly PlacedEntry[];
+}
+
+export function hasUnverifiedFiles({ entry: { output, attachment } }: StagedShard): boolean {
+  return output !== null && attachment?.kind === 'files' && attachment.unverified === true;
+}
+
+/** @throws the error of `refuse` if a shard's own folder is taken too */
+export async function placeShards(
+  shards: readonly StagedShard[],
+  free: FreePlaces,
+  refuse: (name: string) => Error,
+): Promise<PlacedShard[]> {
+  const named = shards.map((shard) => {
+    const entries = shard.files?.entries ?? [];
+    const paths = entries.map((entry) => entry.path);
+    const stored = storedPaths(paths, process.platform);
+    return { shard, entries: entries.map((entry) => ({ ...entry, name: stored(entry.path) })) };
+  });
+  // The places of declared outputs must not depend on their contents, because scripts read them.
+  const mergesEqual = shards.some(({ entry }) => entry.attachment?.kind === 'files');
+  const collisionsAmong = (isUnverified: boolean) => {
+    const among = named.filter(({ shard }) => shard.entry.output !== null && hasUnverifiedFiles(shard) === isUnverified);
+    return entryCollisions(
+      among.flatMap(({ entries }) => entries),
+      mergesEqual,
+    );
+  };
+  const verified = collisionsAmong(false);
+  const unverified = collisionsAmong(true);
+  const reserved = new Set(
+    shards.flatMap((shard) => [shard.stdout?.name ?? [], hasUnverifiedFiles(shard) ? UNVERIFIED_FOLDER : []].flat()),
+  );
+
+  function place(shard: StagedShard, entry: StagedEntry & NamedEntry): PlacedEntry {
+    const { name, type } = entry;
+    const index = shard.entry.shard;
+    const base = hasUnverifiedFiles(shard) ? `${UNVERIFIED_FOLDER}/` : '';
+    const isFailed = shard.entry.output === null;
+    const collides = base === '' ? verified(entry) || reserved.has(name.split('/', 1)[0]?.toLowerCase() ?? '') : unverified(entry);
+    if (!isFailed && !collides && free.take(base + name, type === 'folder')) return { ...entry, savedAs: base + name, isRelocated: false };
+    const savedAs = isFailed ? failedName(index, name) : `${base}${shardFolder(index, shard.stdout?.name === shardName(index))}/${name}`;
+    if (!isFailed) free.vacate(base + name);
+    if (!free.take(savedAs, type === 'folder')) throw refuse(savedAs);
+    return { ...entry, savedAs, isRelocated: !isFailed };
+  }
+
+  const placedShards: PlacedShard[] = [];
+  for (const { shard, entries } of named) {
+    await shareEventLoop();
+    if (shard.stdout !== undefined && !free.take(shard.stdout.name)) throw refuse(shard.stdout.name);
+    placedShards.push({ ...shard, placed: entries.map((entry) => place(shard, entry)) });
+  }
+  return placedShards;
+}
+
+/** Moves the files to their free places. Folders get their modes before any file is in them. */
+export async function moveFiles(folder: string, shards: readonly PlacedShard[]): Promise<void> {
+  const made = new Set<string>();
+  for (const { placed } of shards) {
+    const modes = new Map(placed.flatMap((entry) => (entry.type === 'folder' ? [[entry.name, entry.mode] as const] : [])));
+    for (const { type, name, savedAs } of placed)
+      for (const each of parentsOf(type === 'folder' ? `${savedAs}/` : savedAs)) {
+        const mode = modes.get(each.slice(savedAs.length - name.length));
+        if (!made.has(each) || mode !== undefined) makeFolder(folder, each, mode);
+        made.add(each);
+      }
+  }
+  // All outputs get the same time. Otherwise `make` would rebuild a file that happened to be downloaded before its sources.
+  const now = new Date();
+  // Some network shares refuse this. The file is complete anyway.
+  const setTime = (name: string): void => ifPossible(() => utimesSync(path.join(folder, name), now, now));
+  setTime(RECORDS.shards);
+  const moves = shards.flatMap(({ stdout, placed }) => [
+    ...(stdout === undefined ? [] : [[stdout.name, stdout.staged] as const]),
+    ...placed.flatMap((entry) => (entry.type === 'file' ? [[entry.savedAs, entry.staged] as const] : [])),
+  ]);
+  for (const [name, staged] of new Map(moves)) {
+    const target = path.join(folder, name);
+    // Names that differ only in letter case can be one file here.
+    if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name);
+    await rename(staged, target);
+    setTime(name);
+  }
+}
+
+/** Links are created last, so that nothing is written through one, and so that a system that refuses them gets everything else. */
+export function createLinks(folder: string, shards: readonly PlacedShard[]): void {
+  const links = shards.flatMap(({ placed }) => placed.filter((entry) => entry.type === 'link'));
+  for (const [name, target] of new Map(links.map((link) => [link.savedAs, link.target]))) symlinkSync(target, path.join(folder, name));
+}
+
+/** A folder that exists gains no permission. Its owner keeps all, so that a later download can write there. */
+function makeFolder(folder: string, name: string, mode: number | undefined): void {
+  const location = path.join(folder, name);
+  const stats = lstatSync(location, { throwIfNoEntry: false });
+  if (stats === undefined) mkdirSync(location);
+  else if (!stats.isDirectory()) throw fileExistsError(folder, name);
+  if (mode !== undefined) chmodSync(location, (mode & (stats?.mode ?? mode)) | 0o700);
+}

@@ -1,0 +1,41 @@
+import { ABSENT, FOLDER, versionOf } from '#contract/exec/workspace.ts';
+import { type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
+import { nullIfNotFound } from '#runtime/errors.ts';
+import { type Entry, foldersOf, readFileSet } from '#runtime/files/file-set.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+import { bytesOf, type GridClient } from '../grid-client.ts';
+import { readLines } from '../pack/read-lines.ts';
+
+/** Returns a function that gives the version (`versionOf`) of a path in the working directory with which a shard started. */
+export type ShardInputs = (shard: number) => Promise<(name: string) => string>;
+
+function versionsOf(entries: readonly Entry[]): Map<string, string> {
+  const folders = Array.from(foldersOf(entries), (name) => [name, FOLDER] as const);
+  return new Map([...folders, ...entries.map((entry) => [entry.path, versionOf(entry)] as const)]);
+}
+
+/** The files that a job was submitted with. A job that was deleted has none. */
+export async function inputsOf(client: GridClient, job: string, signal?: AbortSignal): Promise<ShardInputs> {
+  const { bundles = [], table } = (await client.jobFiles(job).catch(nullIfNotFound)) ?? {};
+  const shared = versionsOf(bundles.flatMap(({ entries }) => entries));
+  const rows: TableRow[] = [];
+  if (table?.placeFiles === true) {
+    const bytes = bytesOf(await client.jobInput(job, table.object.sha256), signal);
+    for await (const lines of readLines({ name: 'the shard table', bytes, warn() {} }))
+      for (const line of lines) rows.push(TableRow.parse(JSON.parse(line)));
+  }
+
+  async function entriesOf({ path, data, extract, executable = false }: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {
+    if (extract !== true || data === undefined)
+      return [{ type: 'file', path: path ?? '', size: data?.size ?? 0, sha256: data?.sha256 ?? sha256Hex(new Uint8Array()), executable }];
+    const response = await client.jobInput(job, packs[data.pack]?.sha256 ?? '', `bytes=${data.offset}-${data.offset + data.size - 1}`);
+    return readFileSet(bytesOf(response, signal), ({ entries }) => entries);
+  }
+
+  return async (shard) => {
+    const row = rows[shard];
+    const own = versionsOf(row && table ? await entriesOf(row, table) : []);
+    return (name) => own.get(name) ?? shared.get(name) ?? ABSENT;
+  };
+}
