@@ -127,10 +127,9 @@ export class JobRecord {
   }
 
   /** Keeps the first warning of each code. */
-  shardWarned(index: number, { code, text, outputs }: ShardWarning): void {
+  shardWarned(index: number, { code, text }: ShardWarning): void {
     if (this.hasWarning(code)) return;
-    const fields = { ...(code === 'by-products' && { isNote: true as const }), ...(outputs && { outputs }) };
-    this.#replaceWarnings(code, [{ code, text: `shard ${index}: ${text}`, ...fields }]);
+    this.#replaceWarnings(code, [{ code, text: `shard ${index}: ${text}` }]);
   }
 
   /** Replaces the warnings with this code. */

@@ -3,12 +3,22 @@ import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
 
-/** The searches for the outputs of a captured command: in its working directory, and in the folder `outside` with its other writes. */
-export function capturedSearches(search: Search, capture: Capture, outside: string): Search[] {
-  const { layers, work, links } = splitCaptured(search.layers, capture, true);
+/**
+ * The searches for the outputs of a captured command: in its working directory, and in the folder `outside` with its other writes. `prefix`
+ * precedes the found names in the result.
+ */
+export function capturedSearches(search: Search, capture: Capture, outside: string): { search: Search; prefix: string }[] {
+  const { layers, work, links, standIns } = splitCaptured(search.layers, capture, true);
   const prefix = `${OUTER_OUTPUTS}/`;
-  const outer = capture.hasOuterOutputs ? search.patterns.filter((pattern) => pattern.startsWith(prefix)) : [];
-  const inner = { ...search, layers: [...work, links], patterns: search.patterns.filter((pattern) => !outer.includes(pattern)) };
+  const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];
+  const inner: Search = {
+    ...search,
+    layers: [...work, links],
+    patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
+    captured: { workdir: capture.workdir, hidden: standIns },
+  };
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));
-  return outer.length === 0 ? [inner] : [inner, { workdir: outside, layers, patterns, prefix, isPartial: search.isPartial === true }];
+  // An input that is missing in `outside` has only not been written to.
+  const beside: Search = { workdir: outside, layers, patterns, captured: { workdir: '', hidden: layers } };
+  return [{ search: inner, prefix: '' }, ...(outer.length === 0 ? [] : [{ search: beside, prefix }])];
 }

@@ -1,62 +1,65 @@
-import { lstatSync } from 'node:fs';
 import path from 'node:path';
 
 import type { Paced } from '#agent/bulk/paced.ts';
 import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
+import type { Collecting } from '#agent/drivers/driver.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { quoted } from '#agent/drivers/one-line.ts';
-import { hasTime, isStandIn } from '#agent/sandbox/process-tree.ts';
-import type { ShardWarning } from '#contract/agent/attempt-report.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import type { Capture } from '#contract/environments/capture.ts';
 import { MIB } from '#contract/primitives.ts';
-import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
+import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, resultEntryProblem, sortEntries, withMode } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
-import { outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { capturedSearches } from './captured-outputs.ts';
-import { BadOutput, explainReadErrors, type FoundOutput, OutputFinder, type Search } from './find-outputs.ts';
-import { type OutputFile, writeFileSet } from './write-file-set.ts';
+import { findOutputs, type Found, type FoundFile, type Refuse, refuseUnread, type Search } from './find-outputs.ts';
+import { type OutputEntry, writeFileSet } from './write-file-set.ts';
 
-export interface Collection extends Search {
+export interface Collection extends Search, Partial<Collecting> {
   readonly maxBytes: number;
   /** For a captured command. See `TreeFiles.outside`. */
   readonly capture?: Capture | undefined;
   readonly outside?: string | undefined;
-  /** Without outputs, no file set is written. */
+  /** The program has not succeeded, or a workspace has its files too. So outputs may be missing, and what cannot be returned is left out. */
+  readonly isPartial?: boolean;
+  /** If nothing is found, no file set is written. */
   readonly skipsEmpty?: boolean;
   readonly outgoing?: Paced | undefined;
   /** The file to write the file set to. */
   readonly outputPath: string;
   /** The folder from which large files may be moved into the output instead of being copied. */
   readonly movable?: string | undefined;
-  /** Tells the user of matches that are left out. */
-  readonly note?: ((text: string) => void) | undefined;
-  /** Called if the outputs exceed `maxBytes`. */
-  readonly tooLarge?: (() => void) | undefined;
-  /** Tells the user which links, modes and empty folders are not preserved, and which outputs are unchanged inputs. */
-  readonly warn?: ((warning: ShardWarning) => void) | undefined;
 }
 
-const NO_OUTPUTS = 'there are no outputs';
+/** The attempt fails with this message. */
+class BadOutput extends Error {}
+
 const MAX_NOTES = 10;
-/** An upper bound for what a file adds to the listing, apart from its path. */
-const LISTING_BYTES_PER_FILE = 256;
+const MAX_NAMED = 3;
+/** An upper bound for what an entry adds to the listing, apart from its path and its target. */
+const LISTING_BYTES_PER_ENTRY = 256;
+const NARROW = 'name the files that you need with --output, or take none with --output none';
+
+const sizeOf = (entry: Found): number => (entry.type === 'file' ? entry.stats.size : 0);
 
 /**
- * Writes a shard's declared outputs as a file set. A wildcard takes only files that the program created or wrote to. A pattern without
- * wildcards must match. Returns null, or the reason why the attempt fails. Rejects only on a fault of the machine.
+ * Writes what a program has created, changed or deleted as a file set. A pattern without wildcards must match. Returns null, or the reason
+ * why the attempt fails. Rejects only on a fault of the machine.
  */
 export async function collectOutputs(collection: Collection): Promise<string | null> {
+  const { isPartial, patterns, note } = collection;
   let leftOut = 0;
-  function leaveOut(name: string, reason: string): void {
-    if ((leftOut += 1) <= MAX_NOTES) collection.note?.(`warning: the output ${quoted(name)} is left out: it ${reason}`);
-  }
+  const refuse: Refuse = (name, problem, fix) => {
+    if (isPartial !== true) throw new BadOutput(`the output ${quoted(name)} ${problem}: ${fix}${patterns ? '' : `; or ${NARROW}`}`);
+    if ((leftOut += 1) <= MAX_NOTES) note?.(`warning: the output ${quoted(name)} is left out: it ${problem}`);
+  };
   try {
-    const entries = await describeOutputs(collection, leaveOut);
-    if (leftOut > MAX_NOTES) collection.note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
-    if (collection.skipsEmpty === true && entries.length === 0) return NO_OUTPUTS;
-    await writeFileSet(collection.outputPath, entries, collection.outgoing);
+    const found = await findAll(collection, refuse);
+    const entries = await describe(isPartial === true ? fitting(found, collection, refuse) : found, collection, refuse);
+    if (leftOut > MAX_NOTES) note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
+    if (entries.length > 0 || collection.skipsEmpty !== true) await writeFileSet(collection.outputPath, entries, collection.outgoing);
     return null;
   } catch (error) {
     if (error instanceof BadOutput) return error.message;
@@ -65,124 +68,107 @@ export async function collectOutputs(collection: Collection): Promise<string | n
   }
 }
 
-/**
- * Writes what a failed or frozen program has of its declared outputs. The file appears only if there are any, and only when it is complete.
- *
- * @throws if they cannot be collected
- */
+/** Writes what a failed program has left. The file appears only when it is complete. @throws if there is nothing, or it cannot be read */
 export async function collectPartialOutputs(collection: Collection): Promise<void> {
   const outputPath = `${collection.outputPath}.partial`;
   const problem = await collectOutputs({ ...collection, outputPath, isPartial: true, skipsEmpty: true, movable: undefined });
-  if (problem === null) await rename(outputPath, collection.outputPath);
-  else if (problem !== NO_OUTPUTS) throw new BadOutput(problem);
+  if (problem !== null) throw new BadOutput(problem);
+  await rename(outputPath, collection.outputPath);
 }
 
-interface Found {
-  files: (FoundOutput & { readonly isOuter: boolean })[];
-  missing: string[];
-  emptyFolders: string[];
-}
-
-async function findOutputs(collection: Collection, leaveOut: (name: string, reason: string) => void): Promise<Found> {
-  const { capture, outside } = collection;
-  let all: Found = { files: [], missing: [], emptyFolders: [] };
-  for (const search of capture && outside ? capturedSearches(collection, capture, outside) : [collection]) {
-    const { prefix = '' } = search;
-    const finder = new OutputFinder(search, (name, reason) => leaveOut(prefix + name, reason));
-    const { files, missing } = await finder.find();
-    all = {
-      files: all.files.concat(files.map((file) => ({ ...file, name: prefix + file.name, isOuter: prefix !== '' }))),
-      missing: all.missing.concat(missing.map((name) => (prefix === '' ? name : `/${name}`))),
-      emptyFolders: all.emptyFolders.concat(finder.emptyFolders.map((name) => prefix + name)),
-    };
+async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]> {
+  const { capture, outside, isPartial } = collection;
+  const all: Found[] = [];
+  for (const { search, prefix } of capture && outside
+    ? capturedSearches(collection, capture, outside)
+    : [{ search: collection, prefix: '' }]) {
+    const { found, missing } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
+    if (isPartial !== true && missing[0] !== undefined) {
+      const name = quoted(prefix === '' ? missing[0] : `/${missing[0]}`);
+      throw new BadOutput(`the program did not write the declared output ${name}: check its path, or use a wildcard if it is optional`);
+    }
+    for (const entry of found.map((each) => ({ ...each, path: prefix + each.path }))) {
+      const problem = resultEntryProblem(entry.type === 'file' ? { type: 'folder', path: entry.path } : entry);
+      if (problem === null) all.push(entry);
+      else refuse(entry.path, `cannot be collected, because ${problem}`, 'rename it');
+    }
   }
   return all;
 }
 
-function notWritten(name: string): BadOutput {
-  return new BadOutput(
-    `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
+/** Files near the top come first, so that an unpacked data set does not use up the limits before a notebook. */
+function fitting(found: readonly Found[], { maxBytes }: Collection, refuse: Refuse): Found[] {
+  const paths = new Set<string>();
+  let bytes = LISTING_BYTES_PER_ENTRY;
+  const ranked = found.map((entry) => ({ entry, names: parentsOf(`${entry.path}/`) })).sort((a, b) => a.names.length - b.names.length);
+  return ranked.flatMap(({ entry, names }) => {
+    const texts = JSON.stringify([entry.path, entry.type === 'link' && entry.target]);
+    const size = sizeOf(entry) + LISTING_BYTES_PER_ENTRY + Buffer.byteLength(texts);
+    const isTooMany = paths.size + names.filter((name) => !paths.has(name)).length > MAX_FILE_SET_ENTRIES;
+    if (isTooMany || bytes + size > maxBytes) {
+      refuse(
+        entry.path,
+        `would exceed the limit of ${isTooMany ? `${MAX_FILE_SET_ENTRIES} files and folders` : 'the outputs (--max-output)'}`,
+        '',
+      );
+      return [];
+    }
+    bytes += size;
+    for (const name of names) paths.add(name);
+    return entry;
+  });
+}
+
+function checkCount(found: readonly Found[], { tooLarge }: Collection): void {
+  if (new Set(found.flatMap((entry) => parentsOf(`${entry.path}/`))).size <= MAX_FILE_SET_ENTRIES) return;
+  const groups = Map.groupBy(found, (entry) => parentsOf(entry.path)[0] ?? '.');
+  const fullest = [...groups].sort(([, a], [, b]) => b.length - a.length).slice(0, MAX_NAMED);
+  const names = fullest.map(([name, { length }]) => `${quoted(name)} (${length})`).join(', ');
+  tooLarge?.('count');
+  throw new BadOutput(
+    `there are more than ${MAX_FILE_SET_ENTRIES} output files, most of them in ${names}: pack them with tar; or ${NARROW}`,
   );
 }
 
-async function describeOutputs(collection: Collection, leaveOut: (name: string, reason: string) => void): Promise<OutputFile[]> {
-  const { maxBytes, movable, isPartial = false } = collection;
-  const { files, missing, emptyFolders } = await findOutputs(collection, leaveOut);
-  const links: string[] = [];
-  const privateFiles: string[] = [];
-  const hardLinks: { readonly name: string; readonly ino: number }[] = [];
-  if (!isPartial && missing[0] !== undefined) throw notWritten(missing[0]);
-  const entries: OutputFile[] = [];
-  const folders = new Set<string>();
-  const unchanged: string[] = [];
-  const linkTargets = new Set(files.flatMap(({ isLinked, location }) => (isLinked ? location : [])));
-  let bytes = 0;
-  let listingBytes = LISTING_BYTES_PER_FILE;
-  const checkSize = (size: number): void => {
-    if (size <= maxBytes) return;
-    collection.tooLarge?.();
-    throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
-  };
-  for (const { name, location, original, time, isNamed, isLinked, isOptional, isOuter } of files) {
-    const { size, mtimeMs, mode, nlink, ino } = await explainReadErrors(name, () => lstatSync(location));
-    if (collection.capture !== undefined && isStandIn({ size, mtimeMs })) {
-      if (isLinked) leaveOut(name, 'is a link to a file that was not sent');
-      else if (isNamed && !isPartial) throw notWritten(name);
-      continue;
-    }
-    const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
-    const entryListingBytes = LISTING_BYTES_PER_FILE + Buffer.byteLength(JSON.stringify(name));
-    const newFolders = parentsOf(name).filter((folder) => !folders.has(folder));
-    const isTooMany = entries.length + folders.size + newFolders.length >= MAX_FILE_SET_ENTRIES;
-    if ((isOptional || isPartial) && (bytes + size + listingBytes + entryListingBytes > maxBytes || isTooMany)) {
-      const limit = isTooMany ? `${MAX_FILE_SET_ENTRIES} files and folders` : 'the outputs (--max-output)';
-      if (!mayBeUnchanged) leaveOut(name, `${isOptional ? 'is the copy of a linked file, and ' : ''}would exceed the limit of ${limit}`);
-      continue;
-    }
-    // The size is checked before hashing, because a sparse file can claim any size.
-    if (!mayBeUnchanged) checkSize(bytes + size);
-    const entry = await explainReadErrors(name, () => describeFile(location, name, { hashes: mayBeUnchanged }));
-    if (mayBeUnchanged && original.sha256 === entry.sha256) {
-      if (!isNamed) continue;
-      unchanged.push(name);
-    }
-    const problem = outputPathProblem(name);
-    if (problem !== null && isPartial) {
-      leaveOut(name, `cannot be collected: ${problem}`);
-      continue;
-    }
-    if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);
-    bytes += size;
-    listingBytes += entryListingBytes;
-    for (const folder of newFolders) folders.add(folder);
-    // Through a hard or symbolic link, a later command could change the file after it is hashed.
-    const isMoved = movable !== undefined && !isOuter && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
-    entries.push({ ...entry, location, moveFrom: isMoved ? path.join(movable, name) : undefined });
-    if (isLinked) links.push(name);
-    else if (nlink > 1) hardLinks.push({ name, ino });
-    // Neither the group nor others may read the file.
-    if ((mode & 0o044) === 0) privateFiles.push(name);
+function checkSize(found: readonly Found[], listingBytes: number, { maxBytes, tooLarge }: Collection): void {
+  const total = found.reduce((sum, entry) => sum + sizeOf(entry), listingBytes);
+  if (total <= maxBytes) return;
+  const largest = found.toSorted((a, b) => sizeOf(b) - sizeOf(a)).slice(0, MAX_NAMED);
+  const names = largest.map((entry) => `${quoted(entry.path)} (${sizeText(sizeOf(entry))})`).join(', ');
+  const advice = raiseAdvice('outputMiB', Math.floor(maxBytes / MIB));
+  tooLarge?.('size');
+  throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${advice}; or ${NARROW}. The largest are ${names}`);
+}
+
+/** The sorted entries. Their files are not read yet, because a sparse file can claim any size. */
+async function describe(found: readonly Found[], collection: Collection, refuse: Refuse): Promise<OutputEntry[]> {
+  const { workdir, movable, warn } = collection;
+  checkCount(found, collection);
+  const files = found.filter((entry) => entry.type === 'file');
+  const byLocation = Map.groupBy(files, ({ location }) => location);
+  async function describeOne({ path: name, location, stats, input }: FoundFile): Promise<OutputEntry> {
+    const entry = await describeFile(location, name, { hashes: false });
+    // Through a hard link, a later command could change the file after it is hashed.
+    const isSingle = stats.nlink === 1 && byLocation.get(location)?.length === 1 && location === path.join(workdir, name);
+    const moveFrom = movable !== undefined && isSingle && stats.size >= MIN_PART_BYTES ? path.join(movable, name) : undefined;
+    // Windows has no modes.
+    const described = process.platform === 'win32' ? { ...entry, executable: (input ?? entry).executable } : withMode(entry, stats.mode);
+    return { ...described, location, moveFrom };
   }
-  const converted = Object.entries({
-    'symbolic links arrive as copies': links,
-    'hard links arrive as separate files': [...Map.groupBy(hardLinks, ({ ino }) => ino).values()].flatMap((same) =>
-      same.length > 1 ? same.map(({ name }) => name) : [],
-    ),
-    'private files arrive with the default mode': privateFiles,
-    'empty folders are left out': emptyFolders,
-  }).flatMap(([what, names]) =>
-    names.length === 0 ? [] : `${what} (${names.sort().slice(0, 3).map(quoted).join(', ')}${names.length > 3 ? ', …' : ''})`,
-  );
-  if (converted.length > 0)
-    collection.warn?.({
-      code: 'converted',
-      text: `among the outputs, ${converted.join('; ')}. To keep them as they are, pack them with tar`,
-    });
+  const entries: OutputEntry[] = found.filter((entry) => entry.type !== 'file');
+  for (const file of files) {
+    try {
+      entries.push(await describeOne(file));
+    } catch (error) {
+      refuseUnread(file.path, error, refuse);
+    }
+  }
+  const unchanged = files.flatMap(({ path: name, isUntouched }) => (isUntouched === true ? quoted(name) : []));
   if (unchanged.length > 0) {
-    const text = `the uploaded ${unchanged.map(quoted).join(', ')} came back unchanged, because the command did not write to it. Only the first such shard is named`;
-    collection.warn?.({ code: 'unchanged', text });
+    const text = `the uploaded ${unchanged.join(', ')} came back unchanged, because the command did not write to it. Only the first such shard is named`;
+    warn?.({ code: 'unchanged', text });
   }
   const sorted = sortEntries(entries);
-  checkSize(bytes + encodeListing(sorted).length);
+  checkSize(found, encodeListing(sorted).length, collection);
   return sorted;
 }

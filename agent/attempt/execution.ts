@@ -89,8 +89,9 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
   const { command, bundles, environments, onCollect } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
   const { files, transfer, log, warn, started, outgoing, buildCache } = context;
-  const { folder, inputPath, outputPath, failedPath } = files;
-  const processContext = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing, buildCache, onCollect };
+  const { folder, inputPath, outputPath, attachmentPath, failedPath } = files;
+  const paths = { folder, outputPath, attachmentPath, failedPath };
+  const processContext = { ...paths, warn, limits, bundles, environments, transfer, outgoing, buildCache, onCollect };
 
   async function runWhenStarted(process?: PreparedProcess): Promise<DriverResult> {
     await context.mayStart;
@@ -150,7 +151,7 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
       inputPath,
       input: files.isPiped ? Buffer.concat(command.input.flatMap(({ bytes }) => bytes ?? [])) : undefined,
       outputPath,
-      attachmentPath: files.attachmentPath,
+      attachmentPath,
       limits,
       kernel,
       gpus,

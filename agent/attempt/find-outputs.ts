@@ -1,182 +1,274 @@
-import { type Dirent, lstatSync, readdirSync } from 'node:fs';
-import { readdir, readlink } from 'node:fs/promises';
+import { isUtf8 } from 'node:buffer';
+import { type Dirent, lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Layer } from '#agent/drivers/driver.ts';
-import { quoted } from '#agent/drivers/one-line.ts';
-import { type Entry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
+import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
+import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
+import { type FileEntry, MAX_FILE_SET_ENTRIES, type ResultEntry, withMode } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
+import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
+import { InputFolder, type InputLeaf, untouchedTest } from './input-tree.ts';
 import { resolveLink } from './resolve-link.ts';
 
-/** Finds the files that a shard's output patterns name. A symbolic link stands for what it leads to in the working directory. */
+/** Finds what a program has created, changed or deleted in its working directory. Output patterns narrow that. */
 
-/** The attempt fails with this message. */
-export class BadOutput extends Error {}
-
-export interface FoundOutput {
-  readonly name: string;
-  readonly location: string;
-  /** The input that was at this path at the start. An unchanged file is not an output, unless `isNamed` is set. */
-  readonly original: Entry | undefined;
-  /** The modification time that `original` was given. */
-  readonly time: number | undefined;
-  /** A pattern without wildcards names the file. */
-  readonly isNamed: boolean;
-  /** The file is a symbolic link, or lies below one. */
-  readonly isLinked: boolean;
-  /** The file was found through a link and no pattern names it, so it is left out if it exceeds a limit. */
-  readonly isOptional: boolean;
-}
-
-export interface Search {
-  /** The working directory as the program left it. No process writes to it any more. */
-  readonly workdir: string;
-  /** The upper folder of the overlay, if there is one. It has only the paths that the program changed. */
-  readonly changes?: string | undefined;
-  /** What the working directory started with. */
-  readonly layers: readonly Layer[];
-  /** The saved outputs with which an interactive session has started again. They count as written by the program. */
-  readonly restored?: Layer | undefined;
-  readonly patterns: readonly string[];
-  /** What precedes the names of the found files in the result. */
-  readonly prefix?: string;
-  /** The program has not succeeded, or a workspace has its files too. So outputs may be missing, and those beyond the limit are left out. */
-  readonly isPartial?: boolean;
-}
-
+/** A cache or a folder of installed packages has one of these names, or contains one of the tags. Only a pattern collects it. */
+const CACHE_NAMES = new Set(['__pycache__', '.cache', '.gradle', PROJECT_FOLDER]);
+const CACHE_TAGS = new Set(['CACHEDIR.TAG', 'pyvenv.cfg', 'conda-meta', '.package-lock.json', '.modules.yaml', '.yarn-integrity']);
 const SMALL_FOLDER_BYTES = 4096;
 
-/** Turns the errors that the program has caused, by the name or mode of a file, into `BadOutput`. */
-export async function explainReadErrors<T>(name: string, read: () => T | Promise<T>): Promise<T> {
-  return shareEventLoop()
-    .then(read)
-    .catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'EACCES') throw new BadOutput(`the output ${quoted(name)} is not readable: do not remove its read permission`);
-      if (error.code === 'ENOENT' || error.code === 'ENAMETOOLONG')
-        throw new BadOutput(`the name of the output ${quoted(name)} is too long or not UTF-8`);
-      throw error;
-    });
+export interface Search extends Pick<TreeFiles, 'workdir' | 'changes' | 'readyMs'> {
+  /** What the working directory started with. No process writes to it any more. */
+  readonly layers: readonly Layer[];
+  /** Left out: all changes. */
+  readonly patterns?: readonly string[] | undefined;
+  /** The saved outputs with which an interactive session has started again. They count as written by the program. */
+  readonly restored?: Layer | undefined;
+  /** A session's last save leaves its large files to the result, wherever they are. */
+  readonly keepsCaches?: boolean;
+  /** For a captured command: the path of its working directory, and those of `layers` that the sandbox need not have shown. */
+  readonly captured?: { readonly workdir: string; readonly hidden: readonly Layer[] };
 }
 
-/** A small folder is read with a synchronous call, as small files are. Windows does not report the size of a folder. */
-async function listFolder(folder: string): Promise<Dirent[]> {
-  await shareEventLoop();
-  const isSmall = process.platform !== 'win32' && lstatSync(folder).size <= SMALL_FOLDER_BYTES;
-  return isSmall ? readdirSync(folder, { withFileTypes: true }) : readdir(folder, { withFileTypes: true });
+export interface FoundFile {
+  readonly type: 'file';
+  readonly path: string;
+  readonly location: string;
+  readonly stats: Stats;
+  /** The input that it replaces. */
+  readonly input?: FileEntry | undefined;
+  /** It is still that input, but a pattern without wildcards names it. */
+  readonly isUntouched?: boolean;
 }
 
-function ignoreUnreadable(error: NodeJS.ErrnoException): never[] {
-  if (error.code === 'EACCES' || error.code === 'ENOENT' || error.code === 'ENAMETOOLONG') return [];
-  throw error;
-}
+export type Found = FoundFile | Exclude<ResultEntry, FileEntry>;
+
+/** Is told of each path that cannot be returned. `problem` continues a sentence that starts with the path. It may throw. */
+export type Refuse = (name: string, problem: string, fix: string) => void;
 
 /** A path as the patterns see it, and where it is in the working directory. The two differ below a link to a folder. */
-interface VisitedPath {
+interface Place {
   readonly name: string;
   readonly real: string;
   /** A pattern matches this path or a folder above it. */
   readonly isMatched: boolean;
+  /** The search takes everything, and the path is in no cache. */
+  readonly isSwept: boolean;
 }
 
-/** One search. `leaveOut` is told of each match that cannot be collected; its reason continues a sentence that starts with the name. */
-export class OutputFinder {
-  readonly workdir: string;
-  /** The empty folders that the program created among its outputs. A result has only files. */
-  readonly emptyFolders: string[] = [];
-  readonly #inputsByPath: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
-  readonly #changes: string | undefined;
+type Input = InputFolder | InputLeaf | undefined;
+
+const join = (folder: string, name: string): string => (folder === '' ? name : `${folder}/${name}`);
+const isWanted = ({ isMatched, isSwept }: Place): boolean => isMatched || isSwept;
+
+/** A small folder is read with a synchronous call, as small files are. Windows does not report the size of a folder. */
+function listFolder(folder: string, { size }: Stats): Dirent[] | Promise<Dirent[]> {
+  const isSmall = process.platform !== 'win32' && size <= SMALL_FOLDER_BYTES;
+  return isSmall ? readdirSync(folder, { withFileTypes: true }) : readdir(folder, { withFileTypes: true });
+}
+
+/** Passes on the errors that the program has caused, by the name or mode of a file. @throws any other */
+export function refuseUnread(name: string, error: unknown, refuse: Refuse): void {
+  const { code } = error as NodeJS.ErrnoException;
+  if (code === 'EACCES') refuse(name, 'is not readable', 'do not remove its read permission');
+  else if (code === 'ENOENT' || code === 'ENAMETOOLONG') refuse(name, 'has a name that is too long or not UTF-8', 'rename it');
+  else throw error;
+}
+
+/** `missing` are the paths without wildcards that the program did not write. */
+export async function findOutputs(search: Search, refuse: Refuse): Promise<{ readonly found: Found[]; readonly missing: string[] }> {
+  const { changes, layers, patterns, captured } = search;
+  // The upper folder of an overlay shows no trace of a deleted file that was copied into it.
+  const hasOnlyOverlay = changes !== undefined && captured === undefined && !layers.some(({ isOwn }) => isOwn);
+  if (patterns === undefined && hasOnlyOverlay && readdirSync(changes).length === 0) return { found: [], missing: [] };
+  return new OutputFinder(search, refuse).find();
+}
+
+class OutputFinder {
+  readonly #search: Search;
+  readonly #refuse: Refuse;
+  readonly #inputs: InputFolder;
+  readonly #isUntouched: ReturnType<typeof untouchedTest>;
   readonly #matches: (name: string) => boolean;
   readonly #literals: ReadonlySet<string>;
-  /** The folders that patterns name before their first wildcard. */
-  readonly #namedFolders: ReadonlySet<string>;
+  /** The paths that patterns name before their first wildcard. */
+  readonly #named: ReadonlySet<string>;
   readonly #restored: ReadonlySet<string>;
-  readonly #isPartial: boolean;
-  /** A partial search is breadth-first, so that an unpacked data set does not use up the limits before a notebook is found. */
-  readonly #queued: VisitedPath[] = [];
-  readonly #leaveOut: (name: string, reason: string) => void;
-  readonly #files = new Map<string, FoundOutput>();
-  readonly #folders = new Set<string>();
-  #requiredFileCount = 0;
-  /** The entries that were visited below links. Many links to one folder must not multiply the work. */
+  readonly #missing: Set<string>;
+  readonly #found = new Map<string, Found>();
+  readonly #links: { readonly place: Place; readonly target: string }[] = [];
+  /** Many links to one folder must not multiply the work. */
   #entriesBelowLinks = 0;
 
-  constructor({ workdir, changes, layers, restored, patterns, isPartial }: Search, leaveOut: (name: string, reason: string) => void) {
-    this.workdir = workdir;
-    this.#changes = changes;
-    this.#inputsByPath = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
-    this.#matches = globMatcher(patterns);
+  constructor(search: Search, refuse: Refuse) {
+    const { workdir, changes, readyMs, layers, restored, patterns = [] } = search;
+    this.#search = search;
+    this.#refuse = refuse;
+    this.#inputs = InputFolder.rootOf(layers);
+    this.#isUntouched = untouchedTest(layers, readyMs, changes ?? workdir);
+    this.#matches = patterns.length === 0 ? () => false : globMatcher(patterns);
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
-    this.#namedFolders = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
+    this.#named = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
     this.#restored = new Set(restored?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)));
-    this.#isPartial = isPartial === true;
-    this.#leaveOut = leaveOut;
+    this.#missing = new Set(this.#literals);
   }
 
-  /** The optional files come last. `missing` are the paths without wildcards that the program did not write. @throws BadOutput */
-  async find(): Promise<{ readonly files: FoundOutput[]; readonly missing: string[] }> {
-    await this.#visitFolder({ name: '', real: '', isMatched: this.#literals.has('') });
-    for (const folder of this.#queued) await this.#visitFolder(folder);
-    const missing = [...this.#literals].filter((name) => !this.#files.has(name) && !this.#folders.has(name));
-    return { files: [...this.#files.values()].sort((a, b) => Number(a.isOptional) - Number(b.isOptional)), missing };
+  async find(): Promise<{ readonly found: Found[]; readonly missing: string[] }> {
+    const root = { name: '', real: '', isMatched: false, isSwept: this.#search.patterns === undefined || this.#literals.has('') };
+    await this.#guarded(root, () => this.#visitFolder(root, this.#inputs));
+    this.#dropRefreshedIndexes();
+    // Whether a link can stay one depends on all that the walk has found.
+    const present = [...this.#found.values()].flatMap((entry) => (entry.type === 'deleted' ? [] : entry.path));
+    const links = this.#links.flatMap(({ place }) => (isWanted(place) ? place.name : []));
+    const returned = new Set(links.length === 0 ? [] : [...present, ...links].flatMap((name) => parentsOf(`${name}/`)));
+    for (const { place, target } of this.#links) await this.#guarded(place, () => this.#addLink(place, target, returned));
+    return { found: [...this.#found.values()], missing: [...this.#missing] };
   }
 
-  #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {
-    if (this.#isPartial && original === undefined && this.#requiredFileCount >= MAX_FILE_SET_ENTRIES)
-      return this.#leaveOut(name, `would exceed the limit of ${MAX_FILE_SET_ENTRIES} files and folders`);
-    const isNamed = this.#literals.has(name);
-    const isOptional = isLinked && !isNamed;
-    const time = original && this.#inputsByPath.get(original.path)?.layer.timeOf?.(original.path);
-    this.#files.set(name, { name, location, original, time, isNamed, isLinked, isOptional });
-    if (!isOptional && original === undefined && (this.#requiredFileCount += 1) > MAX_FILE_SET_ENTRIES)
-      throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
-  }
-
-  #skip(name: string, reason: string): void {
-    if (!this.#literals.has(name)) return this.#leaveOut(name, reason);
-    throw new BadOutput(`the output ${quoted(name)} ${reason}: write a regular file there, or copy the contents instead`);
-  }
-
-  async #visitFolder(folder: VisitedPath): Promise<void> {
-    if (folder.isMatched) this.#folders.add(folder.name);
-    const list = (): Promise<Dirent[]> => listFolder(path.join(this.workdir, folder.real));
-    const entries = await (folder.isMatched ? explainReadErrors(folder.name, list) : list().catch(ignoreUnreadable));
-    if (folder.isMatched && entries.length === 0 && folder.real !== '' && !this.#inputsByPath.has(folder.real))
-      this.emptyFolders.push(folder.name);
-    const changed =
-      this.#changes === undefined ? undefined : new Set(await readdir(path.join(this.#changes, folder.real)).catch(ignoreUnreadable));
-    for (const entry of entries) {
-      if (folder.name !== folder.real && (this.#entriesBelowLinks += 1) > MAX_FILE_SET_ENTRIES)
-        return this.#leaveOut(folder.name, `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`);
-      const below = (parent: string): string => (parent === '' ? entry.name : `${parent}/${entry.name}`);
-      const name = below(folder.name);
-      if (changed?.has(entry.name) === false && !this.#namedFolders.has(name) && !this.#restored.has(name)) continue;
-      await this.#visitEntry({ name, real: below(folder.real), isMatched: folder.isMatched || this.#matches(name) }, entry);
+  async #guarded(place: Place, visit: () => Promise<void>): Promise<void> {
+    try {
+      await visit();
+    } catch (error) {
+      refuseUnread(place.name || '.', error, isWanted(place) ? this.#refuse : () => undefined);
     }
   }
 
-  async #visitEntry(visited: VisitedPath, entry: Dirent): Promise<void> {
-    const { name, real, isMatched } = visited;
-    if (entry.isDirectory()) return this.#isPartial ? void this.#queued.push(visited) : this.#visitFolder(visited);
-    if (!isMatched && !this.#namedFolders.has(name)) return;
-    const original = this.#inputsByPath.get(real)?.entry;
-    if (entry.isSymbolicLink()) return this.#follow(visited, original);
-    if (!isMatched) return;
-    if (entry.isFile()) return this.#add(name, path.join(this.workdir, real), original, name !== real);
-    this.#skip(name, `is ${entry.isFIFO() ? 'a FIFO' : 'a socket or a device'}`);
+  #below({ name, real, isMatched, isSwept }: Place, child: string): Place {
+    return { name: join(name, child), real: join(real, child), isMatched: isMatched || this.#matches(join(name, child)), isSwept };
   }
 
-  async #follow({ name, real, isMatched }: VisitedPath, original: Entry | undefined): Promise<void> {
-    const isUnchangedInput = original?.type === 'link' && original.target === (await readlink(path.join(this.workdir, real)));
-    if (isUnchangedInput && !this.#namedFolders.has(name)) return;
-    const target = await resolveLink(this.workdir, real);
-    if (target.kind === 'none') return this.#skip(name, `is a symbolic link that ${target.problem}`);
-    if (target.kind === 'file') return isMatched ? this.#add(name, target.location, undefined, true) : undefined;
-    const isAbove = target.name === '' || real.startsWith(`${target.name}/`);
-    if (!this.#namedFolders.has(name) && (isAbove || name !== real))
-      return this.#skip(name, `is a symbolic link to a folder ${isAbove ? 'that contains it' : 'behind another link'}`);
-    return this.#visitFolder({ name, real: target.name, isMatched });
+  async #visitFolder(given: Place, input: Input): Promise<void> {
+    const { workdir, changes, patterns, keepsCaches } = this.#search;
+    const { name, real } = given;
+    const location = path.join(workdir, real, '/');
+    const stats = lstatSync(location);
+    const entries = await listFolder(location, stats);
+    const inputs = input?.type === 'folder' ? input : undefined;
+    const looksLikeCache = CACHE_NAMES.has(path.posix.basename(real)) || entries.some((entry) => CACHE_TAGS.has(entry.name));
+    const isCache = looksLikeCache && name !== '' && keepsCaches !== true && inputs?.isOwn !== true;
+    if (isCache && patterns === undefined) return;
+    const folder = { ...given, isSwept: given.isSwept && !isCache };
+    this.#missing.delete(name);
+
+    const countBefore = this.#found.size + this.#links.length;
+    const upper = inputs && changes && path.join(changes, real);
+    const upperStats = upper ? lstatSync(upper, { throwIfNoEntry: false }) : undefined;
+    const changed = upper ? new Set((upperStats ? await listFolder(upper, upperStats) : []).map((entry) => entry.name)) : undefined;
+    for (const entry of entries) {
+      const child = join(name, entry.name);
+      if (changed?.has(entry.name) === false && !this.#named.has(child) && !this.#restored.has(child)) continue;
+      if (name !== real && (this.#entriesBelowLinks += 1) > MAX_FILE_SET_ENTRIES)
+        return this.#refuse(
+          name,
+          `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`,
+          'pack it with tar',
+        );
+      const place = this.#below(folder, entry.name);
+      await shareEventLoop();
+      await this.#guarded(place, () => this.#visitEntry(place, entry, inputs?.get(entry.name)));
+    }
+    if (inputs && name === real) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
+
+    if (name === '' || !isWanted(folder)) return;
+    const plain = { type: 'folder', path: name } as const;
+    const entry = process.platform === 'win32' ? plain : withMode(plain, stats.mode);
+    const isEmpty = this.#found.size + this.#links.length === countBefore;
+    if ('mode' in entry || (inputs === undefined && (isEmpty || input !== undefined))) this.#found.set(name, entry);
   }
+
+  async #visitEntry(place: Place, entry: Dirent, input: Input): Promise<void> {
+    const { name, real } = place;
+    if (entry.isDirectory()) return this.#visitFolder(place, input);
+    if (input?.type === 'folder' && name === real) this.#addDeletedIn(place, input, new Set());
+    if (entry.isSymbolicLink()) return this.#visitLink(place, input);
+    if (!isWanted(place)) return;
+    if (entry.isFile()) return this.#addFile(name, path.join(this.#search.workdir, real), input);
+    // A socket or a FIFO has no contents that could be lost.
+    if (this.#literals.has(name))
+      this.#refuse(name, `is ${entry.isFIFO() ? 'a FIFO' : 'a socket or a device'}`, 'write a regular file there');
+    else if (input !== undefined) this.#found.set(name, { type: 'deleted', path: name });
+  }
+
+  async #addFile(name: string, location: string, replaced: Input): Promise<void> {
+    const stats = lstatSync(location);
+    if (this.#search.captured !== undefined && isStandIn(stats)) return;
+    const input = replaced?.type === 'file' ? replaced : undefined;
+    const isUntouched = input !== undefined && (await this.#isUntouched(input, location, stats));
+    if (isUntouched && !this.#literals.has(name)) return;
+    this.#missing.delete(name);
+    this.#found.set(name, { type: 'file', path: name, location, stats, input, isUntouched });
+  }
+
+  #addDeletedIn(folder: Place, inputs: InputFolder, present: ReadonlySet<string>): void {
+    for (const name of inputs.missing(present, this.#search.captured?.hidden ?? [])) {
+      const place = this.#below(folder, name);
+      const input = inputs.get(name);
+      if (input === undefined) continue;
+      if (isWanted(place)) this.#found.set(place.name, { type: 'deleted', path: place.name });
+      if (input.type === 'folder') this.#addDeletedIn(place, input, new Set());
+    }
+  }
+
+  async #visitLink(place: Place, input: Input): Promise<void> {
+    const { name, real } = place;
+    const isNamed = this.#named.has(name);
+    if (!isWanted(place) && !isNamed) return;
+    const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
+    const target = bytes.toString().replaceAll(path.sep, '/');
+    if (input?.type === 'link' && input.target === target && !isNamed) return;
+    if (isUtf8(bytes)) this.#links.push({ place, target });
+    else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
+  }
+
+  /** A link stays one, unless patterns have left out its target. It then stands for what it leads to. */
+  async #addLink(place: Place, written: string, returned: ReadonlySet<string>): Promise<void> {
+    const { workdir, patterns, captured } = this.#search;
+    const { name, real } = place;
+    const resolved = await resolveLink(workdir, real, captured?.workdir);
+    const isPortable = name === real && linkProblem(name, written) === null;
+    const target = isPortable || resolved.kind === 'none' ? written : relativeTarget(name, resolved.name);
+    const isAbove = resolved.kind === 'folder' && (resolved.name === '' || real.startsWith(`${resolved.name}/`));
+    const isOnWay = this.#named.has(name) && !this.#literals.has(name);
+
+    if (resolved.kind === 'none') {
+      if (isPortable && resolved.isMissing && !this.#literals.has(name)) return this.#keepLink(place, target);
+      if (isWanted(place)) this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'remove it, or copy the contents instead');
+    } else if (patterns === undefined || (isAbove && !this.#named.has(name))) this.#keepLink(place, target);
+    else if (isWanted(place) && !isOnWay && returned.has(resolved.name) && this.#isTakenWhole(resolved.name)) {
+      const isNextReturned = returned.has(path.posix.join(path.posix.dirname(name), target).replace(/\/$/, ''));
+      this.#keepLink(place, isNextReturned ? target : relativeTarget(name, resolved.name));
+    } else if (resolved.kind === 'folder') {
+      const inputs = this.#named.has(name) ? this.#inputs.at(resolved.name) : undefined;
+      await this.#visitFolder({ ...place, real: resolved.name }, inputs);
+    } else if (captured !== undefined && isStandIn(lstatSync(resolved.location))) this.#keepLink(place, target);
+    else if (isWanted(place)) await this.#addFile(name, resolved.location, undefined);
+  }
+
+  #isTakenWhole(name: string): boolean {
+    return this.#literals.has('') || parentsOf(`${name}/`).some(this.#matches);
+  }
+
+  #keepLink(place: Place, target: string): void {
+    if (!isWanted(place)) return;
+    this.#missing.delete(place.name);
+    this.#found.set(place.name, { type: 'link', path: place.name, target });
+  }
+
+  /** Even `git status` rewrites the index, because the files have new inodes. That keeps its size, and changes nothing else in `.git`. */
+  #dropRefreshedIndexes(): void {
+    const isIndex = (name: string): boolean => `/${name}`.endsWith('/.git/index');
+    for (const entry of this.#found.values()) {
+      if (entry.type !== 'file' || !isIndex(entry.path) || entry.input?.size !== entry.stats.size || this.#matches(entry.path)) continue;
+      const folder = entry.path.slice(0, -'index'.length);
+      if (![...this.#found.keys()].some((name) => name.startsWith(folder) && !isIndex(name))) this.#found.delete(entry.path);
+    }
+  }
+}
+
+function relativeTarget(link: string, target: string): string {
+  return path.posix.relative(path.posix.dirname(`/${link}`), `/${target}`) || '.';
 }

@@ -27,7 +27,8 @@ export interface ProcessContext {
   /** The attempt's own folder. */
   readonly folder: string;
   readonly outputPath: string;
-  /** Where the declared outputs of a failed program go, if they are wanted. */
+  readonly attachmentPath?: string | undefined;
+  /** Where the files of a failed program go, if they are wanted. */
   readonly failedPath?: string | undefined;
   readonly warn?: PreparedProcess['warn'];
   readonly limits: Limits;
@@ -114,10 +115,11 @@ export async function keepWorkerFiles(order: ProcessSpec, place: ProcessContext,
 }
 
 export function preparedProcessOf(
-  { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
+  { argv, env, outputs: patterns, changes, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
   {
     outputPath,
+    attachmentPath,
     failedPath,
     limits,
     warn,
@@ -128,23 +130,39 @@ export function preparedProcessOf(
 ): PreparedProcess {
   const maxBytes = session?.maxBytes ?? limits.outputMiB * MIB;
   const restored = session?.restored;
-  const search = { layers, restored, patterns: patterns ?? [], capture: captureIn(env) };
-  const collect: PreparedProcess['collect'] =
-    patterns &&
-    ((files, note, tooLarge, onWarning) => {
+  const search = { layers, restored, patterns, capture: captureIn(env), keepsCaches: session !== undefined, maxBytes, outgoing };
+  const collectTo =
+    (target: string): PreparedProcess['collect'] =>
+    (files, collecting) => {
       onCollect?.();
       // A local run reads its output as one file.
       const movable = outgoing && files.movable;
-      const collection = { ...files, ...search, movable, maxBytes, outputPath, outgoing };
-      if (session?.savesAll !== true) return collectOutputs({ ...collection, note, tooLarge, warn: onWarning });
-      return collectOutputs({ ...collection, isPartial: true, note: (text) => note(`${text} (of the download only, not of --continue)`) });
-    });
+      const collection = { ...files, ...search, ...collecting, movable, outputPath: target, skipsEmpty: patterns === undefined };
+      if (session?.savesAll !== true) return collectOutputs(collection);
+      const note = (text: string): void => collecting.note(`${text} (of the download only, not of --continue)`);
+      return collectOutputs({ ...collection, isPartial: true, note, warn: () => undefined });
+    };
+  const collect = patterns && collectTo(outputPath);
+  const collectChanges = changes && attachmentPath !== undefined ? collectTo(attachmentPath) : undefined;
   const collectFailed: PreparedProcess['collectFailed'] =
-    patterns === undefined || failedPath === undefined
+    (collect ?? collectChanges) === undefined || failedPath === undefined
       ? undefined
-      : (files, note) => collectPartialOutputs({ ...files, ...search, maxBytes, outputPath: failedPath, note, outgoing });
+      : (files, note) => collectPartialOutputs({ ...files, ...search, outputPath: failedPath, note });
   const isCommand = argv !== undefined && build === undefined;
-  const prepared = { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns };
+  const prepared = {
+    argv,
+    env,
+    layers,
+    okExitCodes,
+    cores,
+    gpus,
+    build,
+    collect,
+    collectChanges,
+    collectFailed,
+    failedPath,
+    outputs: patterns,
+  };
   return {
     ...prepared,
     ...(isCommand && { warn }),

@@ -7,20 +7,23 @@ import path from 'node:path';
 export type LinkTarget =
   | { readonly kind: 'file'; readonly name: string; readonly location: string }
   | { readonly kind: 'folder'; readonly name: string }
-  | { readonly kind: 'none'; readonly problem: string };
+  | { readonly kind: 'none'; readonly problem: string; readonly isMissing: boolean };
 
 /** Linux has the same limit. */
 const MAX_LINKS = 40;
 /** The working directory in a Linux sandbox. Other systems use its path on the disk. */
 const SANDBOX_WORKDIR = '/work';
 
-const OUTSIDE = { kind: 'none', problem: 'leads out of the working directory' } as const;
-const MISSING = { kind: 'none', problem: 'leads to no file or folder' } as const;
+const OUTSIDE = { kind: 'none', problem: 'leads out of the working directory', isMissing: false } as const;
+const MISSING = { kind: 'none', problem: 'leads to no file or folder', isMissing: true } as const;
 
-/** @param workdir no process writes to it any more */
-export async function resolveLink(workdir: string, link: string): Promise<LinkTarget> {
+/**
+ * @param workdir no process writes to it any more
+ * @param seenAs its path in the sandbox
+ */
+export async function resolveLink(workdir: string, link: string, seenAs = SANDBOX_WORKDIR): Promise<LinkTarget> {
   const slashed = (text: string): string => text.replaceAll(path.sep, '/');
-  const roots = [SANDBOX_WORKDIR, slashed(workdir)];
+  const roots = [seenAs, slashed(workdir)];
   const pending = link.split('/');
   let reached: string[] = [];
   let links = 0;
@@ -42,7 +45,7 @@ export async function resolveLink(workdir: string, link: string): Promise<LinkTa
     const target = slashed(await readlink(location));
     const root = path.isAbsolute(target) ? roots.find((each) => `${target}/`.startsWith(`${each}/`)) : '';
     if (root === undefined) return OUTSIDE;
-    if (root !== '') reached = [];
+    if (path.isAbsolute(target)) reached = [];
     pending.unshift(...target.slice(root.length).split('/'));
   }
   return { kind: 'folder', name: reached.join('/') };

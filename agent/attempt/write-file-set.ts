@@ -5,28 +5,32 @@ import { throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import { partPath } from '#agent/bundle/output-parts.ts';
 import { hashedContents } from '#runtime/files/file-set-disk.ts';
-import { encodeListing, type FileEntry } from '#runtime/files/file-set.ts';
+import { encodeListing, type FileEntry, type ResultEntry, sortEntries } from '#runtime/files/file-set.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { freeBytes } from '#runtime/chunks/free-bytes.ts';
 import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-export interface OutputFile extends FileEntry {
+interface OutputFile extends FileEntry {
   readonly location: string;
   /** The path from which the file may be moved beside the output instead of being copied into it (output-parts.ts). */
   readonly moveFrom?: string | undefined;
 }
 
+export type OutputEntry = OutputFile | Exclude<ResultEntry, FileEntry>;
+
 /**
- * Writes the file set of these sorted files, whose hashes need not be known. Each file is moved or copied, and is read once. The listing
+ * Writes the file set of these sorted entries, whose hashes need not be known. Each file is moved or copied, and is read once. The listing
  * then gets the hashes, which does not change its length.
  *
  * @throws FileSetError if the entries are invalid, or a file has become shorter
  */
-export async function writeFileSet(target: string, files: readonly OutputFile[], paced: Paced | undefined): Promise<void> {
+export async function writeFileSet(target: string, entries: readonly OutputEntry[], paced: Paced | undefined): Promise<void> {
   const hashed: FileEntry[] = [];
-  const listing = encodeListing(files);
+  const files = entries.filter((entry) => entry.type === 'file');
+  const listing = encodeListing(entries);
+  const hashedListing = (): Buffer => encodeListing(sortEntries([...entries.filter((entry) => entry.type !== 'file'), ...hashed]));
   let offset = listing.length;
   async function* bytesUntilNextMovedFile(): AsyncGenerator<Uint8Array> {
     if (hashed.length === 0) yield listing;
@@ -39,7 +43,7 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
   }
   if (files.every(({ moveFrom }) => moveFrom === undefined) && files.reduce((sum, { size }) => sum + size, offset) <= MAX_BATCH_BYTES) {
     const bytes = await joinChunks(throttledDiskWork(paced, bytesUntilNextMovedFile(), []));
-    bytes.set(encodeListing(hashed));
+    bytes.set(hashedListing());
     writeFileSync(target, bytes);
     return freeBytes(bytes);
   }
@@ -48,7 +52,7 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
     await writeChunks(file, throttledDiskWork(paced, bytesUntilNextMovedFile(), [target]), { flushesEarly: true });
     await file.truncate(offset);
   } while (hashed.length < files.length);
-  await writeFile(target, encodeListing(hashed), { flag: 'r+' });
+  await writeFile(target, hashedListing(), { flag: 'r+' });
 }
 
 async function move({ moveFrom, size }: OutputFile, part: string): Promise<boolean> {

@@ -155,24 +155,18 @@ export interface PreparedProcess {
   readonly secrets?: readonly string[] | undefined;
   /**
    * Writes the result to `outputPath` from the files that the program left; stdout is then the attachment. The driver calls it after a
-   * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
-   * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the
-   * reason why the attempt failed. `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and
-   * `warn` gives a warning.
+   * successful exit, when no process of the attempt is left. It resolves to null, or to the reason why the attempt failed.
    */
-  readonly collect?:
-    | ((
-        files: TreeFiles,
-        note: (text: string) => void,
-        tooLarge?: () => void,
-        warn?: (warning: ShardWarning) => void,
-      ) => Promise<string | null>)
-    | undefined;
-  /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
+  readonly collect?: ((files: TreeFiles, collecting: Collecting) => Promise<string | null>) | undefined;
+  /** In place of `collect`: writes all changes to `attachmentPath`, if there are any. */
+  readonly collectChanges?: PreparedProcess['collect'];
+  /** Like `collect`, after a failure of the program or of its collection. Its outcome does not change that of the attempt. */
   readonly collectFailed?: ((files: TreeFiles, note: (text: string) => void) => Promise<void>) | undefined;
+  /** Where `collectFailed` writes. If the files exceed a limit, the driver puts stdout there instead (`ShardFailure.keptStdout`). */
+  readonly failedPath?: string | undefined;
   /** The patterns that `collect` takes. */
   readonly outputs?: readonly string[] | undefined;
-  /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for uncollected files. */
+  /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for results in /tmp. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
   /**
    * Receives the record of the files and programs that a finished command used, with secrets masked, if the machine can trace them. Left
@@ -190,6 +184,15 @@ export interface PreparedProcess {
    * The driver calls it before it collects the outputs of a successful program, and after any failure. Never rejects.
    */
   readonly shell?: ((sandbox: Pick<ProcessTree, 'enter'>, hasFailed: boolean) => Promise<void>) | undefined;
+}
+
+/** What a collection of files tells its driver. */
+export interface Collecting {
+  /** Adds a line to the attempt's stderr. */
+  readonly note: (text: string) => void;
+  /** The reason for the failure is this limit. */
+  readonly tooLarge: (limit: 'size' | 'count') => void;
+  readonly warn: (warning: ShardWarning) => void;
 }
 
 /** A command that a person works with. An end by its time limit, by idleness or by `RunningProcess.finish` is a success. */

@@ -213,8 +213,7 @@ export interface SandboxProxy {
 /**
  * An observation of contract/agent/watch-record.ts, with the absolute path that the command used. The detail of `started` is the program's
  * first argument. Each record ends with the kind `seconds`, whose subject is the time that watching took.
- * The kind `unread` names a file in /tmp that was last opened only for writing, and `ran` a started program of the working
- * directory. Both stay on the machine.
+ * The kind `unread` names a file in /tmp that was last opened only for writing. It stays on the machine.
  */
 export interface Observed {
   readonly kind: string;
@@ -332,6 +331,8 @@ export interface TreeFiles {
    * With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted.
    */
   readonly changes?: string | undefined;
+  /** When the command's inputs were complete, by the clock of change times. A file with an earlier one has not been written to since. */
+  readonly readyMs?: number | undefined;
   /**
    * The folder from which the files that a command wrote to `workdir` may be moved away after its exit. Only a sandbox with a PID namespace
    * has it, because there no process can survive and keep a file open.

@@ -1,11 +1,12 @@
 import type { ChildProcess } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { chmod, lutimes, mkdir, mkdtemp, realpath, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
 import type { Duplex, Readable } from 'node:stream';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
+import { MIB } from '#contract/primitives.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 import { cloneFile } from '#runtime/os/clone-file.ts';
 
@@ -68,6 +69,9 @@ export interface TreeSystem {
 /** What the sandboxes keep in `root`. No input above the working directory (`OuterTree`) may have one of these names. */
 const OWN_NAMES = ['work', 'tmp', 'in', 'bin', 'start.sh', 'unreadable', 'package.json', 'node_modules'];
 
+/** The longest time for which Linux gives files the same change time. */
+const CLOCK_TICK_MS = 10;
+
 const CLOSED: CommandEnd = { kind: 'lost', reason: 'it was closed', exceeded: null };
 
 export async function openSingleUseTree(system: TreeSystem, options: TreeOptions): Promise<ProcessTree> {
@@ -90,6 +94,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   let running: RunningCommand | undefined;
   let finished: Promise<unknown> = Promise.resolve();
   let isKilled = false;
+  let readyMs: number | undefined;
   const provide = fileProvider(given, system.provideFile);
 
   async function run(command: TreeCommand): Promise<CommandEnd> {
@@ -106,6 +111,11 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     // Creating an entry changes the time of its folder.
     for (const [name, entry] of entries)
       await (entry.kind === 'link' ? lutimes : utimes)(path.join(folders.work, name), secondsOf(entry.time), secondsOf(entry.time));
+    const isLarge = (name: string): boolean => lstatSync(path.join(folders.work, name)).size > MIB;
+    // The agent reads the files of the last tick again, to see whether the command has changed them.
+    if ([...entries.keys()].some(isLarge)) await new Promise<void>((resolve) => options.scheduler.after(CLOCK_TICK_MS, resolve));
+    await chmod(root, 0o700);
+    readyMs = lstatSync(root).ctimeMs;
     // The system libraries of macOS exist only in dyld's cache.
     const reads = [...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
     const proxy = command.proxy && (await openLoopbackProxy(command.proxy, command.env));
@@ -149,7 +159,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       finished = end.catch(() => undefined);
       return end;
     },
-    files: () => ({ workdir: folders.work, tmp: folders.tmp }),
+    files: () => ({ workdir: folders.work, tmp: folders.tmp, readyMs }),
     sample: async (withCpu) => running?.sample(withCpu) ?? { memoryBytes: 0, exceeded: null },
     activity: async () => running?.activity() ?? { isRunning: false },
     openFiles: async () => running?.openFiles() ?? [],
@@ -183,7 +193,7 @@ function placeable(trees: readonly OuterTree[]): OuterTree[] {
 }
 
 async function create(target: string, entry: WorkEntry): Promise<void> {
-  if (entry.kind === 'folder') return mkdir(target);
+  if (entry.kind === 'folder') return mkdir(target).then(() => chmod(target, 0o755));
   if (entry.kind === 'link') return symlink(entry.target, target);
   await cloneFile(path.join(entry.layer, entry.path), target);
   await chmod(target, entry.executable ? 0o755 : 0o644);

@@ -18,7 +18,9 @@ async function simulate({ process, signal }: PreparedAttempt, parent: string): P
   writeFileSync(path.join(workdir.path, `${stem}.t`), `${startedAt}\n`);
   writeFileSync(path.join(workdir.path, `${stem}.out`), Buffer.concat([Buffer.from('\n'), input]));
   await sleep(Math.max(0, startedAt + 1_000 * Number(seconds) - Date.now()), undefined, { signal });
-  const reason = await process.collect({ workdir: workdir.path, tmp: workdir.path, movable: workdir.path }, () => undefined);
+  const ignore = (): void => undefined;
+  const files = { workdir: workdir.path, tmp: workdir.path, movable: workdir.path };
+  const reason = await process.collect(files, { note: ignore, tooLarge: ignore, warn: ignore });
   return reason === null ? { ok: true, seconds: (Date.now() - startedAt) / 1_000 } : { ok: false, reason };
 }
 

@@ -47,33 +47,16 @@ export const MAX_WARNING_LENGTH = 2_000;
 /**
  * How the result of a successful command differs from what it would leave on the user's machine. A job shows the first of each code.
  *
- * - `uncollected`: it wrote files that no output pattern matches.
- * - `by-products`: those of them that come from a build or a test runner, if the command has another result. It is shown as a note.
  * - `temporary`: it left results in /tmp.
  * - `outside`: a captured command left files outside its working directory.
  * - `unchanged`: a declared output is an input that it did not write to.
  * - `checkpoint`: its checkpoint directory stayed empty.
- * - `deleted`: it deleted files of its working directory.
- * - `converted`: outputs lose a property, such as being a link.
  * - `machine`: the machine lacks the job's locale, or its clock is behind the files.
  * - `logged`: a note that is also in the shard's stderr.
  */
 export const ShardWarning = z.object({
-  code: z.enum([
-    'uncollected',
-    'by-products',
-    'temporary',
-    'outside',
-    'unchanged',
-    'checkpoint',
-    'deleted',
-    'converted',
-    'machine',
-    'logged',
-  ]),
+  code: z.enum(['by-products', 'temporary', 'outside', 'unchanged', 'checkpoint', 'machine', 'logged']),
   text: z.string().max(MAX_WARNING_LENGTH),
-  /** With `uncollected`: the output patterns that would collect the files. */
-  outputs: z.array(z.string().max(MAX_WARNING_LENGTH)).max(16).optional().catch(undefined),
 });
 export type ShardWarning = z.infer<typeof ShardWarning>;
 
@@ -95,8 +78,8 @@ export const AttemptReportMessage = z.strictObject({
   usage: AttemptUsage.optional(),
   /** In the last report of a failed attempt: the uploaded file set of what it left, or its stdout (`ShardFailure.keptStdout`). */
   failedFiles: ObjectRef.optional(),
-  /** In the last report of a successful attempt. */
-  warnings: z.array(ShardWarning).max(16).optional(),
+  /** In the last report of a successful attempt. A vote in an agent's journal may have codes of an earlier release. */
+  warnings: z.array(ShardWarning).max(16).optional().catch(undefined),
   /** In the last report of an attempt whose command asked for it. An invalid record is left out, and does not end the session. */
   record: WatchRecord.optional().catch(undefined),
 });

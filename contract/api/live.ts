@@ -145,8 +145,6 @@ export const JobSummary = z.strictObject({
   warnings: z.array(z.strictObject({ code: z.string(), text: z.string() })).optional(),
   /** The texts of `warnings`, one on each line. */
   warning: z.string().optional(),
-  /** If a shard wrote files that were not collected: the output patterns that match them. `warning` has a line on them. */
-  advisedOutputs: z.array(z.string()).optional(),
   /** Facts that need no action, such as the sandbox grade `own` of a device that ran it. */
   notes: z.array(z.string()).optional(),
   /** The shards in whose sandboxes users have run commands. `warning` has a line on them. */

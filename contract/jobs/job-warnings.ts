@@ -1,6 +1,6 @@
 import type { ShardWarning } from '../agent/attempt-report.ts';
 
-/** The subject of a job's warning. `other` is that of migrated warnings which no code reads. */
+/** The subject of a job's warning. `other` is that of migrated warnings which no code reads. Stored jobs may have further codes. */
 export type WarningCode =
   | ShardWarning['code']
   | 'empty'
@@ -27,6 +27,4 @@ export interface JobWarning {
   readonly text: string;
   /** A fact that needs no action. */
   readonly isNote?: true;
-  /** The output patterns that would collect the files that it names. */
-  readonly outputs?: readonly string[];
 }

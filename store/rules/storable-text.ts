@@ -13,6 +13,6 @@ export function storableFailure(failure: JobFailure): JobFailure {
   return { ...failure, message: storableText(failure.message) };
 }
 
-export function storableWarning({ text, outputs, ...fields }: JobWarning): JobWarning {
-  return { ...fields, text: storableText(text), ...(outputs && { outputs: outputs.map(storableText) }) };
+export function storableWarning({ text, ...fields }: JobWarning): JobWarning {
+  return { ...fields, text: storableText(text) };
 }

@@ -143,8 +143,8 @@ export function storeCommandsContract(open: OpenStore): void {
       await store.saveWarnings(JOB, [{ code: 'grid', text: 'careful' }]);
       await store.saveWarnings(JOB, []);
       expect(await store.findJob(JOB)).not.toHaveProperty('warnings');
-      await store.saveWarnings(JOB, [{ code: 'uncollected', text: 'not\0', outputs: ['*.jpg', 'a\0'] }]);
-      const warnings = [{ code: 'uncollected', text: 'not\uFFFD', outputs: ['*.jpg', 'a\uFFFD'] }];
+      await store.saveWarnings(JOB, [{ code: 'temporary', text: 'not\0' }]);
+      const warnings = [{ code: 'temporary', text: 'not\uFFFD' }];
       expect(await store.findJob(JOB)).toMatchObject({ state: 'failed', reason: 'one failed', finishedAt: 5_000, warnings });
       expect(await store.listJobs({ tenant: null, limit: 1 }, 0)).toMatchObject([{ warnings }]);
       const entered = [

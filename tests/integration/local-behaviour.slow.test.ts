@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { chmod, mkdir } from 'node:fs/promises';
+import { chmod, mkdir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
@@ -57,14 +57,16 @@ it('warns of a pipe or a file without --stdin, and leaves it for the next reader
   expect(rows).toMatchObject({ stdout: '7\n', stderr: expect.not.stringContaining('warning') });
 });
 
-it('writes into an existing results folder, delivers links as copies, and reads nothing behind one that leads out', async () => {
+it('writes into an existing results folder, keeps links, and fails for one that leads out', async () => {
   const { folder, corpgrid } = await userFolder(grid);
   await mkdir(path.join(folder, 'results'));
-  const script = 'cd results; echo w > e3; ln -s e3 last; ln -s "$PWD/e3" best; ln -s /etc/passwd outer';
+  const script = 'cd results; echo w > e3; ln -s e3 last; ln -s "$PWD/e3" best';
   const { code, stderr } = await corpgrid('run', '--output', 'results/*', '--', 'sh', '-ec', script);
   expect(code, stderr).toBe(0);
-  expect(stderr).toContain('"results/outer" is left out: it is a symbolic link that leads out');
-  expect(await readFiles(path.join(folder, 'results/results'))).toEqual({ e3: 'w\n', last: 'w\n', best: 'w\n' });
+  expect(await readFiles(path.join(folder, 'results/results'))).toEqual({ e3: 'w\n' });
+  for (const name of ['last', 'best']) expect(await readlink(path.join(folder, 'results/results', name))).toBe('e3');
+  const failed = await corpgrid('run', '--', 'ln', '-s', '/etc/passwd', 'outer');
+  expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining('"outer" is a symbolic link that leads out') as string });
 });
 
 it('keeps the typed order of --grid in the table', async () => {

@@ -18,7 +18,6 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
   if (entered && outline.session === undefined)
     warnings.push({ code: 'entered', text: `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` });
   const notes = stored.flatMap(({ text, isNote }) => (isNote ? text : []));
-  const advisedOutputs = stored.flatMap(({ outputs = [] }) => outputs);
   const displaced = tally.interruptions?.displaced;
   const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended, displaced);
   return {
@@ -37,7 +36,6 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     ...(text && { waiting: { status: 'waiting', reason: displaced === undefined ? 'owner' : 'slots', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warnings, warning: warnings.map((warning) => warning.text).join('\n') }),
-    ...(advisedOutputs.length > 0 && { advisedOutputs }),
     ...(notes.length > 0 && { notes }),
     ...(entered && { entered }),
     ...(job.failure && { failure: job.failure }),

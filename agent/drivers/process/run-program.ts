@@ -1,4 +1,4 @@
-import { unlinkSync } from 'node:fs';
+import { existsSync, lstatSync, renameSync, unlinkSync, writeFileSync } from 'node:fs';
 import { devNull } from 'node:os';
 
 import { createProxy } from '#agent/network/proxy.ts';
@@ -7,6 +7,7 @@ import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-r
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
+import { isEmptyFileSet } from '#runtime/files/file-set.ts';
 
 import type { UncheckedResult } from '../complete-output.ts';
 import { type CheckpointStore, type DriverAttachment, type DriverHost, type PreparedAttempt } from '../driver.ts';
@@ -22,6 +23,7 @@ import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
+import { outsideWarnings } from './outside-results.ts';
 import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 import { createProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
@@ -32,7 +34,6 @@ import { watchInstalls } from './sessions/install-hints.ts';
 import { watchIdle } from './sessions/watch-idle.ts';
 import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
-import { findUncollected } from './uncollected-files.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
 import { deliverRecord } from './watch-record.ts';
 
@@ -113,7 +114,7 @@ async function holdForShell({ tree }: BorrowedSandbox, { request, gpus }: Sandbo
 
 async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request, limits, own }: SandboxNeeds): Promise<UncheckedResult> {
   const hintContext = { ...request.process, own };
-  const { end, cause, seconds, sampledBytes, bytes, attachment } = ran;
+  const { end, cause, seconds, sampledBytes, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
   // A cgroup kills at the limit, which is then the best figure.
   const killedAtBytes = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
@@ -142,11 +143,15 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
   const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
   if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collect(borrowed, request);
+  const problem = await collect(ran, borrowed, request);
   if (problem !== null) return failed(problem);
-  if (request.process?.warn !== undefined)
-    for (const warning of await findUncollected(borrowed, request.process, { ...ran, outputPath: request.outputPath }))
-      warn(request, warning);
+  const { process, outputPath, attachmentPath = '' } = request;
+  const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });
+  const attachment = changes ? { size: changes.size } : ran.attachment;
+  if (process?.warn !== undefined) {
+    const hasResult = process.collect === undefined ? ran.stdout !== '' || changes !== undefined : !isEmptyFileSet(lstatSync(outputPath));
+    for (const warning of await outsideWarnings(borrowed, process, { ...ran, hasResult })) warn(request, warning);
+  }
   return { ok: true, ...measured, ...(bytes && { bytes }), ...(attachment && { attachment }) };
 }
 
@@ -339,10 +344,13 @@ function memoryGuardOf({ clock }: DriverHost, { tree }: BorrowedSandbox, { reque
   return growing && new MemoryGuard(clock, { ...terms, growth: growing.growth });
 }
 
-function warn({ process }: PreparedAttempt, { code, text, outputs }: ShardWarning): void {
-  const masked = (given: string): string => maskText(given, process?.secrets ?? []);
-  const bounded = (given: string): string => given.slice(0, MAX_WARNING_LENGTH).toWellFormed();
-  process?.warn?.({ code, text: bounded(oneLine(masked(text))), ...(outputs && { outputs: outputs.map(masked).map(bounded) }) });
+function warn({ process }: PreparedAttempt, { code, text }: ShardWarning): void {
+  process?.warn?.({
+    code,
+    text: oneLine(maskText(text, process.secrets ?? []))
+      .slice(0, MAX_WARNING_LENGTH)
+      .toWellFormed(),
+  });
 }
 
 function noteWriterFor(request: PreparedAttempt): (text: string) => void {
@@ -356,23 +364,36 @@ function noteWriterFor(request: PreparedAttempt): (text: string) => void {
 async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<void> {
   const { process } = request;
   try {
-    await process?.collectFailed?.(tree.files(), noteWriterFor(request));
+    // The file exists if stdout was kept.
+    if (!existsSync(process?.failedPath ?? '')) await process?.collectFailed?.(tree.files(), noteWriterFor(request));
   } catch {
     // The attempt has failed for another reason, which is the one to report.
   }
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
+async function collect(ran: FinishedRun, { tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
-  if (process?.collect === undefined) return null;
-  unlinkSync(outputPath);
+  if (process?.collect !== undefined) unlinkSync(outputPath);
+  function tooLarge(limit: 'size' | 'count'): void {
+    if (limit === 'size') explain?.(exceeded('outputMiB', limits.outputMiB));
+    keepStdout(ran, request);
+  }
   try {
-    const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
-    return await process.collect(tree.files(), noteWriterFor(request), tooLarge, (warning) => warn(request, warning));
+    const collecting = { note: noteWriterFor(request), tooLarge, warn: (warning: ShardWarning) => warn(request, warning) };
+    return (await (process?.collect ?? process?.collectChanges)?.(tree.files(), collecting)) ?? null;
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;
     return `the outputs cannot be read: ${message}`;
   }
+}
+
+/** A failed attempt stores one object. Files beyond a limit would be incomplete, so a stdout that is not empty takes their place. */
+function keepStdout({ stdout, bytes, attachment }: FinishedRun, { process, outputPath, attachmentPath, explain }: PreparedAttempt): void {
+  const [kept, file] = process?.collect === undefined ? [bytes, outputPath] : [attachment?.bytes, attachment && attachmentPath];
+  if (process?.failedPath === undefined || stdout === '' || file === undefined) return;
+  if (kept === undefined) renameSync(file, process.failedPath);
+  else writeFileSync(process.failedPath, kept, { mode: 0o600 });
+  explain?.({ keptStdout: true });
 }

@@ -84,9 +84,7 @@ export function deliverRecord(observed: readonly Observed[], borrowed: BorrowedS
   const known = borrowed.captured?.known;
   const observations = known
     ? checkedObservations(observed, borrowed, known, request)
-    : observed.map((each) =>
-        ['seconds', 'unread', 'ran'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured),
-      );
+    : observed.map((each) => (['seconds', 'unread'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured)));
   const kept = new Map<string, Observation>();
   let room = MAX_RECORD_CHARACTERS - recordCharacters([TRUNCATED]);
   for (const observation of observations) {

@@ -38,7 +38,8 @@ export type Report =
   | { readonly type: 'entered'; readonly id: number; readonly letter: string; readonly bytes: Buffer }
   | { readonly type: 'ready' }
   | { readonly type: 'staleFolder' }
-  | { readonly type: 'started' }
+  /** `readyMs` is that of `TreeFiles`, or 0. */
+  | { readonly type: 'started'; readonly readyMs: number }
   | { readonly type: 'drained' }
   /** The main process has ended. The others run until `kill`. */
   | { readonly type: 'outlived'; readonly code: number | null }
@@ -71,7 +72,7 @@ const codeOf = (status: number): number | null => ((status & 0x7f) === 0 ? (stat
 function decode(letter: string, bytes: Buffer): Report {
   if (letter === 'r') return { type: 'ready' };
   if (letter === 'f') return { type: 'staleFolder' };
-  if (letter === 's') return { type: 'started' };
+  if (letter === 's') return { type: 'started', readyMs: Math.floor(Number(bytes.toString())) };
   if (letter === 'd') return { type: 'drained' };
   if (letter === 'l') return { type: 'outlived', code: bytes.length === 0 ? null : codeOf(Number(bytes.toString())) };
   if (letter === 'm') return { type: 'systemV', bytes: Number(bytes.toString()) };

@@ -119,7 +119,7 @@ sub create {
 }
 
 sub reset_folders {
-  my (%kept, @folders, $has_created);
+  my (%kept, @folders, $has_created, $has_large_file);
   # Probed before the second command, so that a sandbox for one command does not pay for it.
   state $keeps_copies;
   $keeps_copies //= notices_mapped_writes() if %created;
@@ -131,10 +131,12 @@ sub reset_folders {
     push @folders, $path if $wanted eq 'folder ';
     next if $kept{$path}++;
     create($path, $wanted);
+    $has_large_file ||= (lstat $path)[7] > 1 << 20;
     # A command's own files are never kept: the next command's have the same source paths.
     $has_created = $created{$path} = "$wanted " . attributes($path) unless $own{$path};
   }
-  wait_for_tick() if $has_created && ($keeps_copies // 1);
+  # The agent reads the files of the last tick again, to see whether the command has changed them.
+  wait_for_tick() if $has_large_file || $has_created && ($keeps_copies // 1);
   set_time($_) for @folders;
 }
 
@@ -228,7 +230,7 @@ sub run {
   fcntl $_, $F_SETFL, $O_NONBLOCK for values %pipes;
   pipe my $start_errors, my $start_errors_end or die "pipe: $!\n";
   my $scheduling = scheduling();
-  report('s', '');
+  report('s', 1000 * now($CLOCK_REALTIME_COARSE));
   my $main = start(\@argv, \@environment, $folder, $file_limit, $start_errors_end, $stdin, $stdout, $stderr, @worker_pipes);
   # The outputs stay open here too, so that their ends do not wake the supervisor.
   close $_ for $stdin, $start_errors_end, splice @worker_pipes;

@@ -44,6 +44,8 @@ export class Supervisor {
   readonly lost: Promise<CommandEnd>;
   /** The memory of the sandbox's System V objects, which only the supervisor can see. It is zero under a cgroup. */
   systemVBytes = 0;
+  /** See `TreeFiles.readyMs`. */
+  readyMs = 0;
   readonly #started: StartedSupervisor;
   readonly #scheduler: TreeOptions['scheduler'];
   readonly #findExceededLimit: FindExceededLimit;
@@ -165,6 +167,7 @@ export class Supervisor {
         } else if (report.type === 'output') await this.#current?.command.output(report.stream, report.bytes);
         else {
           this.#state = 'running';
+          if (this.#current?.command.argv.length !== 0) this.readyMs = report.readyMs;
           this.#current?.command.started();
         }
       }

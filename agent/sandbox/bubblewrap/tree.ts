@@ -344,7 +344,7 @@ function createProcessTree(
       await files.release().catch(() => (isClean = false));
       return end;
     },
-    files: () => (overlay === undefined ? folder.files : { ...folder.files, workdir: overlay.folder }),
+    files: () => ({ ...folder.files, readyMs: supervisor.readyMs, ...(overlay && { workdir: overlay.folder }) }),
     async sample(withCpu = false, exactAbove) {
       const processes = isRunning() ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session, hasLowestPriority);

@@ -138,7 +138,6 @@ my %CAPTURE_HANDLERS = (
   },
   execute => sub {
     my ($path) = take_path(@_) or return;
-    note('ran', $path) if in_work($path) && -f $path && $area_bytes{ran} < $AREA_BYTES / 2;
     return use_program($_[0], $path, 0) ? () : -$ENOENT;
   },
   list => sub {

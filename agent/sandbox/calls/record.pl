@@ -224,10 +224,7 @@ $HANDLERS{execute} = sub {
   my $pid = $_[0];
   my ($path, $argv) = &take_path or return;
   examine($path, $READS);
-  if (in_work($path) && -f $path) {
-    note_source($path);
-    note('ran', $path) if $area_bytes{ran} < $AREA_BYTES / 2;
-  }
+  note_source($path) if in_work($path) && -f $path;
   return if $path !~ $SOFTWARE || !-f $path;
   return note('started', $path, substr read_text($pid, unpack 'q', read_memory($pid, $argv, 8) || "\0" x 8), 0, 255);
 };

@@ -28,8 +28,8 @@ function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds }: T
 }
 
 /**
- * Replaces ENVIRONMENT_PATH with `prefix` in the entry scripts of a job's own Python projects. Their length and time stay, so they count as
- * unchanged.
+ * Replaces ENVIRONMENT_PATH with `prefix` in the entry scripts of a job's own Python projects. No result has them, because their
+ * folder counts as a cache.
  */
 async function relocateCommands(work: string, prefix: string, { entries }: TreeOptions): Promise<void> {
   for (const entry of entries) {

@@ -48,6 +48,7 @@ export function startScript(
   const limits = { c: 0, f: Math.ceil(maxFileBytes / 512), n: MAX_OPEN_FILES, u: processes };
   return [
     ...Object.entries(limits).map(([option, value]) => `ulimit -${option} ${value} 2>/dev/null`),
+    'umask 022',
     'printf s >&3',
     hasChannel ? 'exec 3<&4 4>&5 5>&-' : 'exec 3>&-',
     ...Object.entries(env).map(([name, value]) => `export ${quote(`${name}=${value}`)}`),

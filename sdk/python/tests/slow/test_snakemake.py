@@ -94,7 +94,6 @@ def test_a_workflow_gives_the_files_of_a_local_run(tmp_path: Path) -> None:
     with Connection() as connection:
         job = next(each for each in connection.request("GET", "/api/jobs") if each["name"] == "snakemake size")
         spec = connection.request("GET", f"/api/jobs/{job['id']}/spec")
-        assert "not collected" not in str(connection.request("GET", f"/api/jobs/{job['id']}"))
     assert (spec["resources"]["cores"], spec["limits"]["memoryMiB"]) == (2, 573 + 512)
 
 

@@ -1,11 +1,10 @@
 import { expect, it } from 'vitest';
 
 import { listedSummary } from '#actors/job/views/job-view.ts';
-import type { JobWarning } from '#contract/jobs/job-warnings.ts';
 import type { ListedJob } from '#store/job-list.ts';
 
-it('shows warnings, notes and advice by their fields, whatever their texts say', () => {
-  const warnings: JobWarning[] = [
+it('shows warnings and notes by their fields, also with the codes of earlier releases', () => {
+  const warnings = [
     { code: 'uncollected', text: 'add --output x', outputs: ['y'] },
     { code: 'sandbox', text: 'a fact', isNote: true },
     { code: 'grid', text: 'note: still a warning' },
@@ -14,6 +13,5 @@ it('shows warnings, notes and advice by their fields, whatever their texts say',
     warnings: [{ code: 'uncollected' }, { code: 'grid' }],
     warning: 'add --output x\nnote: still a warning',
     notes: ['a fact'],
-    advisedOutputs: ['y'],
   });
 });

@@ -1,4 +1,3 @@
-import { linkSync } from 'node:fs';
 import { execFileSync } from 'node:child_process';
 import { mkdir, readFile, symlink, truncate, utimes } from 'node:fs/promises';
 import path from 'node:path';
@@ -7,13 +6,14 @@ import { expect, it, vi } from 'vitest';
 
 import { collectOutputs } from '#agent/attempt/collect-outputs.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
+import { type ResultEntry, readFileSet } from '#runtime/files/file-set.ts';
 import { entriesOf, type Files, fileSetOf, writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 async function collect(
-  patterns: string[],
+  patterns: string[] | undefined,
   left: Files,
-  { given = {}, notes = [] as string[], prepare = async (_workdir: string): Promise<unknown> => null } = {},
+  { given = {}, prepare = async (_workdir: string): Promise<unknown> => null } = {},
 ) {
   const [workdir, folder] = [await temporaryFolder('work'), await temporaryFolder('layer')];
   await writeFiles(workdir, left);
@@ -21,9 +21,14 @@ async function collect(
   await prepare(workdir);
   const outputPath = path.join(await temporaryFolder('output'), 'output');
   const layers = [{ folder, entries: entriesOf(given), isOwn: false }];
-  const note = (text: string): void => void notes.push(text);
-  return (await collectOutputs({ workdir, layers, patterns, maxBytes: 1024 * 1024, outputPath, note })) ?? readFile(outputPath);
+  return (await collectOutputs({ workdir, layers, patterns, maxBytes: 1024 * 1024, outputPath })) ?? readFile(outputPath);
 }
+
+/** What is not a regular file, and the paths of those. */
+function listed(result: string | Buffer): Promise<(ResultEntry | string)[]> {
+  return readFileSet([Buffer.from(result)], ({ entries }) => entries.map((entry) => (entry.type === 'file' ? entry.path : entry)));
+}
+const link = (name: string, target: string) => ({ type: 'link', path: name, target });
 
 it('collects matching files and whole folders under their names', async () => {
   const wanted = { 'a.csv': '1', 'plots/x.svg': '2', 'plots/deep/.y': '3' };
@@ -68,10 +73,11 @@ const linking = (links: Record<string, string>) => async (workdir: string) => {
   for (const [name, target] of Object.entries(links)) await symlink(target, path.join(workdir, name));
 };
 
-it('delivers a link as a copy of its file or folder, instead of losing all outputs', async () => {
-  const prepare = linking({ 'out/last': 'e3', 'out/best': '/work/out/last', 'out/run': '../runs/7' });
+it('keeps a link to another output, and delivers any other as a copy of its file or folder', async () => {
+  const prepare = linking({ 'out/last': 'e3', 'out/best': 'last', 'out/abs': '/work/out/e3', 'out/run': '../runs/7', 'out/self': '.' });
   const result = await collect(['out'], { 'out/e3': 'w', 'runs/7/log': 'l' }, { prepare });
-  expect(result).toEqual(fileSetOf({ 'out/e3': 'w', 'out/last': 'w', 'out/best': 'w', 'out/run/log': 'l' }));
+  const links = [link('out/abs', 'e3'), link('out/best', 'last'), 'out/e3', link('out/last', 'e3'), 'out/run/log', link('out/self', '.')];
+  expect(await listed(result)).toEqual(links);
 });
 
 it('follows a link that a pattern names as a folder, and no other on the way', async () => {
@@ -91,29 +97,27 @@ it.each<[string, (workdir: string) => Promise<unknown>]>([
   ['a symbolic link that leads out of', linking({ 'out/b': '/etc/hosts' })],
   ['a symbolic link that leads out of', linking({ 'out/b': '../../other' })],
   ['a symbolic link that leads out of', linking({ up: '..', 'out/b': '/work/up/other' })],
-  ['a symbolic link that leads to no file', linking({ 'out/b': 'gone' })],
-  ['a symbolic link that leads to no file', linking({ 'out/b': 'b' })],
-  ['a FIFO', async (workdir) => execFileSync('mkfifo', [path.join(workdir, 'out/b')])],
-])('leaves out %s with a warning, unless a pattern names it', async (what, prepare) => {
-  const notes: string[] = [];
-  expect(await collect(['out/*'], { 'out/a': 'x' }, { prepare, notes })).toEqual(fileSetOf({ 'out/a': 'x' }));
-  expect(notes).toEqual([expect.stringContaining(`"out/b" is left out: it is ${what}`)]);
-  expect(await collect(['out/b'], { 'out/a': 'x' }, { prepare })).toContain(`"out/b" is ${what}`);
+  ['a symbolic link that leads to no file', linking({ 'out/b': '/work/gone' })],
+])('fails for %s', async (what, prepare) => {
+  for (const patterns of [['out/*'], undefined]) expect(await collect(patterns, { 'out/a': 'x' }, { prepare })).toContain(`is ${what}`);
 });
 
-it('leaves out a link to a folder above it, and a copy that would exceed the limit', async () => {
-  const [left, notes] = [{ 'out/model': 'x'.repeat(600_000) }, [] as string[]];
-  const result = await collect(['out'], left, { prepare: linking({ 'out/best': 'model', 'out/self': '.' }), notes });
-  expect(fileSetOf(left).equals(result as Buffer)).toBe(true);
-  expect(notes).toEqual([expect.stringMatching(/"out\/self".*that contains it/), expect.stringMatching(/"out\/best".*--max-output/)]);
+it('leaves out a FIFO and keeps a dangling link, unless a pattern names them', async () => {
+  const prepare = (workdir: string) => linking({ gone: 'nothing' })(workdir).then(() => execFileSync('mkfifo', [`${workdir}/pipe`]));
+  expect(await listed(await collect(['*'], {}, { prepare }))).toEqual([link('gone', 'nothing')]);
+  expect(await collect(['pipe'], {}, { prepare })).toContain('"pipe" is a FIFO');
+  expect(await collect(['gone'], {}, { prepare })).toContain('"gone" is a symbolic link that leads to no file');
 });
 
-it('says that hard links among the outputs become separate files', async () => {
-  const [workdir, told] = [await temporaryFolder('work'), [] as string[]];
-  await writeFiles(workdir, { a: '1', c: '2' });
-  linkSync(path.join(workdir, 'a'), path.join(workdir, 'b'));
-  linkSync(path.join(workdir, 'c'), path.join(workdir, 'not-collected'));
-  const outputPath = path.join(workdir, 'output');
-  await collectOutputs({ workdir, layers: [], patterns: ['?'], maxBytes: 4096, outputPath, warn: ({ text }) => told.push(text) });
-  expect(told).toEqual([expect.stringContaining('hard links arrive as separate files ("a", "b")')]);
+it('leaves out the index of git if that was only refreshed', async () => {
+  const given = { '.git/index': 'old' };
+  expect(await collect(undefined, { '.git/index': 'new' }, { given })).toEqual(fileSetOf({}));
+  for (const left of [{ '.git/index': 'longer' }, { '.git/index': 'new', '.git/objects/a': '' }] as Files[])
+    expect(await collect(undefined, left, { given })).toEqual(fileSetOf(left));
+});
+
+it('returns the caches in a folder that a pattern names', async () => {
+  const left = { 'dist/node_modules/.package-lock.json': '', 'dist/a.js': '' };
+  expect(await collect(['.'], left)).toEqual(fileSetOf({ 'dist/a.js': '' }));
+  expect(await collect(['dist'], left)).toEqual(fileSetOf(left));
 });

@@ -15,14 +15,14 @@ import { writeLayer } from '#tests/support/run-command.ts';
 vi.mock('#runtime/chunks/object-batch.ts', async (original) => ({ ...(await original<object>()), MAX_BATCH_BYTES: 5 }));
 
 const SCRIPT = [
-  'printf first >a; chmod 4400 a; printf tiny >b; printf linked >c; ln c second; printf target >d; ln -s d e; printf final >z',
+  'printf first >a; chmod 4644 a; printf tiny >b; printf linked >c; ln c second; printf target >d; ln -s second e; printf final >z',
   'setsid sleep 100 >>z 2>&1 &',
 ].join('; ');
-const OUTPUTS = { a: 'first', b: 'tiny', c: 'linked', d: 'target', e: 'target', given: 'an input', z: 'final' };
+const OUTPUTS = { a: 'first', b: 'tiny', c: 'linked', d: 'target', e: 'linked', given: 'an input', z: 'final' };
 
 describe.runIf(hasFullSandbox).each([
-  { kind: 'copied inputs', more: 0, moved: [5, 8, 5] },
-  { kind: 'an overlay', more: MAX_COPIED.bytes, moved: [5, 5] },
+  { kind: 'copied inputs', more: 0, moved: [5, 6, 8, 5] },
+  { kind: 'an overlay', more: MAX_COPIED.bytes, moved: [5, 6, 5] },
 ])('large outputs beside $kind', ({ more, moved }) => {
   const { folder, run, outputOf } = commandDriver();
 

@@ -17,7 +17,6 @@
   import SegmentBar from '../../parts/SegmentBar.svelte';
   import { limitsToLower, LOWERED_LIMITS } from '../jobs/new/lowered-limits.ts';
   import DeviceLacks from './DeviceLacks.svelte';
-  import JobWarnings from './JobWarnings.svelte';
   import QueueFacts from './QueueFacts.svelte';
   import WhyNotReused from './WhyNotReused.svelte';
   import WhyWaiting from './WhyWaiting.svelte';
@@ -92,7 +91,9 @@
     </Notice>
   {/if}
   {#if upload}<Notice tone={summary.upload?.stopped ? 'warn' : 'note'}><p><Sentence text={upload} /></p></Notice>{/if}
-  {#if summary.warning}<JobWarnings {summary} />{/if}
+  {#if summary.warnings}
+    <Notice tone="warn">{#each summary.warnings as { text } (text)}<p><Sentence {text} /></p>{/each}</Notice>
+  {/if}
   {#if summary.repairedBy}<Notice tone="warn"><p>Some shards lacked files of their submitter, and were repeated. <a href={jobHref(summary.repairedBy)}>The repair</a> has this job’s results.</p></Notice>{/if}
   {#if summary.repairOf}<p class="quiet">This job repeats the shards of <a href={jobHref(summary.repairOf)}>an earlier job</a> that lacked files.</p>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}

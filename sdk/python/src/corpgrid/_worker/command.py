@@ -1,9 +1,7 @@
 """Runs one command of a workflow in its sandbox, and packs the files that it has made (see _workflow.py)."""
 
-import contextlib
 import os
 import pickle
-import shutil
 import subprocess
 import sys
 import tarfile
@@ -39,11 +37,4 @@ if __name__ == "__main__":
         for name in order["products"]:
             if os.path.exists(path := os.path.join(PROJECT, name)):
                 archive.add(path, name)
-    # The agent would warn of these files as not collected.
-    for made in (Path(PROJECT, name) for name in order["products"]):
-        if made.is_dir() and not made.is_symlink():
-            shutil.rmtree(made, ignore_errors=True)
-        else:
-            with contextlib.suppress(OSError):
-                made.unlink()
     sys.exit(code if code >= 0 else 128 - code)

@@ -19,5 +19,8 @@ it.each([1, 2, 3, 7, BYTES.length])('the supervisor’s reports are read from ch
   }
   expect(output).toEqual({ stdout: FORGED, stderr: 'err' });
   const exit = { kind: 'exit', code: 3, signal: null, startError: null, maxResidentBytes: 2048, leftovers: 1 };
-  expect(others).toEqual([{ type: 'started' }, { type: 'exit', exit, tasks: 5, isReusable: false }]);
+  expect(others).toEqual([
+    { type: 'started', readyMs: 0 },
+    { type: 'exit', exit, tasks: 5, isReusable: false },
+  ]);
 });

@@ -19,12 +19,6 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
   }
 
   it.each([
-    ['echo 42 > answer.txt', 'wrote answer.txt, which was not collected. To get it, add --output answer.txt'],
-    ['sed -i s/a/b/ in.txt', '--output in.txt'],
-    ['mkdir plots; touch plots/a plots/b', 'wrote plots/a, plots/b, which were not collected. To get them, add --output plots '],
-    ['touch "a [1].txt"', String.raw`--output 'a \[1\].txt'`],
-    ['touch 1.png 2.png 3.png 4.png 5.png 6.png', "and 1 more, which were not collected. To get them, add --output '*.png'"],
-    ['rm in.txt', 'deleted its copy of in.txt'],
     ['echo 42 >/tmp/answer.txt', 'wrote /tmp/answer.txt, but /tmp is discarded'],
     ['echo 42 > /tmp/result.csv; echo done', 'wrote /tmp/result.csv, but'],
     ['cd; mkdir out; echo 42 > out/1.txt', 'wrote /tmp/out/1.txt, but'],
@@ -34,40 +28,14 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
     expect(await warningsOf(run)).toEqual([expect.stringContaining(text)]);
   });
 
-  it('is reported with its output patterns as data, and without secrets', async () => {
-    const patterns: unknown[] = [];
-    await outputOf({
-      run: 'touch "a [1].txt" hunter2hunter2.txt',
-      process: { layers, env: { CORPGRID_SHARDS: '1' }, secrets: ['hunter2hunter2'], warn: ({ outputs }) => patterns.push(outputs) },
-    });
-    expect(patterns).toEqual([[String.raw`a \[1\].txt`, expect.not.stringContaining('hunter2')]]);
-  });
-
   it.each([
     'cat in.txt big',
-    'mkdir src/__pycache__ .pytest_cache empty; touch src/__pycache__/lib.pyc .pytest_cache/v shop.db-shm',
+    'echo 42 > answer.txt; rm in.txt',
     'echo 1 > /tmp/step; cat /tmp/step',
     'echo 1 > /tmp/step; wc /tmp/step',
     'cd; mkdir .config hsperfdata_job; echo 1 | tee .config/a hsperfdata_job/2 run.log $(mktemp) > $(mktemp -d)/a.csv',
   ])('causes no warning after `%s`', async (run) => {
     expect(await warningsOf(run)).toEqual([]);
-  });
-
-  const BUILD = 'mkdir b; touch -d @1 b/app.o b/Makefile; cp /bin/echo b/app';
-  it.each([
-    [`${BUILD}; b/app 42`, ['by-products']],
-    ['touch app.o; cp /bin/echo app; ./app 42', ['by-products']],
-    [`${BUILD}; b/app 42 | tee answer`, ['by-products', 'uncollected']],
-    [`${BUILD}; b/app 42 | tee b/answer.json`, ['uncollected']],
-    [`${BUILD}; b/app 42 > b/answer`, ['uncollected']],
-    ['touch a.aux a.log; echo 42', ['by-products']],
-    ['touch a.log; echo 42', ['uncollected']],
-    ['mkdir .git; touch .git/index', []],
-    [`${BUILD}; echo built`, ['uncollected']],
-  ])('is a by-product only on the way to another result: `%s`', async (run, expected) => {
-    const codes: string[] = [];
-    await warningsOf(run, { warn: ({ code }) => codes.push(code) });
-    expect(codes).toEqual(expected);
   });
 
   it('comes with a warning if the machine lacks its locale', async () => {
@@ -81,13 +49,6 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
     expect(await warningsOf('true', at(Date.now() + 3_600_000))).toEqual([expect.stringMatching(/^a is \d+ s newer than the clock/)]);
   });
 
-  it('is reported by a warm sandbox with many inputs', async () => {
-    const many = [writeLayer(folder, Object.fromEntries(Array.from({ length: 500 }, (_, n) => [`in-${n}`, 'a'])))];
-    expect(await warningsOf('true', { layers: many })).toEqual([]);
-    expect(await warningsOf('echo b > in-7', { layers: many })).toEqual([expect.stringContaining('wrote in-7,')]);
-    expect(await warningsOf('rm in-8', { layers: many })).toEqual([expect.stringContaining('deleted its copy of in-8;')]);
-  });
-
   it('does not depend on the files that its links name outside the sandbox', async () => {
     const cached = [writeLayer(folder, { '.cache/file': '' })];
     const outside = [writeLayer(folder, { file: '' }).folder, writeLayer(folder, { other: '' }).folder];
@@ -98,9 +59,8 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
     }
   });
 
-  it('leaves out what is declared, and the values of secrets', async () => {
-    const process = { outputs: ['out', '*.gz'], secrets: ['hunter2hunter2'] };
-    expect(await warningsOf('mkdir out; touch out/a; gzip in.txt', process)).toEqual([]);
-    expect(await warningsOf('touch hunter2hunter2', process)).toEqual([expect.not.stringContaining('hunter2')]);
+  it('is reported without the values of secrets', async () => {
+    const warnings = await warningsOf('echo 1 > /tmp/hunter2hunter2', { secrets: ['hunter2hunter2'] });
+    expect(warnings).toEqual([expect.not.stringContaining('hunter2')]);
   });
 });

@@ -1,0 +1,131 @@
+import type { Stats } from 'node:fs';
+
+import type { Layer } from '#agent/drivers/driver.ts';
+import { hasTime } from '#agent/sandbox/process-tree.ts';
+import { MIB } from '#contract/primitives.ts';
+import { type Entry, type FileEntry, modeOf } from '#runtime/files/file-set.ts';
+import { describeFile } from '#runtime/files/file-set-disk.ts';
+import { isOnTmpfs } from '#runtime/files/mapped-writes.ts';
+
+/** What a working directory started with, and whether a file is still that input. */
+
+/** macOS clones inputs at no cost, so a larger one is not read only to find a write through a memory map. */
+const MAX_READ_CLONE_BYTES = 64 * MIB;
+/** The coarsest times of a file system. */
+const COARSE_TIME_MS = 2_000;
+
+type Leaf = Exclude<Entry, { type: 'folder' }>;
+type Branch = Map<string, Branch | Leaf>;
+
+interface LayerIndex {
+  readonly timeOf: Layer['timeOf'];
+  readonly root: Branch;
+  /** The hash of the files with one `looksOf`; empty if they differ. */
+  readonly hashes: ReadonlyMap<string, string>;
+}
+
+/** The shards of a job share the indexes, which may have 100,000 entries. */
+const INDEXES = new WeakMap<Layer['entries'], LayerIndex>();
+
+/** What a file keeps when a folder above it is renamed. */
+function looksOf({ path, size }: FileEntry, time: number | undefined): string {
+  return `${size} ${time} ${path.slice(path.lastIndexOf('/') + 1)}`;
+}
+
+function indexOf({ entries, timeOf }: Layer): LayerIndex {
+  const known = INDEXES.get(entries);
+  if (known !== undefined && known.timeOf === timeOf) return known;
+  const root: Branch = new Map();
+  const hashes = new Map<string, string>();
+  for (const entry of entries) {
+    const names = entry.path.split('/');
+    let branch = root;
+    for (const name of entry.type === 'folder' ? names : names.slice(0, -1)) {
+      const child = branch.get(name);
+      const folder: Branch = child instanceof Map ? child : new Map();
+      branch.set(name, folder);
+      branch = folder;
+    }
+    if (entry.type !== 'folder') branch.set(names.at(-1) ?? '', entry);
+    if (entry.type !== 'file' || names.length === 1) continue;
+    const looks = looksOf(entry, timeOf?.(entry.path));
+    hashes.set(looks, (hashes.get(looks) ?? entry.sha256) === entry.sha256 ? entry.sha256 : '');
+  }
+  INDEXES.set(entries, { timeOf, root, hashes });
+  return { timeOf, root, hashes };
+}
+
+/** An input file or link. `time` is the modification time that it was given. */
+export type InputLeaf = Leaf & { readonly time: number | undefined };
+
+/** A folder in the union of the layers, as `planLayers` forms it. */
+export class InputFolder {
+  readonly type = 'folder';
+  /** The last layer comes first. */
+  readonly #parts: readonly { readonly layer: Layer; readonly branch: Branch }[];
+
+  private constructor(parts: readonly { readonly layer: Layer; readonly branch: Branch }[]) {
+    this.#parts = parts;
+  }
+
+  static rootOf(layers: readonly Layer[]): InputFolder {
+    return new InputFolder(layers.toReversed().map((layer) => ({ layer, branch: indexOf(layer).root })));
+  }
+
+  /** Whether the shard's own input is in it. */
+  get isOwn(): boolean {
+    return this.#parts.some(({ layer }) => layer.isOwn);
+  }
+
+  get(name: string): InputFolder | InputLeaf | undefined {
+    const parts: { layer: Layer; branch: Branch }[] = [];
+    for (const { layer, branch } of this.#parts) {
+      const child = branch.get(name);
+      if (child instanceof Map) parts.push({ layer, branch: child });
+      else if (child !== undefined && parts.length > 0) break;
+      else if (child !== undefined) return { ...child, time: layer.timeOf?.(child.path) };
+    }
+    return parts.length === 0 ? undefined : new InputFolder(parts);
+  }
+
+  /** The folder at this path below it. */
+  at(path: string): InputFolder | undefined {
+    const [name = '', ...below] = path.split('/');
+    const child = name === '' ? this : this.get(name);
+    if (child?.type !== 'folder') return undefined;
+    return below.length === 0 ? child : child.at(below.join('/'));
+  }
+
+  /** The names in it, apart from those that are `present`, and those that only the `ignored` layers have. */
+  missing(present: ReadonlySet<string>, ignored: readonly Layer[]): Set<string> {
+    const names = new Set<string>();
+    for (const { branch } of this.#parts.filter(({ layer }) => !ignored.includes(layer)))
+      for (const name of branch.keys()) if (!present.has(name)) names.add(name);
+    return names;
+  }
+}
+
+/**
+ * Returns a test of whether a program has left an input file alone. No program can set a change time, so a file is read only if that time
+ * does not prove it.
+ *
+ * @param readyMs see `TreeFiles.readyMs`
+ * @param disk a folder on the file system that the program wrote to
+ */
+export function untouchedTest(layers: readonly Layer[], readyMs: number | undefined, disk: string) {
+  let isInMemory: boolean | undefined;
+  function isProved(input: FileEntry, time: number | undefined, { ctimeMs }: Stats): boolean {
+    if (readyMs === undefined || ctimeMs + (ctimeMs % 1_000 === 0 ? COARSE_TIME_MS : 0) >= readyMs) return false;
+    // On these systems, a write through a memory map may keep all times.
+    if (process.platform === 'win32' || (process.platform === 'darwin' && input.size <= MAX_READ_CLONE_BYTES)) return false;
+    if ((isInMemory ??= isOnTmpfs(disk))) return false;
+    // The program may have exchanged two folders.
+    const looks = looksOf(input, time);
+    return layers.every((layer) => (indexOf(layer).hashes.get(looks) ?? input.sha256) === input.sha256);
+  }
+  return async (input: Extract<InputLeaf, FileEntry>, location: string, stats: Stats): Promise<boolean> => {
+    const hasMode = process.platform === 'win32' || (stats.mode & 0o777) === modeOf({ executable: input.executable });
+    if (!hasMode || stats.size !== input.size || !hasTime(stats.mtimeMs, input.time)) return false;
+    return isProved(input, input.time, stats) || (await describeFile(location, input.path)).sha256 === input.sha256;
+  };
+}
