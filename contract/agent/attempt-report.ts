@@ -55,7 +55,7 @@ export const MAX_WARNING_LENGTH = 2_000;
  * - `logged`: a note that is also in the shard's stderr.
  */
 export const ShardWarning = z.object({
-  code: z.enum(['by-products', 'temporary', 'outside', 'unchanged', 'checkpoint', 'machine', 'logged']),
+  code: z.enum(['temporary', 'outside', 'unchanged', 'checkpoint', 'machine', 'logged']),
   text: z.string().max(MAX_WARNING_LENGTH),
 });
 export type ShardWarning = z.infer<typeof ShardWarning>;

@@ -11,7 +11,7 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 
-/** File times, uncollected files and URLs, through each way to submit a command. */
+/** File times, written files and URLs, through each way to submit a command. */
 
 const MAKEFILE = 'report.txt: data.txt\n\tcp data.txt report.txt\n';
 const MAKE = ['--output', 'report.txt', '--', 'make'];
@@ -109,17 +109,16 @@ describe('a grid of current agents', () => {
     expect(await corpgrid('verify', 'again', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   });
 
-  it('names uncollected files with a flag that collects them', async () => {
+  it('returns written files without --output, also in a local run and through the SDK', async () => {
     const { folder, corpgrid } = await userFolder(grid);
     const command = ['--', 'sh', '-c', 'mkdir out; echo 1 > out/{index}.csv'];
-    expect((await corpgrid('run', '--array', '1-3', ...command)).stderr).toContain("add --output '*/*.csv'");
-    expect((await corpgrid('run', '--array', '1-3', '--output', '*/*.csv', ...command)).stderr).not.toContain('warning');
+    expect((await corpgrid('run', '--array', '1-3', ...command)).stderr).not.toContain('warning');
     expect(await readdir(path.join(folder, 'results/out'))).toHaveLength(3);
-    expect((await corpgrid('run', '--local', '--', 'touch', 'answer.txt')).stderr).toContain('add --output answer.txt');
+    await corpgrid('run', '--local', '--', 'touch', 'answer.txt');
+    expect(await readdir(path.join(folder, 'results'))).toContain('answer.txt');
     const client = await connect({ url: grid.url, key: grid.adminKey });
     const job = await client.run({ run: ['touch', 'answer.txt'], workdir: false });
-    expect((await job.wait()).warning).toContain('wrote answer.txt');
-    expect((await job.status()).warning).toContain('wrote answer.txt');
+    expect((await job.wait()).warning).toBeUndefined();
     await expect(job.download('s3://bucket/run')).rejects.toThrow('a URL is not a local path');
   });
 

@@ -160,14 +160,14 @@ it('runs only the new row of a CSV file with --cache', async () => {
   expect(await corpgrid('verify', 'cached', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
 });
 
-it('keeps the times of files, and names a file that is not collected', async () => {
+it('keeps the times of files, and returns a written one without --output', async () => {
   const { folder, corpgrid } = await userFolder(grid, { target: '', source: '' });
   await utimes(path.join(folder, 'target'), 1000, 1000);
   expect(await corpgrid('run', '--', 'sh', '-c', 'find . -type f -newer target; touch answer.txt')).toMatchObject({
     stdout: './source\n',
-    stderr: expect.stringContaining('add --output answer.txt'),
+    stderr: expect.not.stringContaining('warning'),
   });
-  expect(await grid.client.get('/api/jobs?limit=1')).toMatchObject([{ advisedOutputs: ['answer.txt'] }]);
+  expect(await readFiles(path.join(folder, 'results'))).toEqual({ 'answer.txt': '' });
 });
 
 it.runIf(process.platform === 'linux')('fails without a stack trace if its standard output is on a full disk', async () => {

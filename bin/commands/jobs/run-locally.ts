@@ -88,7 +88,8 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const file = result.ok ? place.outputPath : place.failedPath;
       const outputRef = existsSync(file) ? { sha256: await hashFile(file), size: (await stat(file)).size } : null;
       const report = { ...reportOf(job, shard, result, outputRef), ...(await attachmentOf(job, result, attachmentPath)) };
-      const open: OpenOutput = async (_shard, _size, _earlier, part) => createReadStream(part === 'attachment' ? attachmentPath : file);
+      const open: OpenOutput = async (_shard, _size, _earlier, part) =>
+        createReadStream(part === 'attachment' && result.ok ? attachmentPath : file);
       if (json !== true && table !== TO_STDOUT && stdoutLog !== process.stdout) await new OutputPrinter(open, signal).print([report]);
       const savesStdout = job.spec.outputs === undefined && (json === true || out !== undefined);
       const hasFiles = (resultPart(report, 'files') ?? report.failedOutput) !== undefined;
@@ -187,10 +188,9 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     const { layers, inputPath } = await writeShardFiles(job, row, folder);
     const { refusal, ...command } = shardCommandOf({ ...job.spec, constraints: Constraints.parse({ os: process.platform }) }, index, row);
     if (refusal !== undefined) throw new GridError('BAD_SPEC', refusal, { path: 'run', fix: CMD_FIX });
-    const order = { ...command, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
+    const order = { ...command, changes: job.spec.changes, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     const worker = job.spec.worker && { ...job.spec.worker, index, values: Object.fromEntries(parametersOf(job.spec, index, row)), seat };
-    const warn = ({ code, text }: ShardWarning): void =>
-      code === 'logged' ? undefined : note(onOneLine(`${code === 'by-products' ? 'note' : 'warning'}: ${text}`));
+    const warn = ({ code, text }: ShardWarning): void => (code === 'logged' ? undefined : note(onOneLine(`warning: ${text}`)));
     let watched: WatchRecord | undefined;
     const record = job.spec.watch === false ? undefined : (given: WatchRecord): void => void (watched = given);
     const result = await driver.run({
@@ -202,7 +202,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       limits,
       process: withLocalAccess(
         {
-          ...preparedProcessOf(order, layers, { outputPath, failedPath, limits, warn }),
+          ...preparedProcessOf(order, layers, { outputPath, attachmentPath, failedPath, limits, warn }),
           environment,
           worker,
           shell,
@@ -237,6 +237,7 @@ function missedLocally(record: JobWatchRecord, origin: JobOrigin): Missed {
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {
   const outputPatterns = shardCommandOf(spec, index, row).outputs;
+  const [left, keptStdout] = result.ok ? [] : [outputRef, result.facts?.keptStdout];
   return {
     shard: index,
     state: result.ok ? 'provisional' : 'failed',
@@ -247,7 +248,7 @@ function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResu
     progress: null,
     reason: result.ok ? null : result.reason,
     output: result.ok ? outputRef : null,
-    ...(!result.ok && outputRef && { failedOutput: outputRef }),
+    ...(left && (keptStdout ? { attachment: { kind: 'stdout', ...left } } : { failedOutput: left })),
     ...(outputPatterns && { outputPatterns }),
   };
 }
