@@ -8,8 +8,10 @@ import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
+import type { StoredModelRow } from '#store/stored-models.ts';
 import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
+import { inventHeader } from '#tests/support/gguf/invented-header.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 
 const ASK = { timeoutMs: 1_000 };
@@ -21,6 +23,8 @@ interface Scene {
   readonly foundModels: FoundModels;
   /** A session of the only machine begins, with this file. */
   readonly offer: (sha256: string, name?: string, more?: Partial<OfferedModel>) => Promise<void>;
+  /** A session of the only machine begins, which has this model in its cache. */
+  readonly connect: (cached: string) => Promise<void>;
   readonly leave: () => Promise<void>;
   /** The addresses in the cache. */
   readonly addresses: () => number;
@@ -63,10 +67,39 @@ async function setUp({ system, host }: Stage, others = new Map()): Promise<Scene
       models.offered({ device: 'one', ref: session, models: [{ name, sha256, size: 7, contextSize: 512, ...more }] });
       await host.settle();
     },
+    async connect(cached) {
+      await leave();
+      session = system.spawn({ actor, restart: 'temporary', args: undefined });
+      const machine = { device: 'one', name: 'one', memoryBytes: 2 ** 33, gpuBytes: 0, capacity: 1, draining: false, avoided: false };
+      local.serving({ ...machine, ref: session, cachedModels: [cached] });
+      await host.settle();
+    },
     leave,
     addresses: () => system.inspect().children.find(({ path }) => path === '/router')?.children.length ?? 0,
   };
 }
+
+it('a cached file is a replica of a stored model, and never a model of its own', async () => {
+  await withSystem(async (stage) => {
+    const { local, connect } = await setUp(stage);
+    const header = inventHeader();
+    const row = { name: 'foo', sha256: 'ab'.repeat(32), size: 7, contextSize: 512, header, adapter: null, createdAt: 1 } as StoredModelRow;
+    async function replicas(): Promise<string[][]> {
+      const reports = local.list(undefined, ASK);
+      await stage.host.settle();
+      return (await reports).map((report) => report.replicas.map(({ device }) => device));
+    }
+    await connect(row.sha256);
+    expect(await replicas()).toEqual([]);
+    local.stored(row);
+    expect(await replicas()).toEqual([['one']]);
+    await connect(row.sha256);
+    expect(await replicas()).toEqual([['one']]);
+    local.removed('foo');
+    await connect(row.sha256);
+    expect(await replicas()).toEqual([]);
+  });
+});
 
 it('a model is not reported as missing if its device arrives while a silent coordinator is asked', async () => {
   await withSystem(async (stage) => {
