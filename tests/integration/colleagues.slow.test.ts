@@ -37,6 +37,8 @@ it('cancels no colleague’s job of the same name, and names the owner of one th
   expect(await ann.sdk.jobs.list({ mine: true, limit: 1 })).toMatchObject([{ id: ofAnn, state: 'cancelled' }]);
   expect(await ann.sdk.jobs.list({ by: 'bob' })).toMatchObject([{ id: ofBob, state: 'running' }]);
   await ann.client.deleteJob(ofAnn);
+  expect((await ann.cli('cancel', 'train')).stderr).toContain('you have no job "train"');
+  await grid.client.setTenant('names', { shareWork: true });
   expect(await ann.sdk.jobs.get('train')).toMatchObject({ id: ofBob, warnings: [expect.stringContaining('belongs to bob')] });
   expect((await ann.cli('cancel', 'train')).stderr).toContain('belongs to bob');
   expect((await ann.cli('delete', ofBob)).stderr).toContain('belongs to bob');

@@ -15,7 +15,7 @@ function expectedOf(name: string, row: Row, role: Role): number | 'success' {
   const { access, status } = row;
   if (role === 'inference' || role === 'viewer' || role === 'auditor' || role === 'autoscaler') {
     if (!['public', 'signedUrl', 'enrolmentToken'].includes(access) && !OPEN_TO[role].test(name)) return 403;
-    return role === 'inference' && access === 'tenantOnly' ? 404 : expectedOf(name, row, 'colleague');
+    return expectedOf(name, row, role === 'viewer' ? 'owner' : 'colleague');
   }
   return (ACCESS[access] as Partial<Record<Role, number>>)[role] ?? status ?? 'success';
 }

@@ -18,12 +18,16 @@ export const ACCESS = {
   /** The request names a whole tenant. Without it, a submitter may use the route. */
   wholeTenant: { ...NO_KEY, outsider: 403, colleague: 403, owner: 403 },
   tenantOrAdmin: { ...NO_KEY, outsider: 404 },
+  ownerOrAdmin: { ...NO_KEY, outsider: 404, colleague: 403 },
   /** The request names the owner's tenant. */
   namedTenant: { ...NO_KEY, outsider: 403 },
-  tenantOnly: { ...NO_KEY, outsider: 404, admin: 404 },
-  keyOnly: { ...NO_KEY, outsider: 404, admin: 404, colleague: 404 },
+  /** The request names the owner's tenant, and the owner's work in it. */
+  namedWork: { ...NO_KEY, outsider: 403, colleague: 403 },
+  ownerOnly: { ...NO_KEY, outsider: 404, admin: 404, colleague: 404 },
+  /** The request names a job and the objects of the owner. */
+  ownerNeeds: { ...NO_KEY, outsider: 404, admin: 404, colleague: 422 },
   /** The request names the owner's objects. */
-  objectOwner: { ...NO_KEY, outsider: 422, admin: 422 },
+  objectOwner: { ...NO_KEY, outsider: 422, admin: 422, colleague: 422 },
   /** No key replaces the enrolment token. */
   enrolmentToken: { anonymous: 401, revoked: 401, outsider: 401, admin: 401, colleague: 401, owner: 401 },
   /** No key replaces the signature. */
@@ -31,8 +35,8 @@ export const ACCESS = {
 } as const satisfies Record<string, Partial<Record<Role, number>>>;
 
 /**
- * The rows that are open to the restricted roles; all others that take a key refuse them with 403. Where a row is open, `viewer` and `auditor`
- * get what `colleague` gets. So does `inference`, except that it sees no files and batches of other keys.
+ * The rows that are open to the restricted roles; all others that take a key refuse them with 403. Where a row is open, `viewer` gets what
+ * `owner` gets, and the others what `colleague` gets.
  */
 export const OPEN_TO = {
   inference:
@@ -61,11 +65,11 @@ export interface Row {
   readonly status?: number;
 }
 
-const job = { access: 'tenantOrAdmin', of: the.finishedJob } as const;
+const job = { access: 'ownerOrAdmin', of: the.finishedJob } as const;
 /** tests/integration/exec.slow.test.ts shows that another key cannot use a real session. */
 const session = { access: 'anyKey', of: () => 'dev-none.none', status: 404 } as const;
-const deployed = { access: 'namedTenant', of: the.deployment, query: { tenant: TENANT } } as const;
-const scheduled = { access: 'namedTenant', of: the.schedule, query: { tenant: TENANT } } as const;
+const deployed = { access: 'namedWork', of: the.deployment, query: { tenant: TENANT } } as const;
+const scheduled = { access: 'namedWork', of: the.schedule, query: { tenant: TENANT } } as const;
 const signed = {
   access: 'signedUrl',
   of: ({ job: { spec } }: Scene) => `sha256/${spec.module.sha256}`,
@@ -110,7 +114,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
 
   'POST /api/jobs': { access: 'objectOwner', body: (scene) => ({ id: randomUUID(), spec: scene.job.spec }) },
   'GET /api/jobs': { access: 'anyKey', query: { limit: '100' } },
-  'GET /api/jobs/:id': job,
+  'GET /api/jobs/:id': { ...job, access: 'tenantOrAdmin' },
   'DELETE /api/jobs/:id': { ...job, of: the.cancelledJob },
   'GET /api/old-jobs': { access: 'wholeTenant', query: { olderThanSeconds: '86400', tenant: TENANT, allTenants: 'false' } },
   'POST /api/old-jobs/delete': { access: 'wholeTenant', body: { finishedBefore: 1, tenant: TENANT, allTenants: false } },
@@ -161,7 +165,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/updates': { ...job, query: { from: '0' } },
   'GET /api/jobs/:id/why': job,
   'GET /api/jobs/:id/reuse': job,
-  'GET /api/jobs/:id/pipeline': job,
+  'GET /api/jobs/:id/pipeline': { ...job, access: 'tenantOrAdmin' },
   'GET /api/jobs/:id/table': { ...job, query: { format: 'json', limit: '10' } },
   'GET /api/jobs/:id/lock': { ...job, status: 409 },
   'GET /api/jobs/:id/shards/:index': job,
@@ -171,6 +175,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/output-batch': { ...job, query: { shards: '0' } },
   'GET /api/jobs/:id/shards/:index/chunks': { ...job, status: 404 },
   'GET /api/jobs/:id/shards/:index/failed-files': { ...job, status: 404 },
+  'GET /api/jobs/:id/shards/:index/attachment': { ...job, status: 404 },
   'GET /api/jobs/:id/shards/:index/receipt': job,
   'GET /api/log': { access: 'anyKey' },
   'GET /api/log/growth': { access: 'anyKey', query: { from: '1' } },
@@ -207,7 +212,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/environments': { access: 'anyKey', body: { environment: { conda: ['zlib'] }, platform: 'linux-x64' } },
   'GET /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },
   'GET /api/environments/:id/lock': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment, status: 409 },
-  'DELETE /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },
+  'DELETE /api/environments/:id': { access: 'ownerOrAdmin', of: the.unbuiltEnvironment },
   'GET /api/builders': { access: 'anyKey' },
   'PUT /api/builders/:id': { access: 'admin', of: (scene) => the.spareDevice(scene) },
   'DELETE /api/builders/:id': { access: 'admin', of: (scene) => the.spareDevice(scene) },
@@ -258,14 +263,14 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/schedules': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/schedules/:name': { ...scheduled, body: the.scheduleRequest },
   'PUT /api/schedules/:name/settings': { ...scheduled, body: { cron: '@yearly', timeZone: 'UTC', missed: 'once', overlap: 'allow', keep: 5 } },
-  'GET /api/schedules/:name': scheduled,
+  'GET /api/schedules/:name': { ...scheduled, access: 'namedTenant' },
   'POST /api/schedules/:name/run': scheduled,
   'POST /api/schedules/:name/pause': scheduled,
   'POST /api/schedules/:name/resume': scheduled,
   'DELETE /api/schedules/:name': scheduled,
   'GET /api/deployments': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/deployments/:name': { ...deployed, body: the.deploymentVersion },
-  'GET /api/deployments/:name': deployed,
+  'GET /api/deployments/:name': { ...deployed, access: 'namedTenant' },
   'DELETE /api/deployments/:name': deployed,
   'POST /api/deployments/:name/rollback': { ...deployed, body: { version: 1 }, status: 409 },
   'GET /api/deployments/:name/logs': { ...deployed, query: { tenant: TENANT, after: '0' } },
@@ -277,8 +282,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/deployments/:name/entities': { ...deployed, query: { tenant: TENANT, kind: 'cart', prefix: 'a', afterKind: 'cart', afterId: 'a', limit: '10' } },
   'GET /api/deployments/:name/entities/:kind/:id': { ...deployed, status: 404 },
   'DELETE /api/deployments/:name/entities/:kind/:id': deployed,
-  'POST /api/deployments/:name/:kind/:id': { ...deployed, body: { calls: [{ message: 'add', payload: 1, key: 'k' }], timeoutMs: 1 }, status: 409 },
-  'POST /api/deployments/:name/:kind/:id/:message': { ...deployed, body: { payload: 1, timeoutMs: 1 }, status: 409 },
+  'POST /api/deployments/:name/:kind/:id': { ...deployed, access: 'namedTenant', body: { calls: [{ message: 'add', payload: 1, key: 'k' }], timeoutMs: 1 }, status: 409 },
+  'POST /api/deployments/:name/:kind/:id/:message': { ...deployed, access: 'namedTenant', body: { payload: 1, timeoutMs: 1 }, status: 409 },
 
   'GET /api/storage': { access: 'anyKey', query: { tenant: TENANT } },
   'DELETE /api/storage/uploads': { access: 'namedTenant', query: { tenant: TENANT } },
@@ -287,7 +292,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/notices/secret': { access: 'namedTenant', query: { tenant: TENANT } },
   'GET /api/secrets': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/secrets/:name': { access: 'namedTenant', of: () => 'TOKEN', body: { value: 'secret value', tenant: TENANT } },
-  'DELETE /api/secrets/:name': { access: 'namedTenant', of: the.secret, query: { tenant: TENANT } },
+  'DELETE /api/secrets/:name': { access: 'namedWork', of: the.secret, query: { tenant: TENANT, owner: 'a key' } },
   'GET /api/usage': { access: 'anyKey', query: { from: '0', to: '9000000000000' } },
   'GET /api/usage/totals': { access: 'anyKey', query: { by: 'key', from: '0', to: '9000000000000', tenant: TENANT } },
   'GET /api/devices/:id/history': { access: 'anyKey', of: the.worker, query: { offset: '0', limit: '100' } },
@@ -328,18 +333,18 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /v1/responses': { access: 'anyKey', body: RESPONSE },
   'POST /v1/responses/compact': { access: 'anyKey', body: { model: MODEL, input: 'a' } },
   'POST /v1/responses/input_tokens': { access: 'anyKey', body: RESPONSE, status: 400 },
-  'GET /v1/responses/:id': { access: 'keyOnly', of: the.response, query: { stream: 'false' } },
-  'DELETE /v1/responses/:id': { access: 'keyOnly', of: the.response },
-  'GET /v1/streams/:id': { access: 'keyOnly', of: the.stream, waitsForUnknownIds: true, query: { from: '0' } },
+  'GET /v1/responses/:id': { access: 'ownerOnly', of: the.response, query: { stream: 'false' } },
+  'DELETE /v1/responses/:id': { access: 'ownerOnly', of: the.response },
+  'GET /v1/streams/:id': { access: 'ownerOnly', of: the.stream, waitsForUnknownIds: true, query: { from: '0' } },
   'POST /v1/files': { access: 'anyKey', body: () => the.fileForm() },
   'GET /v1/files': { access: 'anyKey', query: { limit: '100', order: 'asc', purpose: 'batch', after: 'a' } },
-  'GET /v1/files/:id': { access: 'tenantOnly', of: the.file },
-  'GET /v1/files/:id/content': { access: 'tenantOnly', of: the.file },
-  'DELETE /v1/files/:id': { access: 'tenantOnly', of: the.file },
-  'POST /v1/batches': { access: 'tenantOnly', body: the.batchRequest },
+  'GET /v1/files/:id': { access: 'ownerOnly', of: the.file },
+  'GET /v1/files/:id/content': { access: 'ownerOnly', of: the.file },
+  'DELETE /v1/files/:id': { access: 'ownerOnly', of: the.file },
+  'POST /v1/batches': { access: 'ownerOnly', body: the.batchRequest },
   'GET /v1/batches': { access: 'anyKey', query: { limit: '100', after: 'a' } },
-  'GET /v1/batches/:id': { access: 'tenantOnly', of: the.batch },
-  'POST /v1/batches/:id/cancel': { access: 'tenantOnly', of: the.batch },
+  'GET /v1/batches/:id': { access: 'ownerOnly', of: the.batch },
+  'POST /v1/batches/:id/cancel': { access: 'ownerOnly', of: the.batch },
 };
 
 // prettier-ignore
@@ -349,9 +354,9 @@ export const EVENTS: Readonly<Record<string, Row>> = {
   'devices:unwatch': { access: 'anyKey' },
   map: { access: 'anyKey' },
   'map:unwatch': { access: 'anyKey' },
-  submit: { access: 'tenantOnly', body: submission },
+  submit: { access: 'ownerNeeds', body: submission },
   watch: { access: 'tenantOrAdmin', body: (scene) => ({ job: scene.job.id }) },
   unwatch: { access: 'anyKey', body: (scene) => ({ job: scene.job.id }) },
-  shard: { access: 'tenantOrAdmin', body: (scene) => ({ job: scene.job.id, index: 0 }) },
-  why: { access: 'tenantOrAdmin', body: (scene) => ({ job: scene.job.id, index: 0 }) },
+  shard: { access: 'ownerOrAdmin', body: (scene) => ({ job: scene.job.id, index: 0 }) },
+  why: { access: 'ownerOrAdmin', body: (scene) => ({ job: scene.job.id, index: 0 }) },
 };

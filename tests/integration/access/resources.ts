@@ -55,7 +55,9 @@ export function scheduleRequest(): object {
   };
 }
 
-export const schedule: Resource = async ({ owner }) => {
+export const schedule: Resource = async ({ owner, admin }) => {
+  // A schedule belongs to whoever has replaced it last.
+  if ((await owner.schedules()).length > 0) await admin.remove(`/api/schedules/nightly?tenant=${TENANT}`);
   await owner.put('/api/schedules/nightly', scheduleRequest());
   return 'nightly';
 };

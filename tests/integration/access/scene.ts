@@ -29,7 +29,7 @@ export const TENANT = 'secret-tenant';
 export const MODEL = 'served';
 const MODEL_HASH = 'ab'.repeat(32);
 
-/** `colleague`, `inference`, `viewer` and `auditor` are other keys of the owner's tenant. `admin` and `outsider` belong to other tenants. */
+/** `colleague`, `inference`, `viewer` and `auditor` are other people in the owner's tenant. `admin` and `outsider` belong to other tenants. */
 export const ROLES = [
   'anonymous',
   'revoked',
@@ -105,7 +105,7 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
   const url = `http://127.0.0.1:${coordinator.port}`;
   const admin = createGridClient({ url, key: coordinator.firstKey ?? '' });
   const newKey = async (tenant: string, role?: string, pool?: string) =>
-    (await admin.post('/api/keys', { name: 'a key', tenant, role, pool })) as { id: string; key: string };
+    (await admin.post('/api/keys', { name: `a ${role ?? 'key'}`, tenant, role, pool })) as { id: string; key: string };
   const newToken = async (): Promise<string> => ((await admin.post('/api/tokens', {})) as { token: string }).token;
   const revoked = await newKey(TENANT);
   await admin.post(`/api/keys/${revoked.id}/revoke`);
@@ -118,7 +118,7 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
     auditor: (await newKey(TENANT, 'auditor')).key,
     autoscaler: (await newKey(TENANT, 'autoscaler', (await admin.createPool({ name: 'scaled' })).name)).key,
     admin: coordinator.firstKey ?? '',
-    colleague: (await newKey(TENANT)).key,
+    colleague: (await newKey(TENANT, 'submitter')).key,
     owner: (await newKey(TENANT)).key,
   };
   const owner = createGridClient({ url, key: keys.owner });
