@@ -62,7 +62,8 @@ const showing = (texts: Map<string, string>, word: string): string[] => [...text
 describe.runIf(hasFullSandbox)('the work of a colleague', () => {
   beforeAll(async () => {
     grid = await startGrid();
-    await grid.startAgent('desk', { slots: 2 });
+    const { device } = await grid.startAgent('desk', { slots: 2 });
+    await grid.client.put(`/api/devices/${device}`, { trusted: true });
   });
   afterAll(() => grid.end());
 
