@@ -4,8 +4,9 @@ import { hostname } from 'node:os';
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { asStartRefusal } from '#runtime/database/connection-errors.ts';
 import { realHost } from '#runtime/host.ts';
-import { isExposed, listenUrl } from '#runtime/listen-url.ts';
+import { listenUrl } from '#runtime/listen-url.ts';
 import { recordStart } from '#store/dump/last-start.ts';
+import { forgetPlainDevices } from '#store/postgres/devices/plain-devices.ts';
 
 import { enterCluster } from './enter-cluster.ts';
 import { openBackups } from './open-backups.ts';
@@ -32,9 +33,6 @@ export interface Coordinator {
   stop(): Promise<void>;
 }
 
-const UNENCRYPTED =
-  'listening beyond loopback without TLS: API keys, inputs and results cross the network unencrypted. Start with --tls auto, unless a TLS proxy is in front';
-
 /** The composition root of the control plane. If a step fails, the parts that have started are stopped. */
 export async function startCoordinator(options: CoordinatorOptions): Promise<Coordinator> {
   const { log, listen } = options;
@@ -52,9 +50,9 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     hooks = { audience, revive: gateway.revive, address, jobs };
 
     await gateway.listen(listen, options.port);
-    if (tls === undefined && isExposed(listen)) log.warn({ listen }, UNENCRYPTED);
     await enterCluster(startup, storage, actors, address());
     actors.startNotices();
+    if (tls !== undefined) await forgetPlainDevices(storage.orm);
     if (options.restartArgs) await recordStart(storage.orm, options.restartArgs);
 
     const { tenants } = actors.grid;

@@ -12,6 +12,7 @@ import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
 import { waitingShards } from '#coordinator/demand/waiting-work.ts';
 import { JobOwners } from '#gateway/access/job-owners.ts';
 import { createGateway } from '#gateway/gateway.ts';
+import { notePlainDevice } from '#store/postgres/devices/plain-devices.ts';
 
 import { certificateActor } from './certificate.actor.ts';
 import { watchUnstoredOutputs } from './data-disk.ts';
@@ -30,7 +31,7 @@ import { PoolDemand } from './demand/pool-demand.ts';
 /** Creates the gateway, the services behind its routes, and the actors that depend on them. The gateway does not listen yet. */
 export async function openGateway(
   startup: Startup,
-  { database, serveObject, tls, renewCertificate }: Storage,
+  { database, orm, serveObject, tls, renewCertificate }: Storage,
   actors: Actors,
   maintenance: () => Promise<Maintenance>,
 ) {
@@ -88,6 +89,7 @@ export async function openGateway(
     serveObject,
     acceptPeer: (socket) => cluster.accept(socket),
     tls,
+    onPlainDevice: (id) => void notePlainDevice(orm, id).catch((error: unknown) => log.warn({ error, id }, 'a device was not updated')),
     publicUrl: startup.publicUrl,
     oidc: startup.oidc,
     uiFolder: startup.uiFolder,

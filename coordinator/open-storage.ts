@@ -19,6 +19,7 @@ import { openObjects } from './open-objects.ts';
 import { openPresence } from './open-presence.ts';
 import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
 import type { Startup } from './startup.ts';
+import { requireTlsChoice } from './tls-choice.ts';
 import { openTls, renewTls } from './tls.ts';
 
 /** The most changes in one commit. */
@@ -48,6 +49,7 @@ export async function openStorage(startup: Startup) {
     await rm(path.join(keys, 'grid.key'));
   }
   const key = await shareKey(keys, 'grid', async (offered) => (seed = await store.gridKeySeed(offered)));
+  await requireTlsChoice(startup, orm);
   const tls = await openTls(startup, seed, host.clock.wall());
   const renewCertificate = tls && ((): Promise<boolean> => renewTls(startup, seed, host.clock.wall(), tls));
   // A separate connection pool, so that a lease renewal never waits behind other queries.

@@ -34,6 +34,8 @@ export interface CoordinatorOptions {
   readonly port: number;
   /** Undefined: plain HTTP. */
   readonly tls?: TlsOption | undefined;
+  /** The admin has not chosen `tls`. */
+  readonly isTlsDefault?: boolean;
   readonly oidc?: OidcSettings | undefined;
   /** Comma-separated keys that encrypt secrets; undefined: a key file in the data folder. */
   readonly secretsKey?: string | undefined;

@@ -34,4 +34,4 @@ VOLUME /data
 EXPOSE 7070
 HEALTHCHECK --start-period=60s CMD curl -fsk https://127.0.0.1:7070/healthz || curl -fs http://127.0.0.1:7070/healthz || exit 1
 ENTRYPOINT ["tini", "-s", "--", "corpgrid"]
-CMD ["up", "--data", "/data/grid", "--listen", "0.0.0.0", "--tls", "auto"]
+CMD ["up", "--data", "/data/grid", "--listen", "0.0.0.0"]

@@ -83,6 +83,8 @@ export interface GatewayArgs {
   readonly maintenance: () => Promise<Maintenance>;
   /** Undefined: plain HTTP. */
   readonly tls?: ServerTls | undefined;
+  /** A device has connected from another host without TLS. */
+  readonly onPlainDevice?: (device: string) => void;
   readonly publicUrl?: string | undefined;
   /** Undefined: no sign-in through OpenID Connect. */
   readonly oidc?: OidcSettings | undefined;

@@ -24,6 +24,8 @@ export interface SignInCodeRow extends Pick<KeySummary, 'tenant' | 'name' | 'rol
   readonly expiresAt: number;
   /** The key that asked for the link; null for the link that a coordinator prints at its start. */
   readonly issuedBy: string | null;
+  /** The API key of a login code, encrypted with that code. */
+  readonly encryptedKey?: string | null;
 }
 
 /** The audit log, and sign-ins to the web UI. */
@@ -35,6 +37,8 @@ export interface AccessLogMethods {
   /** Deletes the events from before this time, and all but those with the newest `keep` ids. */
   pruneAuditEvents(before: number, keep: number): Promise<void>;
   createSignInCode(code: SignInCodeRow): Promise<void>;
+  /** Null if the code is unknown or had expired at `at`. */
+  findSignInCode(hash: string, at: number): Promise<SignInCodeRow | null>;
   /** Deletes the code and returns it, to one caller only. Null if it is unknown or had expired at `at`. */
   takeSignInCode(hash: string, at: number): Promise<SignInCodeRow | null>;
   /**

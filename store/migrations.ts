@@ -83,6 +83,8 @@ import { WarningRecords } from './migrations/2027-01-05-warning-records.ts';
 import { UnreliableResults } from './migrations/2027-01-05-unreliable-results.ts';
 import { CompleteRows } from './migrations/2027-01-05-complete-rows.ts';
 import * as history from './migrations/2027-01-04-history-indexes.ts';
+import { LoginCodes } from './migrations/2027-01-05-login-codes.ts';
+import { PlainDevices } from './migrations/2027-01-05-plain-devices.ts';
 import { PendingUpdates } from './migrations/2027-01-05-pending-updates.ts';
 import { UnusedTables } from './migrations/2027-01-05-unused-tables.ts';
 import { StoredContexts } from './migrations/2027-01-05-stored-contexts.ts';
@@ -195,4 +197,6 @@ export const migrations = [
   { name: '2027-01-05-stored-drains', class: StoredDrains },
   { name: '2027-01-05-attachments', class: Attachments },
   { name: '2027-01-05-stored-pardons', class: StoredPardons },
+  { name: '2027-01-05-login-codes', class: LoginCodes },
+  { name: '2027-01-05-plain-devices', class: PlainDevices },
 ];

@@ -7,7 +7,7 @@ import { TEMPORARY_TOKEN } from '#contract/agent/temporary-token.ts';
  *
  *   API key           cg_<16 characters: its public id>_<32 characters: the secret>
  *   enrolment token   cgt_<32 characters: the secret>, or cgt_tmp_<the same> for temporary devices
- *   sign-in code      cgs_<32 characters: the secret>
+ *   sign-in code      cgs_<32 characters: the secret>, or cgl_<the same> in a login line
  *
  * The characters are base62, so that a double click selects the whole secret and no shell or URL needs quoting. 32 of them are 190 random
  * bits, which cannot be guessed, so a plain SHA-256 is enough for storage and lookup; only passwords need a slow hash. The grid stores only
@@ -60,8 +60,12 @@ export function makeEnrolmentToken(random: RandomBytes, sha256: Sha256Function, 
   return { token, hash: secretHash(token, sha256) };
 }
 
-export function makeSignInCode(random: RandomBytes, sha256: Sha256Function): { readonly code: string; readonly hash: string } {
-  const code = `cgs_${randomText(32, random)}`;
+export function makeSignInCode(
+  random: RandomBytes,
+  sha256: Sha256Function,
+  prefix = 'cgs_',
+): { readonly code: string; readonly hash: string } {
+  const code = `${prefix}${randomText(32, random)}`;
   return { code, hash: secretHash(code, sha256) };
 }
 

@@ -7,7 +7,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 import { credentialsFile, readCredentials, type StoredGrid, writeCredentials } from '#sdk/client/credentials.ts';
-import { checkGridUrls, createGridClient } from '#sdk/client/grid-client.ts';
+import { checkGridUrls, createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from './jobs/job-commands.ts';
 import { clientOf, type GridOptions, pinOption } from './settings.ts';
@@ -18,6 +18,7 @@ export function loginCommands(program: Command): void {
     .argument('[url]', 'URL of the grid, or comma-separated URLs of its coordinators (default: the current grid)')
     .description('check an API key and store it, so that commands use this grid without further options')
     .option('--key <key>', 'API key (or CORPGRID_KEY); default: read from the terminal or standard input')
+    .addOption(new Option('--code <code>', 'the code of a login line, which works once').conflicts(['key', 'sso']))
     .addOption(new Option('--sso', 'sign in through the grid’s identity provider, and store a key that expires').conflicts('key'))
     .option('--no-browser', 'with --sso: only print the link')
     .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
@@ -35,6 +36,7 @@ export function loginCommands(program: Command): void {
 }
 
 interface LoginOptions extends Omit<GridOptions, 'url'> {
+  readonly code?: string;
   readonly sso?: true;
   readonly browser: boolean;
 }
@@ -50,18 +52,22 @@ async function login(named: string | undefined, options: LoginOptions): Promise<
   const pin = isPinGiven ? pinOption(options) : readCredentials(file).find(isSame)?.pin;
   trustAuthoritiesOf({ url: given, pin });
   const { sso } = options;
-  const key = sso
-    ? await (
-        await import('./sso-login.ts')
-      ).keyFromBrowser(createGridClient({ url: given, key: undefined, pin, program: 'cli' }), options.browser)
-    : (options.key ?? (process.env['CORPGRID_KEY'] || (await readKey())));
+  // A file that cannot be written must fail before a code is spent.
+  if (options.code !== undefined) writeCredentials(file, readCredentials(file));
+  const key = await obtainKey(createGridClient({ url: given, key: undefined, pin, program: 'cli' }), options);
   const { name, tenant, role, gridKey, expiresAt } = await createGridClient({ url: given, key, pin, program: 'cli' }).whoami();
   const others = readCredentials(file).filter((grid) => !isSame(grid));
   writeCredentials(file, [{ urls, key, gridKey, ...(pin !== undefined && { pin }), ...(sso && { sso }) }, ...others]);
-  if (sso && process.env['CORPGRID_KEY']) note('CORPGRID_KEY is set, and commands use it instead of this login');
+  if ((sso ?? options.code) && process.env['CORPGRID_KEY']) note('CORPGRID_KEY is set, and commands use it instead of this login');
   if (options.json) return printJson({ urls, name, tenant, role, file, expiresAt });
   print(`logged in to ${urls.join(', ')} as ${onOneLine(name)} (${role}, tenant ${tenant}); the key is stored in ${file}`);
   if (expiresAt !== undefined) print(`it expires at ${minuteOf(expiresAt)}${sso ? `; renew it with \`${CLI} login --sso\`` : ''}`);
+}
+
+async function obtainKey(anonymous: GridClient, { sso, browser, code, key }: LoginOptions): Promise<string> {
+  if (sso) return (await import('./sso-login.ts')).keyFromBrowser(anonymous, browser);
+  if (code !== undefined) return (await anonymous.signIn.redeemCode(code)).key;
+  return key ?? (process.env['CORPGRID_KEY'] || readKey());
 }
 
 async function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): Promise<void> {

@@ -18,7 +18,7 @@ import { proxyNodes } from './proxy-service-files.ts';
 export interface InstallOptions extends Downloads {
   readonly url: string;
   readonly pin?: string;
-  readonly key: string;
+  readonly code: string;
   readonly sso?: boolean;
 }
 
@@ -48,13 +48,12 @@ export async function installCli(options: InstallOptions): Promise<void> {
   await removeOthers(path.join(folder, 'releases'), kept);
   await removeOthers(path.join(folder, 'node'), [node, ...(await proxyNodes(folder))]);
   print(`installed the CLI in ${folder}; \`${command} uninstall\` removes it`);
-  // The line that updates an outdated CLI has no key, and keeps the stored login.
-  if (options.sso !== true && isDownloadToken(options.key)) return;
+  // The line that updates an outdated CLI has no login code, and keeps the stored login.
+  if (options.sso !== true && isDownloadToken(options.code)) return;
 
-  const way = options.sso === true ? ['--sso'] : [];
+  const way = options.sso === true ? ['--sso'] : ['--code', options.code];
   const args = [startFile(folder), 'login', options.url, '--pin', options.pin ?? 'none', ...way];
-  const env = { ...process.env, CORPGRID_KEY: options.sso === true ? '' : options.key };
-  process.exitCode = spawnSync(node, args, { env, stdio: 'inherit' }).status ?? EXIT.interrupted;
+  process.exitCode = spawnSync(node, args, { stdio: 'inherit' }).status ?? EXIT.interrupted;
   if (process.exitCode === EXIT.done) print(`next: ${command} --help`);
 }
 

@@ -32,9 +32,9 @@ function addLoginCommand(program: Command): void {
     .requiredOption('--staging <dir>', 'the folder with the downloads')
     .requiredOption('--grid-key <key>', 'the public key of the grid')
     .requiredOption('--url <url>', 'URL of the grid')
-    .requiredOption('--key <key>', 'API key; with --sso, a download token')
+    .requiredOption('--code <code>', 'login code; with --sso, a download token')
     .option('--pin <pin>', 'pin of the grid’s TLS certificate')
-    .option('--sso', 'sign in through the identity provider instead of storing the key')
+    .option('--sso', 'sign in through the identity provider instead of with the code')
     .action(async (options: InstallOptions) => (await import('./install-cli.ts')).installCli(options));
 }
 

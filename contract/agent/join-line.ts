@@ -20,7 +20,7 @@ export interface JoinSettings {
   readonly updates?: string | undefined;
 }
 
-/** The response of `GET /api/cli`: what a login line contains besides the URL and the key. */
+/** The response of `GET /api/cli`: what a login line contains besides the URL and the code. */
 export interface GridPins {
   /** Null unless the grid's certificate is self-signed. */
   readonly pin: string | null;
@@ -43,10 +43,17 @@ export const DOWNLOAD_TOKEN_PREFIX = 'cgd_';
 
 export const isDownloadToken = (text: string): boolean => text.startsWith(DOWNLOAD_TOKEN_PREFIX);
 
+/** A login code can be exchanged for its API key once, within this time. */
+export const LOGIN_CODE_DAYS = 3;
+export const LOGIN_CODE_PREFIX = 'cgl_';
+
+export const isLoginCode = (text: string): boolean => text.startsWith(LOGIN_CODE_PREFIX);
+
 export interface LoginSettings extends CliSource {
   readonly url: string;
-  readonly key: string;
-  /** The lines contain the download token instead of the key, and the user signs in through the identity provider. */
+  /** A login code, or a download token for a line that only installs the CLI. */
+  readonly code: string;
+  /** The lines contain the download token instead of the code, and the user signs in through the identity provider. */
   readonly sso?: boolean;
 }
 
@@ -73,15 +80,15 @@ export function joinLines({ scripts, url, gridKey, token, pin, updates }: JoinSe
 /** `installed` is for a user who has the CLI. */
 export function loginLines(settings: LoginSettings): Lines & { readonly installed: string } {
   const { scripts, url, gridKey, pin, sso = false } = settings;
-  const key = sso ? settings.downloadToken : settings.key;
-  const { sh, powershell } = scriptLines('login', scripts, { url, pin: pin ?? undefined, 'grid-key': gridKey, key });
+  const code = sso ? settings.downloadToken : settings.code;
+  const { sh, powershell } = scriptLines('login', scripts, { url, pin: pin ?? undefined, 'grid-key': gridKey, code });
   const more = sso ? ' --sso' : '';
-  return { sh: sh + more, powershell: powershell + more, installed: loginCommand(url, pin, sso ? undefined : key) };
+  return { sh: sh + more, powershell: powershell + more, installed: loginCommand(url, pin, sso ? ['--sso'] : ['--code', code]) };
 }
 
-/** Without a key, the command signs in through the identity provider. */
-export function loginCommand(url: string, pin: string | null, key: string | undefined): string {
-  return `corpgrid login ${quoted(url)}${pin === null ? '' : ` --pin ${quoted(pin)}`} ${key === undefined ? '--sso' : `--key ${quoted(key)}`}`;
+/** Without `options`, the command asks for the key. */
+export function loginCommand(url: string, pin: string | null, options: readonly string[]): string {
+  return `corpgrid login ${[url, ...(pin === null ? [] : ['--pin', pin]), ...options].map(quoted).join(' ')}`;
 }
 
 type ScriptOptions = Pick<JoinSettings, 'url' | 'pin'> & Readonly<Record<string, string | undefined>>;

@@ -77,7 +77,7 @@ const RECORDED_FIELDS = [
 ];
 const MAX_TEXT_LENGTH = 200;
 /** A user may paste a key, token or code where its id belongs. */
-const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[ts]_(?:tmp_)?)[0-9A-Za-z]{16,}/g;
+const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[tsl]_(?:tmp_)?)[0-9A-Za-z]{16,}/g;
 
 /** The entry of the audit log, without its time. */
 export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'> {

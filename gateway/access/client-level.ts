@@ -68,7 +68,7 @@ export function clientRefusal({ tenants, tls, version }: GatewayArgs, cliSource:
     const by = key === undefined ? null : await tenants.authenticate(key, ASK);
     if (by === null || denial(by, 'GET /api/cli') !== undefined) return 'ask an admin for a new login line, and run it';
     const source = await cliSource();
-    const lines = loginLines({ ...source, ...addressOf(headers), key: source.downloadToken });
+    const lines = loginLines({ ...source, ...addressOf(headers), code: source.downloadToken });
     const isWindows = headers['user-agent']?.includes('win32') === true;
     return `to install its CLI, run this within 30 minutes${isWindows ? ` in PowerShell: ${lines.powershell}` : `: ${lines.sh}`}`;
   }

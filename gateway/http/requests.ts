@@ -20,7 +20,7 @@ import type { GatewayArgs } from '../context.ts';
 export async function authenticate(tenants: TenantRef, key: string | undefined): Promise<Principal> {
   if (key === undefined || key === '') {
     throw new GridError('UNAUTHENTICATED', 'the request has no API key', {
-      fix: 'send `Authorization: Bearer cg_…`; the first start printed an admin key',
+      fix: 'send `Authorization: Bearer cg_…`; `corpgrid up` says where it stored an admin key',
     });
   }
   const principal = await tenants.authenticate(key, ASK);

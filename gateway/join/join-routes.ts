@@ -5,7 +5,7 @@ import type { FastifyInstance, FastifyReply } from 'fastify';
 
 import { secretHash } from '#actors/tenant/key.ts';
 import { engineRequestBytes } from '#contract/agent/engine-request.ts';
-import { type CliSource, isDownloadToken, type JoinScripts } from '#contract/agent/join-line.ts';
+import { type CliSource, isDownloadToken, isLoginCode, type JoinScripts } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -15,6 +15,7 @@ import { packAgent } from '#runtime/release/pack-agent.ts';
 import { PackageCache } from '#runtime/release/package-cache.ts';
 
 import { pinsOf } from '../access/grid-pins.ts';
+import { openLoginCode } from '../access/login-code.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
@@ -108,9 +109,12 @@ export function joinRoutes(
   serve('GET /api/join', scripts);
   serve('GET /api/cli', cliSource);
 
+  /** A login code is not spent here, so that a line whose download failed can be run again. */
   serve('GET /api/cli/files/:name', async ({ params, request, reply }) => {
     const given = bearerOf(request);
     if (given !== undefined && isDownloadToken(given)) checkDownloadToken(given, await store.clusterSecret(), host.clock.wall());
+    else if (given !== undefined && isLoginCode(given))
+      await openLoginCode(tenants, await store.findSignInCode(secretHash(given, sha256), host.clock.wall()), given);
     else await authenticate(tenants, given);
     return sendFile(params.name, reply);
   });

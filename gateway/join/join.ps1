@@ -1,4 +1,4 @@
-# Joins this machine to a CorpGrid grid or, with --key, installs the CLI and logs in. `corpgrid tokens create` and `corpgrid keys create`
+# Joins this machine to a CorpGrid grid or, with --code, installs the CLI and logs in. `corpgrid tokens create` and `corpgrid keys create`
 # print the lines that run this script, with its SHA-256.
 # It needs curl.exe and tar.exe, which Windows 10 and later include. It installs below the user's folder only, and removes what it has
 # downloaded if a step fails. It runs in Windows PowerShell 5.1 and in PowerShell 7.
@@ -16,7 +16,7 @@ function Find-Program($name) {
 
 $url, $pin, $token, $gridKey = "$(Get-Argument '--url')".Split(',')[0], (Get-Argument '--pin'), (Get-Argument '--token'), (Get-Argument '--grid-key')
 $action, $what, $files, $failure = 'join', 'agent', 'join/files', 'this machine has not joined the grid'
-if (Get-Argument '--key') { $token, $action, $what, $files, $failure = (Get-Argument '--key'), 'login', 'CLI', 'api/cli/files', 'you are not logged in' }
+if (Get-Argument '--code') { $token, $action, $what, $files, $failure = (Get-Argument '--code'), 'login', 'CLI', 'api/cli/files', 'you are not logged in' }
 if (-not ($url -and $token -and $gridKey)) { throw 'corpgrid: run this script with the line from "corpgrid tokens create" or "corpgrid keys create"' }
 $staging = Join-Path $HOME ".corpgrid-join.$([IO.Path]::GetRandomFileName())"
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Joins this machine to a CorpGrid grid or, with --key, installs the CLI and logs in. `corpgrid tokens create` and `corpgrid keys create`
+# Joins this machine to a CorpGrid grid or, with --code, installs the CLI and logs in. `corpgrid tokens create` and `corpgrid keys create`
 # print the lines that run this script, with its SHA-256.
 # It needs curl. It installs below the home folder only, and removes what it has downloaded if a step fails.
 set -eu
@@ -15,7 +15,7 @@ for argument in "$@"; do
     --url) url=${argument%%,*} ;;
     --pin) pin=$argument ;;
     --token) token=$argument ;;
-    --key) token=$argument action=login what=CLI files=api/cli/files ;;
+    --code) token=$argument action=login what=CLI files=api/cli/files ;;
     --grid-key) grid_key=$argument ;;
   esac
   [ "$argument" != --no-service ] || service=no

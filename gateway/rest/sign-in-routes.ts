@@ -1,9 +1,10 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { ASK } from '#actors/ask-deadlines.ts';
-import { secretHash } from '#actors/tenant/key.ts';
+import { makeSignInCode, parseApiKey, secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { NewKey } from '#actors/tenant/tenant.protocol.ts';
+import { isLoginCode, LOGIN_CODE_DAYS, LOGIN_CODE_PREFIX } from '#contract/agent/join-line.ts';
 import { CLI_CODE_MINUTES, CLI_CODE_TRIES } from '#contract/api/cli-sign-in.ts';
 import { LINK_SESSION } from '#contract/api/person.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
@@ -12,6 +13,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 
 import { identify } from '../access/guard-routes.ts';
 import { limitsOfRenewal } from '../access/limits-of-renewal.ts';
+import { encryptKey, openLoginCode } from '../access/login-code.ts';
 import { createOidc, type Oidc } from '../access/oidc.ts';
 import { grantFor, type OidcSettings } from '../access/oidc-settings.ts';
 import { noRole } from '../access/oidc-user.ts';
@@ -86,8 +88,25 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
 
   serve('POST /api/sign-in/links', ({ by }) => createSignInLink(services.store, by, { random: randomBytes, now: host.clock.wall() }));
 
+  /** The code gives no more than the key, which the caller has. */
+  serve('POST /api/sign-in/codes', async ({ body: { key }, reply }) => {
+    const owner = parseApiKey(key) && (await tenants.authenticate(key, ASK));
+    if (owner === null) throw new GridError('BAD_REQUEST', 'the key is unknown or revoked', { path: 'key' });
+    const { keyId, tenant, name, role } = owner;
+    const { code, hash } = makeSignInCode(randomBytes, sha256, LOGIN_CODE_PREFIX);
+    const expiresAt = host.clock.wall() + LOGIN_CODE_DAYS * 86_400_000;
+    await services.store.createSignInCode({ hash, tenant, name, role, expiresAt, issuedBy: keyId, encryptedKey: encryptKey(key, code) });
+    void reply.header('cache-control', 'no-store');
+    return { id: keyId, tenant, code, expiresAt };
+  });
+
   serve('POST /api/sign-in', async ({ body: { code }, request, reply }) => {
     const user = await services.store.takeSignInCode(secretHash(code, sha256), host.clock.wall());
+    if (isLoginCode(code)) {
+      const { key, by } = await openLoginCode(tenants, user, code);
+      identify(request, { by });
+      return reply.header('cache-control', 'no-store').send({ id: by.keyId, tenant: by.tenant, key });
+    }
     if (user === null) throw invalidLinkError();
     const { tenant, role, issuedBy } = user;
     const issued = issuedBy === null ? undefined : { issuedBy, ttlSeconds: await secondsLeft(issuedBy) };

@@ -13,6 +13,7 @@ import { findUnstorableText } from '#contract/unstorable-text.ts';
 import { GridError } from '#runtime/errors.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
+import type { SocketLike } from '#runtime/link/socket.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
 
@@ -46,6 +47,7 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
   sockets.on('wsClientError', ({ message }, socket) => refuseConnection(socket, new GridError('BAD_REQUEST', message)));
   const remoteAgents = new WeakSet<WebSocket>();
+  const plainSockets = new WeakSet<SocketLike>();
   const nextBatch = burstGate(host, HANDSHAKE_BATCH_MS);
   /** The devices whose newest session is that of an outdated agent. */
   const outdated = new Set<string>();
@@ -65,7 +67,8 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
     onFault: (device, error) =>
       services.log.warn({ device, error }, 'agent session failed: a protocol violation, or an error in a message handler'),
     onRefused: (device, reason) => services.log.info({ device, reason }, 'agent refused'),
-    onSession(session, payload) {
+    onSession(session, payload, socket) {
+      if (plainSockets.has(socket)) args.onPlainDevice?.(session.peer);
       const hello = readHello(payload);
       if (!hello.success) {
         services.log.warn({ device: session.peer, error: hello.error }, 'hello refused');
@@ -103,7 +106,9 @@ export function openAgentSocket(server: Server, args: GatewayArgs, refuseClient:
     socket.cork();
     sockets.handleUpgrade(request, socket, head, (ws) => {
       if (contact !== undefined) remoteAgents.add(ws.on('message', contact.note).on('pong', contact.note));
-      link.accept(wsSocket(ws));
+      const accepted = wsSocket(ws);
+      if (args.tls === undefined && isRemote(request)) plainSockets.add(accepted);
+      link.accept(accepted);
     });
     socket.uncork();
   }

@@ -46,7 +46,7 @@ export interface LinkServerOptions<In, Out> {
   readonly lane?: (message: Out) => Lane;
   readonly authenticate: Authenticate;
   /** A new session, with the application's payload in the peer's hello. The session must get its `onMessage` before this returns. */
-  readonly onSession: (session: LinkSession<In, Out>, hello: unknown) => void;
+  readonly onSession: (session: LinkSession<In, Out>, hello: unknown, socket: SocketLike) => void;
   /** A peer's session broke the protocol, or a callback of this side threw: for the log. */
   readonly onFault?: (peer: string, error: unknown) => void;
   /** A socket did not become a session. `peer` is unverified, and only for the log. */
@@ -139,7 +139,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     socket.send(writeWelcome(welcomeFields, asked, key));
     const channel = session.attach(socket, { generation, position: resumed ? position : BEGINNING, window });
     if (resumed) session.resumed(authenticated.payload);
-    else announce(session, authenticated.payload);
+    else announce(session, authenticated.payload, socket);
     return channel;
   }
 
@@ -162,9 +162,9 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     return session;
   }
 
-  function announce(session: ServerSession<In, Out>, hello: unknown): void {
+  function announce(session: ServerSession<In, Out>, hello: unknown, socket: SocketLike): void {
     try {
-      onSession(session.facade, hello);
+      onSession(session.facade, hello, socket);
     } catch (error) {
       onFault(session.facade.peer, error);
       session.close('crashed');

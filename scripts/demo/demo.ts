@@ -89,7 +89,8 @@ async function main(): Promise<number> {
     const passed = await Promise.race([runDemo(grid), stopped.then(() => null)]);
     if (passed === null) return EXIT.interrupted;
     if (values.keep === true) {
-      out.write(`The grid keeps running at ${grid.url}/#key=${grid.adminKey} until Ctrl-C.\n`);
+      const { code } = await grid.client.createLoginCode(grid.adminKey);
+      out.write(`The grid keeps running until Ctrl-C. This link signs you in once: ${grid.url}/#code=${code}\n`);
       await stopped;
     }
     return passed ? EXIT.done : EXIT.failed;

@@ -109,8 +109,9 @@ export function completeConnection(
   grids: readonly StoredGrid[],
 ): Connection {
   const { urls, key, pin } = given;
-  // A script that gives only a key means the default URL, even after its user has started a grid elsewhere.
-  const candidates = urls === undefined && key !== undefined ? grids.filter(({ dataFolder }) => dataFolder === undefined) : grids;
+  // A script that gives only a key means the default URL, with or without TLS, even after its user has started a grid elsewhere.
+  const isMeant = (grid: StoredGrid): boolean => grid.dataFolder === undefined || grid.urls[0] === DEFAULT_URL.replace('http:', 'https:');
+  const candidates = urls === undefined && key !== undefined ? grids.filter(isMeant) : grids;
   const stored = candidates.find((grid) => urls?.every((url) => grid.urls.includes(url)) ?? true);
   return { url: (urls ?? stored?.urls)?.join(), key: key ?? stored?.key, pin: pin ?? stored?.pin };
 }

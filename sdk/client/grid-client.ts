@@ -171,7 +171,7 @@ export function createGridClient(options: GridClientOptions): GridClient {
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
-        fix: 'run `corpgrid login URL`, give --key or set CORPGRID_KEY; the first start of the grid printed an admin key, and `corpgrid keys recover` creates another',
+        fix: 'run `corpgrid login URL`, give --key or set CORPGRID_KEY; `corpgrid up` says where it stored an admin key, and `corpgrid keys recover` creates another',
       });
     }
     if (!/^[!-~]+$/.test(key)) {

@@ -139,7 +139,7 @@ export const AuditEvent = defineEntity({
   ],
 });
 
-/** A single-use sign-in link, known by the hash of its code. */
+/** A single-use sign-in link or login line, known by the hash of its code. */
 export const SignInCode = defineEntity({
   name: 'SignInCode',
   tableName: 'sign_in_codes',
@@ -150,6 +150,8 @@ export const SignInCode = defineEntity({
     role: p.text(),
     expiresAt: p.bigint('number'),
     issuedBy: p.text().nullable(),
+    /** The API key of a login code, encrypted with that code. */
+    encryptedKey: p.text().nullable(),
   },
 });
 

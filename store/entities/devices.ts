@@ -47,6 +47,8 @@ export const Device = defineEntity({
     builder: p.boolean().default(false),
     /** A temporary device that has left for good. */
     retired: p.boolean().default(false).index('devices_retired'),
+    /** It has connected from another host without TLS since a coordinator last started with TLS. */
+    plainHttp: p.boolean().default(false),
     /** The names of its pools, which may have been deleted; null for none. */
     pools: p.json<string[]>().nullable(),
     /** What is needed to wake the device, or other devices through it. */

@@ -28,6 +28,8 @@ export function insertAuditEvents(events: readonly NewAuditEvent[]): RawBuilder<
   `;
 }
 
+const CODE_COLUMNS = sql`hash, tenant, name, role, expires_at as "expiresAt", issued_by as "issuedBy", encrypted_key as "encryptedKey"`;
+
 export function accessLogMethods(db: Database): AccessLogMethods {
   return {
     async recordAuditEvents(events) {
@@ -66,16 +68,21 @@ export function accessLogMethods(db: Database): AccessLogMethods {
       await sql`delete from audit_events where at < ${before}`.execute(db);
       await sql`delete from audit_events where id <= (select max(id) from audit_events) - ${keep}`.execute(db);
     },
-    async createSignInCode({ hash, tenant, name, role, expiresAt, issuedBy }) {
+    async createSignInCode({ hash, tenant, name, role, expiresAt, issuedBy, encryptedKey = null }) {
       await sql`
-        insert into sign_in_codes (hash, tenant, name, role, expires_at, issued_by)
-        values (${hash}, ${tenant}, ${storableText(name)}, ${role}, ${expiresAt}, ${issuedBy})
+        insert into sign_in_codes (hash, tenant, name, role, expires_at, issued_by, encrypted_key)
+        values (${hash}, ${tenant}, ${storableText(name)}, ${role}, ${expiresAt}, ${issuedBy}, ${encryptedKey})
       `.execute(db);
+    },
+    async findSignInCode(hash, at) {
+      const { rows } = await sql<SignInCodeRow>`
+        select ${CODE_COLUMNS} from sign_in_codes where hash = ${hash} and expires_at > ${at}
+      `.execute(db);
+      return rows[0] ?? null;
     },
     async takeSignInCode(hash, at) {
       const { rows } = await sql<SignInCodeRow>`
-        delete from sign_in_codes where hash = ${hash} and expires_at > ${at}
-        returning hash, tenant, name, role, expires_at as "expiresAt", issued_by as "issuedBy"
+        delete from sign_in_codes where hash = ${hash} and expires_at > ${at} returning ${CODE_COLUMNS}
       `.execute(db);
       return rows[0] ?? null;
     },

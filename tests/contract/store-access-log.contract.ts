@@ -41,8 +41,9 @@ export function storeAccessLogContract(open: OpenStore): void {
 
     it('gives a code to one caller before it expires, and prunes only unused sessions', async () => {
       const { store } = await Scene.open(open);
-      const code = { hash: 'h', tenant: 'a', name: 'ann', role: 'admin', expiresAt: 2 ** 40, issuedBy: 'key' } as const;
+      const code = { hash: 'h', tenant: 'a', name: 'ann', role: 'admin', expiresAt: 2 ** 40, issuedBy: 'key', encryptedKey: 'e' } as const;
       await store.createSignInCode(code);
+      expect([await store.findSignInCode('h', 1), await store.findSignInCode('h', code.expiresAt)]).toEqual([code, null]);
       expect(await store.takeSignInCode('h', code.expiresAt)).toBeNull();
       expect((await Promise.all([store.takeSignInCode('h', 1), store.takeSignInCode('h', 1)])).filter(Boolean)).toEqual([code]);
 

@@ -86,7 +86,7 @@ describe.skipIf(findBrowser() === null)('sign-in through a real Keycloak', () =>
     await page.getByText('signs you in through the identity provider').waitFor();
     await check(page, 'account');
     const line = await copiedLine(page);
-    expect(line).toMatch(/ --key cgd_\w+ --sso$/);
+    expect(line).toMatch(/ --code cgd_\w+ --sso$/);
     const login = machine.start(line, true);
     await page.goto(await linkOf(login));
     await page.getByText('You then get a code').waitFor();

@@ -208,7 +208,7 @@ describeRealGridUi('a user without a terminal', (ui) => {
     const page = await ui.open('/jobs');
     const storedKey = () => page.evaluate('localStorage.getItem("corpgrid.key")');
     const own = await storedKey();
-    await page.goto(`${ui.grid.url}/jobs#key=${key}`);
+    await page.goto(`${ui.grid.url}/jobs#code=${(await ui.grid.client.createLoginCode(key)).code}`);
     await button(page, 'Use the earlier key again').waitFor();
     await checkView(page, 'key-replaced');
     await button(page, 'Use the earlier key again').click();
@@ -299,7 +299,7 @@ describeRealGridUi('a user without a terminal', (ui) => {
     expect([seen.includes(ids[3]), seen.includes('kept scan')]).toEqual([true, false]);
   });
 
-  it('invites a colleague with a link whose key reaches no server in a URL', async () => {
+  it('invites a colleague with a link that does not contain the key', async () => {
     const page = await ui.open('/settings?tab=keys&create');
     await page.getByLabel('Name', { exact: true }).fill('ann');
     await button(page, 'Create the key').click();
@@ -316,6 +316,6 @@ describeRealGridUi('a user without a terminal', (ui) => {
     await colleague.goto(link);
     await colleague.getByRole('link', { name: 'Jobs', exact: true }).waitFor();
     expect(await colleague.evaluate('localStorage.getItem("corpgrid.key")')).toBe(key);
-    expect([colleague.url(), ...requested].filter((url) => url.includes(key))).toEqual([]);
+    expect([link, colleague.url(), ...requested].filter((url) => url.includes(key))).toEqual([]);
   });
 });

@@ -58,7 +58,9 @@ class Machines {
 
   async #runOnFirst(command: string): Promise<Ended> {
     if (command.startsWith('corpgrid up')) {
-      const output = await this.#server.serve(`${command} ${CONFINED}`, 'Ctrl-C stops it.');
+      // The page's grid listens beyond loopback, where TLS is the default.
+      const tls = command.includes('--listen 0.0.0.0') ? ' --tls auto' : '';
+      const output = await this.#server.serve(`${command} ${CONFINED}${tls}`, 'Ctrl-C stops it.');
       this.#url = /runs at (\S+)/.exec(output)?.[1] ?? '';
       return { code: 0, output };
     }

@@ -21,11 +21,14 @@ export function stepsOf(markdown: string): (Command | ExampleFile)[] {
   });
 }
 
+/** Pages are replayed through pipes, into which `up` prints no secret. */
+const TERMINAL_ONLY = /^(open it|admin key): /;
+
 function commandOf(text: string): Command {
   const parts = /^([\w-]*)\$ ((?:.*\\\n)*.*)\n([^]*)$/.exec(text);
   if (parts === null) throw new Error(`a console block must begin with a prompt:\n${text}`);
   const [, machine = '', command = '', shown = ''] = parts;
-  return { machine, command, shown: linesOf(shown) };
+  return { machine, command, shown: linesOf(shown).filter((line) => !TERMINAL_ONLY.test(line)) };
 }
 
 /** Without their spacing, because the width of a column depends on its values. */

@@ -82,7 +82,7 @@ export async function autoscale(pool: string, command: readonly string[], option
   async function request(): Promise<void> {
     const { id, token, ...pins } = await client.createPoolToken(pool, { max, ttlSeconds });
     const { reachable, pin } = await addressForOthers(options, url, pins);
-    if (reachable === null) logLine('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0 --tls auto');
+    if (reachable === null) logLine('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0');
     const requestedAt = performance.now();
     const grid = { CORPGRID_URL: reachable ?? url, CORPGRID_PIN: pin ?? '', CORPGRID_TOKEN: token };
     logLine(`requesting a machine with the token ${id}`);

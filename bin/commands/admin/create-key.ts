@@ -1,6 +1,6 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
-import { loginCommand, loginLines } from '#contract/agent/join-line.ts';
+import { LOGIN_CODE_DAYS, loginCommand, loginLines } from '#contract/agent/join-line.ts';
 import type { Role } from '#contract/api/access.ts';
 import { GridError } from '#runtime/errors.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
@@ -37,21 +37,22 @@ export async function createKey(given: string | undefined, options: CreateKeyOpt
     note('for a key that outlasts your login, sign in to the web UI through the provider, and create it under Settings');
   }
   // The key is shown only once, so no failure may keep it from being printed.
+  if (options.json !== true) print(key);
+  if (options.json !== true && !process.stdout.isTTY)
+    return note(`for a line that installs the CLI and logs in, run \`${CLI} keys create\` on a terminal, or with --json (field "login")`);
+  const code = (await client.createLoginCode(key).catch(() => null))?.code;
   const source = await client.cliSource().catch(() => null);
   const { reachable, pin } = await addressForOthers(options, client.url, source ?? {});
   const url = reachable ?? client.url;
-  const lines = source && loginLines({ ...source, url, key, pin });
-  const installed = loginCommand(url, pin, key);
+  const lines = source === null || code === undefined ? null : loginLines({ ...source, url, code, pin });
+  const installed = loginCommand(url, pin, code === undefined ? [] : ['--code', code]);
   if (options.json === true)
     return printJson({ ...made, login: lines?.sh ?? installed, loginPowerShell: lines?.powershell ?? null, loginInstalled: installed });
-  print(key);
-  if (!process.stdout.isTTY)
-    return note(`for a line that installs the CLI and logs in, run \`${CLI} keys create\` on a terminal, or with --json (field "login")`);
   if (lines !== null) {
     print(`\nTo install the CLI and log in on Linux or macOS, ${name} runs:\n${lines.sh}`);
     print(`\nOn Windows, in PowerShell:\n${lines.powershell}`);
   }
   print(`\nWhere CorpGrid is installed:\n${installed}`);
-  if (reachable === null) note('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
-  else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the key: start it with --tls auto');
+  if (code !== undefined) print(`\nThe code in these lines works once, within ${LOGIN_CODE_DAYS} days.`);
+  if (reachable === null) note('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0');
 }

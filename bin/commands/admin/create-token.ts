@@ -40,6 +40,5 @@ export async function createToken(options: TokenOptions): Promise<void> {
   print(
     `Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === null ? '' : ` --pin ${pin.includes(';') ? `"${pin}"` : pin}`} --token ${token}`,
   );
-  if (reachable === null) print('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
-  else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the token: start it with --tls auto');
+  if (reachable === null) print('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0');
 }

@@ -15,19 +15,14 @@ import { upCommand } from '../coordinator/up-command.ts';
 const ENTRY = fileURLToPath(new URL('../../corpgrid.ts', import.meta.url));
 
 /** The service runs the CLI without the launcher's process. The folder is named because its default depends on the environment. */
-function setup(
-  role: string,
-  [name, ...fixed]: [string, ...string[]],
-  command: ServiceSetup['command'],
-  [flag, folder]: [string, string],
-): ServiceSetup {
+function setup(role: string, name: string, command: ServiceSetup['command'], [flag, folder]: [string, string]): ServiceSetup {
   return {
     command,
     folder: path.join(userFolder(), `${role}-service`),
     entry: ENTRY,
     nodeArguments(options) {
       const isNamed = options.some((option) => option.startsWith(`${flag}=`));
-      return [...nodeFlags([name]), ENTRY, name, ...fixed, ...(isNamed ? [] : [`${flag}=${folder}`]), ...options];
+      return [...nodeFlags([name]), ENTRY, name, ...(isNamed ? [] : [`${flag}=${folder}`]), ...options];
     },
   };
 }
@@ -35,9 +30,8 @@ function setup(
 /** `corpgrid service` in a clone or the npm package. */
 export function serviceCommand(program: Command): void {
   addServiceCommands(program, {
-    agent: setup('agent', ['agent'], agentCommand, ['--state', STATE_FOLDER]),
-    // A service's output goes to a log that others may read.
-    coordinator: setup('coordinator', ['up', '--hide-key'], upCommand, ['--data', DATA_FOLDER]),
+    agent: setup('agent', 'agent', agentCommand, ['--state', STATE_FOLDER]),
+    coordinator: setup('coordinator', 'up', upCommand, ['--data', DATA_FOLDER]),
     proxy: proxyServiceSetup(ENTRY, path.join(userFolder(), 'proxy-service')),
   });
 }

@@ -28,7 +28,7 @@ import { limitHeapGrowth } from '../../launcher/heap-flags.ts';
 import { type AccessOptions, parseHosts } from '../access-options.ts';
 import { backupFolderOf, secretsKeyAdvice } from './backup-options.ts';
 import { accessArguments, findLocalSandbox, softwareArguments, startLocalAgent } from './local-agent.ts';
-import { operatorName, storeOperatorKey } from './operator-credentials.ts';
+import { keepFirstKey, operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { takeOverRestoredAgent } from './restored-agent.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from '../settings.ts';
 import { beginIn } from './start-folder.ts';
@@ -67,7 +67,9 @@ export async function runUp(options: UpOptions, command: Command): Promise<void>
   const auditShare = auditShareOf(process.env['CORPGRID_AUDIT_SHARE']);
   const keepMs = retentionMsOf(KEEP_DAYS, options.keepDays);
   const keepAnswersMs = retentionMsOf(KEEP_ANSWERS, options.keepAnswers);
-  const tls = tlsOptionOf(options, process.env);
+  const isLoopbackOnly = URL.canParse(listenUrl(options.listen, 1)) && !isExposed(options.listen);
+  const chosenTls = tlsOptionOf(options, process.env);
+  const tls = chosenTls === 'off' ? undefined : (chosenTls ?? (isLoopbackOnly ? undefined : 'auto'));
   const keepEventsMs = retentionMsOf(KEEP_EVENTS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
   const access = [...accessArguments(options), ...(await softwareArguments(options, options.data))];
@@ -85,7 +87,7 @@ export async function runUp(options: UpOptions, command: Command): Promise<void>
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
   });
-  const isPrivate = URL.canParse(listenUrl(options.listen, 1)) && !isExposed(options.listen) && trustedProxies === undefined;
+  const isPrivate = isLoopbackOnly && trustedProxies === undefined;
   const sandboxSearch = options.withAgent === true ? findLocalSandbox(options.sandbox === 'own', isPrivate, dataFolder) : undefined;
   const system = SYSTEMS.find((name) => name === process.platform) ?? 'linux';
   const start = async (): Promise<Coordinator> => {
@@ -108,7 +110,7 @@ export async function runUp(options: UpOptions, command: Command): Promise<void>
       bucketHosts,
       smtp,
       localAgent: sandboxSearch && { system, isPrivate, hasOwnSandbox: sandboxSearch.then(({ isOwn }) => isOwn) },
-      restartArgs: restartArguments(command, tls),
+      restartArgs: restartArguments(command, chosenTls),
       publicUrl,
       s3,
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
@@ -116,6 +118,7 @@ export async function runUp(options: UpOptions, command: Command): Promise<void>
       listen: options.listen,
       port,
       tls,
+      isTlsDefault: chosenTls === undefined,
       uiFolder: options.ui ? path.join(ROOT, 'ui', 'dist') : path.join(dataFolder, 'no-ui'),
       allowedOrigins: (options.allowOrigin ?? []).map((text) => originOf(text, '--allow-origin')),
       version: version(),
@@ -138,14 +141,16 @@ export async function runUp(options: UpOptions, command: Command): Promise<void>
   if (backupFolder !== undefined) note(secretsKeyAdvice(dataFolder));
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
   const stored = await storeKey(coordinator, url, dataFolder);
-  const firstKey = options.hideKey === true ? null : coordinator.firstKey;
+  const keyFile = stored === null ? await keepFirstKey(coordinator.firstKey, dataFolder) : undefined;
+  // Output that goes neither to a terminal nor to a program ends up in logs.
+  const isShown = (options.json === true || process.stdout.isTTY) && options.hideKey !== true;
+  const firstKey = isShown ? coordinator.firstKey : null;
   if (options.json === true) {
     const { gridKey, database } = coordinator;
     printJson({ url, pin: coordinator.tls?.pin ?? null, adminKey: firstKey, gridKey, data: dataFolder, database });
   } else {
-    // The sign-in link is printed only to a terminal, because other output ends up in logs.
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
-    printStartBanner(coordinator, { url, publicUrl: publicUrl ?? url, dataFolder, stored, firstKey, link: link?.path });
+    printStartBanner(coordinator, { url, publicUrl: publicUrl ?? url, dataFolder, stored, keyFile, firstKey, link: link?.path });
   }
   if (sandbox)
     await takeOverRestoredAgent(dataFolder, coordinator.operator).catch((error: unknown) =>
@@ -166,13 +171,13 @@ export async function runUp(options: UpOptions, command: Command): Promise<void>
 }
 
 /** The given options, without the folders, which a restore chooses, and the form of the output. TLS may have come from variables. */
-function restartArguments(command: Command, tls: TlsOption | undefined): string[] {
+function restartArguments(command: Command, tls: TlsOption | 'off' | undefined): string[] {
   const given = command.options.flatMap((option) => {
     const { long = '' } = option;
     const isRepeated = command.getOptionValueSource(option.attributeName()) === 'cli' && !/^--(data|backup|json|log|tls.*)$/.test(long);
     return isRepeated ? argumentsOf(option, long, command.getOptionValue(option.attributeName())) : [];
   });
-  return given.concat(tls === 'auto' ? '--tls=auto' : tls ? [`--tls-cert=${tls.certFile}`, `--tls-key=${tls.keyFile}`] : []);
+  return given.concat(typeof tls === 'string' ? `--tls=${tls}` : tls ? [`--tls-cert=${tls.certFile}`, `--tls-key=${tls.keyFile}`] : []);
 }
 
 /** Normalizes an origin to the form that browsers send. @throws GridError BAD_CONFIGURATION */
@@ -225,6 +230,8 @@ interface Announcement {
   readonly dataFolder: string;
   /** Null: no key was stored. */
   readonly stored: { readonly file: string; readonly isDefault: boolean } | null;
+  /** The file with the first admin key, if no login was stored. */
+  readonly keyFile: string | undefined;
   /** Null: there is no new admin key, or it must not be printed. */
   readonly firstKey: string | null;
   readonly link: string | undefined;
@@ -244,7 +251,7 @@ async function storeKey(coordinator: Coordinator, url: string, dataFolder: strin
 
 function printStartBanner(
   { database, gridKey, tls }: Coordinator,
-  { url, publicUrl, dataFolder, stored, firstKey, link }: Announcement,
+  { url, publicUrl, dataFolder, stored, keyFile, firstKey, link }: Announcement,
 ): void {
   const lines: [what: string, text: string][] = [
     ['submit a job', IS_CLONE ? `${CLI} submit examples/render/job.yaml` : `${CLI} run --no-workdir -- echo hello`],
@@ -254,7 +261,7 @@ function printStartBanner(
   ];
   if (firstKey !== null) lines.unshift(['admin key', `${firstKey} (shown this once)`]);
   if (link !== undefined) lines.unshift(['open it', `${url}${link} (works once, within 10 minutes)`]);
-  else if (firstKey !== null) lines.unshift(['open it', `${publicUrl}/#key=${firstKey}`]);
+  if (keyFile !== undefined) lines.push(['admin key file', keyFile]);
   if (tls !== undefined) lines.push(['certificate', tls.certFile], ['certificate pin', tls.pin]);
   print(`CorpGrid runs at ${url}`);
   for (const [what, text] of lines) print(`  ${`${what}:`.padEnd(17)}${text}`);

@@ -9,8 +9,8 @@ export interface TlsFlags {
   readonly tlsKey?: string;
 }
 
-/** Undefined: plain HTTP. Any TLS flag overrides all TLS variables. @throws GridError BAD_CONFIGURATION */
-export function tlsOptionOf(flags: TlsFlags, env: NodeJS.ProcessEnv): TlsOption | undefined {
+/** Undefined: the admin has not chosen. Any TLS flag overrides all TLS variables. @throws GridError BAD_CONFIGURATION */
+export function tlsOptionOf(flags: TlsFlags, env: NodeJS.ProcessEnv): TlsOption | 'off' | undefined {
   const { tls, tlsCert, tlsKey } =
     (flags.tls ?? flags.tlsCert ?? flags.tlsKey) === undefined
       ? {
@@ -24,7 +24,7 @@ export function tlsOptionOf(flags: TlsFlags, env: NodeJS.ProcessEnv): TlsOption 
   if (tls !== undefined) {
     if (tls !== 'auto' && tls !== 'off') throw refusal(`${JSON.stringify(tls)} is not a TLS mode`, '--tls');
     if ((tlsCert ?? tlsKey) !== undefined) throw refusal(`--tls ${tls} takes no certificate files`, '--tls');
-    return tls === 'auto' ? tls : undefined;
+    return tls;
   }
   if (tlsCert !== undefined && tlsKey !== undefined) return { certFile: path.resolve(tlsCert), keyFile: path.resolve(tlsKey) };
   if (tlsCert !== undefined) throw refusal('the certificate needs its private key', '--tls-key');

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 
 import { sandboxOption } from '../agent/sandbox-option.ts';
 import type { UpOptions } from './run-up.ts';
@@ -13,7 +13,7 @@ export function upCommand(program: Command): void {
     .option('--port <n>', 'port to listen on; 0 selects a free port', String(DEFAULT_PORT))
     .option(
       '--tls <mode>',
-      '`auto` serves HTTPS with a certificate that agents and commands pin; `off` serves plain HTTP (or CORPGRID_TLS)',
+      '`auto` serves HTTPS with a certificate that agents and commands pin; `off` serves plain HTTP (or CORPGRID_TLS; default: `auto` beyond loopback)',
     )
     .option('--tls-cert <file>', 'serve HTTPS with this PEM certificate chain (or CORPGRID_TLS_CERT)')
     .option('--tls-key <file>', 'the PEM private key of --tls-cert (or CORPGRID_TLS_KEY)')
@@ -38,7 +38,8 @@ export function upCommand(program: Command): void {
     .option('--software <dir...>', 'for --with-agent, as for `corpgrid agent`')
     .option('--share <folder...>', 'for --with-agent, as for `corpgrid agent`')
     .addOption(sandboxOption('for --with-agent: `own` runs admins’ commands without namespaces, also without Landlock or beyond loopback'))
-    .option('--hide-key', 'do not print the first admin key, for output that goes to a log; it is still stored for your commands')
+    // The definitions of installed services have this option.
+    .addOption(new Option('--hide-key').hideHelp())
     .option('--json', 'print address, keys and folder as one JSON document')
     .option('--no-ui', 'do not build and serve the web UI')
     .option('--log <level>', 'debug, info, warn, error or silent', 'warn')

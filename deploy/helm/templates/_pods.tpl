@@ -98,7 +98,7 @@ volumes: [{ name: data, emptyDir: {} }{{ include "corpgrid.more" $own.volumes }}
 containers:
   - name: coordinator
     image: {{ include "corpgrid.image" . }}
-    args: {{ concat (splitList " " "up --data /data/grid --listen 0.0.0.0 --tls auto --advertise https://$(POD_IP):7070 --hide-key") $own.args | toJson }}
+    args: {{ concat (splitList " " "up --data /data/grid --listen 0.0.0.0 --tls auto --advertise https://$(POD_IP):7070") $own.args | toJson }}
     envFrom: [{ secretRef: { name: {{ quote $own.secret }} } }]
     env:
       - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }

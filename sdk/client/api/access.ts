@@ -11,6 +11,7 @@ export function accessRoutes({ call }: RouteCalls) {
     whoami: () => call('GET /api/whoami'),
     cliSource: () => call('GET /api/cli'),
     createSignInLink: () => call('POST /api/sign-in/links'),
+    createLoginCode: (key: string) => call('POST /api/sign-in/codes', { body: { key } }),
     keys: () => call('GET /api/keys'),
     createKey: (body: BodyOf<'POST /api/keys'>) => call('POST /api/keys', { body }),
     keyWork: (id: string) => call('GET /api/keys/:id/work', { params: { id } }),

@@ -90,7 +90,7 @@ export function accessSuite(sceneOf: () => Scene): void {
       const recorded = new Set(events.map(({ action }) => action.replace('socket ', '')).filter((action) => action !== 'corpgrid up'));
       const changing = Object.keys({ ...ROUTES, ...EVENTS }).filter((name) => !UNAUDITED.test(name));
       expect([...recorded].toSorted()).toEqual(changing.toSorted());
-      expect(JSON.stringify(events)).not.toMatch(/(?<!\/notices\/)secret(?!-tenant|s\/:name)|whsec_|cg[ts]_\w|cg_\w+_\w/);
+      expect(JSON.stringify(events)).not.toMatch(/(?<!\/notices\/)secret(?!-tenant|s\/:name)|whsec_|cg[tsl]_\w|cg_\w+_\w/);
       expect(events.map(({ keyId }) => keyId)).toContain(keys.viewer?.split('_')[1]);
     });
   });

@@ -40,12 +40,12 @@ export const ACCESS = {
  */
 export const OPEN_TO = {
   inference:
-    /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|receipts\/:id|version|tags|ps|show|pull|chat|generate|embed|embeddings)$)/,
+    /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|sign-in\/codes|receipts\/:id|version|tags|ps|show|pull|chat|generate|embed|embeddings)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/(spec|input)$)|deployments|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/(spec|input)$)|deployments|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|sign-in\/codes|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
   // Its key is for another pool than the rows use.
-  autoscaler: /^GET \/api\/(whoami|cli)|^POST \/api\/sign-out$/,
-  auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|storage|events|devices\/:id\/history$))|^POST \/api\/sign-out$/,
+  autoscaler: /^GET \/api\/(whoami|cli)|^POST \/api\/sign-(out|in\/codes)$/,
+  auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|storage|events|devices\/:id\/history$))|^POST \/api\/sign-(out|in\/codes)$/,
 } as const;
 
 /** The rows that leave no entry in the audit log. */
@@ -246,6 +246,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'PUT /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { requestsPerMinute: 1, tokensPerMinute: 1, monthlyTokens: 1 } },
   'GET /api/sign-in': { access: 'public' },
   'POST /api/sign-in': { access: 'public', body: the.signInRequest },
+  'POST /api/sign-in/codes': { access: 'anyKey', body: the.loginCodeRequest },
   'POST /api/sign-in/links': { access: 'admin' },
   // The scene has no OpenID provider; tests/e2e/sign-in.slow.test.ts has one.
   'POST /api/sign-in/oidc/start': { access: 'public', status: 404 },

@@ -127,6 +127,11 @@ export const receipt = completionHeader('x-corpgrid-receipt');
 
 export const apiKey: Resource = async ({ admin }) => idOf(await admin.post('/api/keys', { name: 'spare', tenant: TENANT }));
 
+export async function loginCodeRequest({ admin }: Scene): Promise<{ key: string }> {
+  const { key } = (await admin.post('/api/keys', { name: 'invited', tenant: TENANT })) as { key: string };
+  return { key };
+}
+
 export async function signInRequest({ admin }: Scene): Promise<{ code: string }> {
   const { path } = (await admin.post('/api/sign-in/links')) as { path: string };
   return { code: path.replace('/#code=', '') };

@@ -53,12 +53,15 @@ describe.each([
 
   afterAll(() => host?.end());
 
-  /** The variables that the first start prints. */
+  /** The variables that the first start prints, and the key that it stores. */
   async function loginFrom(container: string): Promise<Variables> {
     await expect.poll(() => run(`$ENGINE logs ${container}`), PATIENT).toContain('Ctrl-C stops it');
     const log = await run(`$ENGINE logs ${container} 2>&1`);
     expect(log).not.toContain('Installing');
-    return Object.fromEntries(Array.from(log.matchAll(/export (\w+)=(\S+)/g), ([, name, value]) => [name, value]));
+    expect(log).not.toContain('cg_');
+    const { grids } = JSON.parse(await run(`$ENGINE exec ${container} cat /data/credentials.json`));
+    const printed = Array.from(log.matchAll(/export (\w+)=(\S+)/g), ([, name, value]) => [name, value]);
+    return { ...Object.fromEntries(printed), CORPGRID_KEY: grids[0].key };
   }
 
   async function startAgent(login: Variables, options: string, args = '', tokenArgs = ''): Promise<void> {

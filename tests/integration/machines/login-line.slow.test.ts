@@ -84,10 +84,11 @@ describe('the login line', () => {
     await machine.run(login);
     machine.provide('systemctl', 'echo Version=257');
     expect(await machine.run(`${CORPGRID} service install proxy --port 0`)).toMatchObject({ code: 0 });
-    expect((await machine.run(login)).code).toBe(0);
+    expect(await machine.run(login)).toMatchObject({ code: 1, output: expect.stringContaining('already used') });
+    expect((await machine.run((await createKey(grid, 'proxy', '--role', 'inference')).login)).code).toBe(0);
     const unit = path.join(machine.home, '.config/systemd/user/corpgrid-proxy.service');
     const service = machine.start(/^ExecStart=(.+)/m.exec(readFileSync(unit, 'utf8'))[1]);
-    await expect.poll(() => service.output(), { timeout: 30_000 }).toContain('with your key');
+    await expect.poll(() => service.output(), { timeout: 30_000 }).toContain('serving the models');
     const [url] = /http:\/\/127\S+/.exec(service.output());
     expect(await (await fetch(`${url}/api/tags`)).json()).toEqual({ models: [] });
     expect(await service.stop()).toBe(0);
@@ -134,7 +135,7 @@ describe('the login line', () => {
     expect(await refusal(login.replaceAll(grid.pin ?? '', `sha256//${'A'.repeat(43)}=`))).toContain('does not match pinned public key');
     expect(await refusal(login.replace(grid.gridKey, 'a'.repeat(64)))).toContain('not signed by the key');
     await grid.client.revokeKey(id);
-    expect(await refusal(login)).toContain('the key is unknown or revoked');
+    expect(await refusal(login)).toContain('its key was revoked');
   });
 
   it('shares the login and the command’s name with a machine that joins later', async () => {
@@ -160,7 +161,8 @@ describe('the login line', () => {
     const env = { CORPGRID_URL: grid.url, CORPGRID_PIN: grid.pin ?? '', CORPGRID_KEY: key };
     const onTerminal = { ...env, NODE_OPTIONS: '--import=data:text/javascript,process.stdout.isTTY=true' };
     const shown = await runCorpgrid(['keys', 'create', 'person'], onTerminal);
-    expect(shown.stdout).toContain(`corpgrid login ${grid.url} --pin ${grid.pin} --key ${shown.stdout.split('\n')[0]}\n`);
+    expect(shown.stdout).toContain(`corpgrid login ${grid.url} --pin ${grid.pin} --code cgl_`);
+    expect(shown.stdout.match(/cg_/g)).toHaveLength(1);
     expect(shown.stderr).not.toContain('cg_');
   });
 

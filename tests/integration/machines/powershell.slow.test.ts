@@ -37,8 +37,8 @@ it('the lines for PowerShell install the CLI and join a machine that has Node, a
     expect(machine.files().filter((file) => file.includes('corpgrid'))).toEqual([]);
   }
 
-  const { loginPowerShell, key } = await createKey(grid, 'ann');
-  expect((await machine.run(inPowerShell(loginPowerShell.replace(key, 'cg_unknown')))).output).toContain('key is unknown');
+  const { loginPowerShell } = await createKey(grid, 'ann');
+  expect((await machine.run(inPowerShell(loginPowerShell.replace(/cgl_\w+/, 'cgl_unknown')))).output).toContain('already used');
   expect(await machine.run(inPowerShell(loginPowerShell))).toMatchObject({ code: 0, output: expect.stringContaining('as ann (submitter') });
 
   const agent = machine.start(inPowerShell(line));

@@ -10,7 +10,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it.each([
   ['agent', ['--token', 'cgt_secret', '--models', 'my "100%" $models'], 'Delegate=yes'],
-  ['coordinator', ['--listen', '0.0.0.0', '--no-ui'], '"up" "--hide-key"'],
+  ['coordinator', ['--listen', '0.0.0.0', '--no-ui'], '"--listen=0.0.0.0"'],
   ['proxy', ['--port', '11500', '--allow-origin', 'app://a'], '"proxy" "--port=11500" "--allow-origin=app://a"'],
 ])('systemd-analyze accepts the unit of `service install %s`', async (role, args, expected) => {
   const { code, stdout } = await runCorpgrid(['service', 'install', role, ...args, '--print']);

@@ -49,18 +49,3 @@ it('a grid changes to a company’s certificate, which commands and a joined mac
   expect(await runCorpgrid(['run', '--no-workdir', '--', 'echo', 'hello'], trusting)).toMatchObject({ code: 0, stdout: 'hello\n' });
   expect(JSON.parse((await runCorpgrid(['devices', '--json'], trusting)).stdout)).toHaveLength(1);
 });
-
-it('warns when it listens beyond loopback without TLS, and only then', async () => {
-  const more = ['--listen', '0.0.0.0'];
-  const grid = await startTestGrid({ more });
-  await grid.coordinator.stop();
-  expect(grid.coordinator.output()).toContain('listening beyond loopback without TLS');
-  more.push('--tls', 'auto');
-  await grid.restartCoordinator();
-  await grid.coordinator.stop();
-  expect(grid.coordinator.output()).not.toContain('without TLS');
-  more.length = 0;
-  await grid.restartCoordinator();
-  await grid.coordinator.stop();
-  expect(grid.coordinator.output()).not.toContain('without TLS');
-});

@@ -1,6 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -12,18 +12,26 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const CTRL_C = '\x03';
 
-it('with --hide-key the first admin key is stored, but not printed', async () => {
-  const folder = await temporaryFolder('hide-key');
-  const env = { CORPGRID_CREDENTIALS: path.join(folder, 'credentials.json') };
-  const args = ['up', '--hide-key', '--no-ui', '--port', '0', '--data', path.join(folder, 'data')];
-  const up = spawn(process.execPath, [CORPGRID, ...args], { env: { ...process.env, ...env } });
+it.each([
+  ['a login', 'credentials.json', 'credentials.json', []],
+  ['stored logins turned off', 'none', 'data/admin.key', []],
+  ['a login that cannot be stored', '/dev/null/credentials.json', 'data/admin.key', []],
+  ['the option of installed services', 'credentials.json', 'credentials.json', ['--hide-key']],
+])('with %s, a log says where the first admin key is, and does not contain it', async (_case, CORPGRID_CREDENTIALS, place, more) => {
+  const cwd = await temporaryFolder('first-key');
+  const args = ['up', '--no-ui', '--port', '0', '--data', 'data', ...more];
+  const up = spawn(process.execPath, [CORPGRID, ...args], { cwd, env: { ...process.env, CORPGRID_CREDENTIALS } });
   const closed = once(up, 'close');
   onTestFinished(async () => void (up.kill() && (await closed)));
   let output = '';
   for (const stream of [up.stdout, up.stderr]) stream.on('data', (chunk: Buffer) => void (output += chunk.toString()));
   await expect.poll(() => output, { timeout: 180_000 }).toContain('Ctrl-C stops it');
-  expect(output).not.toContain('cg_');
-  expect(await runCorpgrid(['keys'], env)).toMatchObject({ code: 0, stdout: expect.stringContaining('first admin') });
+  const file = path.join(cwd, place);
+  expect(output).not.toMatch(/cg\w?_/);
+  expect(output).toContain(file);
+  expect(statSync(file).mode & 0o777).toBe(0o600);
+  const env = { CORPGRID_URL: /runs at (\S+)/.exec(output)[1], CORPGRID_KEY: /cg_\w+/.exec(readFileSync(file, 'utf8'))[0] };
+  expect(await runCorpgrid(['whoami'], env)).toMatchObject({ code: 0, stdout: expect.stringContaining('first admin') });
 });
 
 it('the user who starts a grid needs no key, and another user logs in and out', async () => {
@@ -46,6 +54,7 @@ it('the user who starts a grid needs no key, and another user logs in and out', 
   const [, url = '', code] = /open it: +(\S+)\/#code=(\w+)/.exec(output) ?? [];
   const pin = /sha256\/\/\S+/.exec(output)?.[0] ?? '';
   expect(output).not.toContain('#key=');
+  expect(output).toMatch(/admin key: +cg_/);
   expect(statSync(path.join(folder, 'operator/corpgrid/credentials.json')).mode & 0o777).toBe(0o600);
 
   pinOrigins([url], pin);

@@ -120,8 +120,8 @@ it('the keys and tokens that an admin’s login creates end with that login, als
 it('the line for single sign-on contains no key, but a token that only downloads the CLI', async () => {
   const grid = await startTestGrid({});
   const source = await grid.client.cliSource();
-  const lines = loginLines({ ...source, url: grid.url, key: 'cg_browser', sso: true });
-  expect(lines.sh).toContain(`--key ${source.downloadToken} --sso`);
+  const lines = loginLines({ ...source, url: grid.url, code: 'cg_browser', sso: true });
+  expect(lines.sh).toContain(`--code ${source.downloadToken} --sso`);
   expect(JSON.stringify(lines)).not.toContain('cg_browser');
   const statusOf = async (route: string, token = source.downloadToken): Promise<number> =>
     (await fetch(grid.url + route, { method: 'HEAD', headers: { authorization: `Bearer ${token}` } })).status;

@@ -36,7 +36,12 @@ export function accessLogMethods(connection: Connection, tables: Tables): Access
     createSignInCode: (code) =>
       connection.transaction('createSignInCode', async (tx) => {
         await tx.statement();
-        tx.put(tables.signInCodes, code.hash, { ...code, name: storableText(code.name) });
+        tx.put(tables.signInCodes, code.hash, { encryptedKey: null, ...code, name: storableText(code.name) });
+      }),
+    findSignInCode: (hash, at) =>
+      connection.read('findSignInCode', () => {
+        const code = tables.signInCodes.get(hash);
+        return code !== undefined && code.expiresAt > at ? code : null;
       }),
     takeSignInCode: (hash, at) =>
       connection.transaction('takeSignInCode', async (tx) => {

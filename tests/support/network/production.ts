@@ -71,7 +71,9 @@ export class Production {
     writeTinyLlama(`${MODEL}.gguf`, { layers: 12 });
     await this.restart('one');
     const printed = this.servers.get('one')?.output() ?? '';
-    [this.key, this.pin] = [/cg_\w{20,}/.exec(printed)?.[0] ?? '', /sha256\/\/[\w+/]+=/.exec(printed)?.[0] ?? ''];
+    const keyFile = /(?:admin key file: +|use the key in )([^\s,]+[^\s,.])/.exec(printed)?.[1] ?? '';
+    this.key = /cg_\w{20,}/.exec(readFileSync(keyFile.replace('/var/lib', 'one/lib'), 'utf8'))?.[0] ?? '';
+    this.pin = /sha256\/\/[\w+/]+=/.exec(printed)?.[0] ?? '';
     Object.assign(process.env, { ADMIN_KEY: this.key, PIN: this.pin });
     await this.restart('two');
     this.servers.set('grid', start('grid', `cd ${ROOT}\n${documented('On grid')}`));

@@ -111,7 +111,7 @@ it('checks given certificate files', async () => {
 it('reads the TLS flags before the variables, and refuses incomplete ones', () => {
   expect(tlsOptionOf({}, {})).toBeUndefined();
   expect(tlsOptionOf({}, { CORPGRID_TLS: 'auto' })).toBe('auto');
-  expect(tlsOptionOf({ tls: 'off' }, { CORPGRID_TLS_CERT: 'a' })).toBeUndefined();
+  expect(tlsOptionOf({ tls: 'off' }, { CORPGRID_TLS_CERT: 'a' })).toBe('off');
   for (const flags of [{ tls: 'yes' }, { tlsCert: 'a' }, { tlsKey: 'a' }, { tls: 'auto', tlsKey: 'a' }])
     expect(() => tlsOptionOf(flags, {})).toThrow(expect.objectContaining({ code: 'BAD_CONFIGURATION' }));
 });

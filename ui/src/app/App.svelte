@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { isLoginCode } from '#contract/agent/join-line.ts';
   import { cliSignInLink } from '#contract/api/cli-sign-in.ts';
 
   import { browserTiming } from '../live/browser-timing.ts';
@@ -41,8 +42,12 @@
     const code = keyFromFragment(location.hash, 'code');
     const fragment = code ?? keyFromFragment(location.hash);
     if (fragment) history.replaceState(null, '', location.pathname + location.search + fragment.rest);
-    if (fragment && !code && keys.read() !== fragment.key) replacedKey = keys.read();
-    return code ? signIn.withCode(code.key) : (fragment?.key ?? null);
+    if (code) return isLoginCode(code.key) ? signIn.withCode(code.key).then(replaceKey) : signIn.withCode(code.key);
+    return fragment ? replaceKey(fragment.key) : null;
+  }
+  function replaceKey(key: string): string {
+    if (keys.read() !== key) replacedKey = keys.read();
+    return key;
   }
   /** The promise stays pending while the browser leaves for the provider. */
   function onoidc(): void {

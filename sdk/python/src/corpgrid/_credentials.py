@@ -35,8 +35,8 @@ def find_credentials(url: str | None = None, key: str | None = None, pin: str | 
     is_complete = key is not None and url is not None and (pin is not None or "https:" not in url)
     grids = [] if is_complete else _read_grids(_credentials_file())
     if urls is None and key is not None:
-        # A script that gives only a key means the default URL, even after its user has started a grid elsewhere.
-        grids = [grid for grid in grids if "dataFolder" not in grid]
+        # A script that gives only a key means the default URL, with or without TLS, even after its user has started a grid elsewhere.
+        grids = [grid for grid in grids if "dataFolder" not in grid or grid["urls"] == [DEFAULT_URL.replace("http:", "https:")]]
     stored: dict[str, Any] = next((grid for grid in grids if set(urls or ()) <= set(grid["urls"])), {})
     origins = tuple(urls or map(origin_of, stored.get("urls", [DEFAULT_URL])))
     pins = _parse_pins(stored.get("pin", "") if pin is None else pin, origins)

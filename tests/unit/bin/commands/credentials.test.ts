@@ -1,9 +1,9 @@
-import { chmodSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { storeOperatorKey } from '#bin/commands/coordinator/operator-credentials.ts';
+import { keepFirstKey, storeOperatorKey } from '#bin/commands/coordinator/operator-credentials.ts';
 import { completeConnection, credentialsFile, readCredentials, writeCredentials } from '#sdk/client/credentials.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -47,4 +47,23 @@ it('a start reuses a valid key, replaces an invalid one, and leaves a login the 
   writeCredentials(file, [REMOTE, ...readCredentials(file)]);
   expect(await start(null, false)).toBe(false);
   expect(readCredentials(file).map(({ key }) => key)).toEqual(['remote', 'new']);
+});
+
+it('logins to the same coordinator, and scripts with only a key, follow it when TLS turns on', async () => {
+  const dataFolder = await temporaryFolder('credentials');
+  const file = path.join(dataFolder, 'credentials.json');
+  const other = { urls: ['http://other:7070'], key: 'other', gridKey: 'o' };
+  writeCredentials(file, [{ urls: ['http://localhost:7070'], key: 'ann', gridKey: 'g' }, other]);
+  const coordinator = { gridKey: 'g', firstKey: 'first', tls: { pin: 'pin' } };
+  await storeOperatorKey(file, coordinator as never, { url: 'https://127.0.0.1:7070', dataFolder });
+  const [login, untouched, own] = readCredentials(file);
+  expect([login, untouched]).toEqual([{ urls: ['https://localhost:7070'], key: 'ann', gridKey: 'g', pin: 'pin' }, other]);
+  expect(completeConnection({ ...NOTHING, key: 'given' }, [own])).toEqual({ url: 'https://127.0.0.1:7070', key: 'given', pin: 'pin' });
+});
+
+it('keeps a first admin key in a private file, which later starts name', async () => {
+  const dataFolder = await temporaryFolder('credentials');
+  expect(await keepFirstKey(null, dataFolder)).toBeUndefined();
+  const file = await keepFirstKey('first', dataFolder);
+  expect([readFileSync(file, 'utf8'), statSync(file).mode & 0o777, await keepFirstKey(null, dataFolder)]).toEqual(['first\n', 0o600, file]);
 });

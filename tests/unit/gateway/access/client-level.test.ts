@@ -71,7 +71,7 @@ it('tells each client how to update itself', async () => {
 
 it('the line for the CLI never has the key, and has a download token only for a valid key', async () => {
   const advice = await adviceFor('corpgrid-cli (linux)');
-  expect(advice).toMatch(/: sh -c '.*' login --url \S+ --grid-key \w+ --key cgd_\w+$/);
+  expect(advice).toMatch(/: sh -c '.*' login --url \S+ --grid-key \w+ --code cgd_\w+$/);
   expect(advice).not.toContain(grid.key);
   expect(await adviceFor('corpgrid-cli (linux)', { authorization: 'Bearer cg_wrong' })).not.toContain('cgd_');
 });

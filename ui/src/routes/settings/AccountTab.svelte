@@ -1,7 +1,10 @@
 <script lang="ts">
+  import { LOGIN_CODE_DAYS } from '#contract/agent/join-line.ts';
+
   import { useSession, useThemes } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
+  import Form from '../../parts/Form.svelte';
   import { dateTime } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
   import SelectField from '../../parts/SelectField.svelte';
@@ -13,6 +16,12 @@
   const source = usePolled(session.http.cliSource, () => [], 600_000);
   const themes = useThemes();
   const preference = reactive(themes.preference);
+
+  let code = $state<string>();
+
+  async function createCode(): Promise<void> {
+    ({ code } = await session.http.createLoginCode(session.key));
+  }
 
   const THEMES = [
     { value: 'system', text: 'Follow the system' },
@@ -40,11 +49,18 @@
   {@const sso = isSession && source.value.hasSso}
   <div class="cli">
     <Section title="Command line">
-      <p class="quiet">
-        This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. {sso ? 'Run it within 20 minutes.' : 'It contains your key, so do not share it.'}
-        {#if isSession && !sso}That key ends with this session; for lasting access, create an API key.{/if}
-      </p>
-      <LoginLines source={source.value} key={session.key} {sso} />
+      {#snippet about()}
+        <p class="quiet">
+          This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. {sso ? 'Run it within 20 minutes.' : `It works once, within ${LOGIN_CODE_DAYS} days. Do not share it.`}
+          {#if isSession && !sso}That key ends with this session; for lasting access, create an API key.{/if}
+        </p>
+      {/snippet}
+      {#if sso || code !== undefined}
+        {@render about()}
+        <LoginLines source={source.value} key={session.key} {code} />
+      {:else}
+        <Form submit="Create a login line" onsubmit={createCode}>{@render about()}</Form>
+      {/if}
     </Section>
   </div>
 {/if}

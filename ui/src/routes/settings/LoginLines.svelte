@@ -9,8 +9,10 @@
   import Tabs from '../../parts/Tabs.svelte';
   import TextField from '../../parts/TextField.svelte';
 
-  /** The lines that install the CLI and log in. With `sso`, they contain a download token instead of the key. `children` come before them. */
-  const { source, key, sso = false, children }: { source: CliSource; key: string; sso?: boolean; children?: Snippet<[url: string]> } = $props();
+  /** The lines that install the CLI and log in. Without a login `code`, they sign in through the identity provider. `children` come before them. */
+  const { source, key, code, children }: { source: CliSource; key: string; code: string | undefined; children?: Snippet<[url: string]> } = $props();
+  const sso = $derived(code === undefined);
+  const secret = $derived(code ?? source.downloadToken);
 
   const TABS = [
     { value: 'sh', text: 'Linux and macOS' },
@@ -28,7 +30,7 @@
       return null;
     }
   });
-  const lines = $derived(url === null ? null : { ...loginLines({ ...source, url, key, sso }), variables: exportLine(url, key, source.pin) });
+  const lines = $derived(url === null ? null : { ...loginLines({ ...source, url, code: secret, sso }), variables: exportLine(url, key, source.pin) });
 </script>
 
 <div class="stack">
@@ -40,10 +42,7 @@
   {:else}
     {@render children?.(url)}
     <Tabs label="Where the line runs" tabs={sso ? TABS.slice(0, -1) : TABS} selected={shell} onselect={(value) => (shell = value)}>
-      <Command text={lines[shell]} secret={sso ? source.downloadToken : key} />
+      <Command text={lines[shell]} secret={shell === 'variables' ? key : secret} />
     </Tabs>
-  {/if}
-  {#if url?.startsWith('http:') && !isLoopback(url)}
-    <Notice tone="warn"><p>This grid has no TLS, so others on the network can read the key. Start it with <code>--tls auto</code>.</p></Notice>
   {/if}
 </div>

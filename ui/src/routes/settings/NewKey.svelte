@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { CliSource } from '#contract/agent/join-line.ts';
+  import { type CliSource, LOGIN_CODE_DAYS } from '#contract/agent/join-line.ts';
   import { type Role, ROLES } from '#contract/api/access.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -32,6 +32,7 @@
   let models = $state(model);
   let pool = $state('');
   let made = $state.raw<{ key: string; source: CliSource; endsAt: number | undefined } | null>(null);
+  let codes = $state.raw<{ link: string; line: string } | null>(null);
 
   const callsModels = $derived(role === 'submitter' || role === 'inference');
   const isNewTenant = $derived(tenant.trim() !== '' && tenants.value?.some((known) => known.name === tenant.trim()) === false);
@@ -43,6 +44,8 @@
     const { key, issuedBy, expiresAt } = await http.createKey(body);
     made = { key, source, endsAt: issuedBy === undefined ? undefined : expiresAt };
     oncreated();
+    const [link, line] = await Promise.all([http.createLoginCode(key), http.createLoginCode(key)]);
+    codes = { link: link.code, line: line.code };
   }
 </script>
 
@@ -59,23 +62,26 @@
 {:else}
   <Secret what="key" secret={made.key} ondone={onclose}>
     <EndsWithLogin what="key" expiresAt={made.endsAt} />
-    {@const { key } = made}
-    <LoginLines source={made.source} {key}>
-      {#snippet children(url)}
-        {#if role === 'inference'}
-          <h3>From a program</h3>
-          <KeySnippet {key} origin={url} />
-        {/if}
-        {#if role !== 'autoscaler'}
-          <h3>In a browser</h3>
-          <p class="quiet">This link signs the key’s owner in. It contains the key, so send it privately.</p>
-          <!-- A browser does not send the fragment to any server. -->
-          <Command text="{url}/#key={key}" secret={key} isLink />
-        {/if}
-        <h3>In a terminal</h3>
-        <p class="quiet">Send this line to the key’s owner. It installs the CLI and logs in, and needs only curl. Copy includes the key in full.</p>
-      {/snippet}
-    </LoginLines>
+    {#if codes}
+      {@const { key } = made}
+      {@const { link, line } = codes}
+      <LoginLines source={made.source} {key} code={line}>
+        {#snippet children(url)}
+          {#if role === 'inference'}
+            <h3>From a program</h3>
+            <KeySnippet {key} origin={url} />
+          {/if}
+          {#if role !== 'autoscaler'}
+            <h3>In a browser</h3>
+            <p class="quiet">This link signs the key’s owner in. It works once, within {LOGIN_CODE_DAYS} days. Send it privately.</p>
+            <!-- A browser does not send the fragment to any server. -->
+            <Command text="{url}/#code={link}" secret={link} isLink />
+          {/if}
+          <h3>In a terminal</h3>
+          <p class="quiet">Send this line to the key’s owner. It installs the CLI and logs in, and needs only curl. It works once, within {LOGIN_CODE_DAYS} days.</p>
+        {/snippet}
+      </LoginLines>
+    {/if}
   </Secret>
 {/if}
 

@@ -96,9 +96,7 @@
     </Tabs>
     <EndsWithLogin what="line" expiresAt={made.endsAt} />
     {#if isLoopback(made.url)}
-      <Notice tone="warn"><p>Only this machine can reach {made.url}. For others, start the grid with <code>--listen 0.0.0.0 --tls auto</code> and enter its network address.</p></Notice>
-    {:else if made.url.startsWith('http:')}
-      <Notice tone="warn"><p>This grid has no TLS, so others on the network can read the token. Start it with <code>--tls auto</code>.</p></Notice>
+      <Notice tone="warn"><p>Only this machine can reach {made.url}. For others, start the grid with <code>--listen 0.0.0.0</code> and enter its network address.</p></Notice>
     {/if}
     <div role="status">
       {#each arrived.slice(0, MAX_LISTED) as { id, name, index } (id)}
