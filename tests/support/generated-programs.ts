@@ -70,8 +70,8 @@ function stepsOf(random: () => number, item: string, tag: string, present: reado
 function programFor(random: () => number, run: string, folder: string): { items: string[]; command: string[] } {
   const present = Object.keys(treeOf(folder));
   const items = present.filter((name) => name.endsWith('.item')).sort();
-  const cases = items.map((item, n) => `${item}) ${stepsOf(random, item, `${run}-${n}`, present).join('; ')};;`);
-  return { items, command: ['-ec', `case $0 in\n${cases.join('\n')}\nesac`] };
+  const cases = items.map((item, n) => `if [ $0 = ${item} ]; then ${stepsOf(random, item, `${run}-${n}`, present).join('; ')}; fi`);
+  return { items, command: ['-ec', cases.join('\n')] };
 }
 
 async function copyOf(folder: string): Promise<string> {

@@ -6,6 +6,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { type Change, filesOf, type Item, versionOf } from '#contract/exec/workspace.ts';
+import { groupBy } from '#contract/group-by.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -84,7 +85,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
 
 /** One change for each path. A loop would have let each shard see the changes of the others, so they must not meet. */
 function combine(all: readonly ShardChange[], modes: ReadonlyMap<Item, number>): { changes: Change[]; conflicts: Refusal[] } {
-  const byPath = Map.groupBy(all, ({ path }) => path);
+  const byPath = groupBy(all, ({ path }) => path);
   const outcomeOf = ({ after, movedTo }: ShardChange): string => `${versionOf(after)} ${after ? modes.get(after) : movedTo}`;
   const disputed = new Map<string, Set<ShardChange>>();
   const dispute = (path: string, changes: readonly ShardChange[]): void => {

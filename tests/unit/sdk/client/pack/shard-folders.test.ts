@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import { processSpecOf } from '#actors/job/attempts/process-spec.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
+import { downloadFiles } from '#tests/support/downloaded-results.ts';
 import { bundlesOf, folderWith, packIn, refusalOf, rowsOf } from '#tests/support/packed-jobs.ts';
 
 const FILES = { 'in/b/scan.txt': '2', 'in/a/scan.txt': '1', 'in/a/.meta': 'm', 'in/a/sub/x': 'x', 'in/c/': '', 'in/notes.md': 'n' };
@@ -43,7 +44,8 @@ describe('one shard for each folder', () => {
   });
 
   it('follows a matching link and links to files elsewhere, and skips hidden folders and results', async () => {
-    const [folder, other] = [await folderWith({ 'a/x': '', '.git/x': '', 'results/x': '' }), await folderWith({ 'b/y': 'y' })];
+    const [folder, other] = [await folderWith({ 'a/x': '', '.git/x': '' }), await folderWith({ 'b/y': 'y' })];
+    await downloadFiles(path.join(folder, 'results'), { x: '' });
     symlinkSync(path.join(other, 'b'), path.join(folder, 'b'));
     symlinkSync(path.join(other, 'b/y'), path.join(folder, 'a/raw'));
     symlinkSync('x', path.join(folder, 'a/latest'));
