@@ -1,13 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
-import { json } from 'node:stream/consumers';
+import { buffer, json } from 'node:stream/consumers';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
-import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { Receipt } from '#contract/receipts/receipt.ts';
+import type { ShardAttachment, ShardReport } from '#contract/api/shard-reports.ts';
+import { deliveredAttachment, Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
+import { readFileSet } from '#runtime/files/file-set.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
 
 import { openExec } from './client/open-exec.ts';
@@ -143,34 +144,49 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
 }
 
 function resultsOf(client: GridClient, job: string, reports: readonly ShardReport[]): ShardResult[] {
-  const read = lazyReader(
-    reports.flatMap((each) => partOf(each, 'stdout') ?? []),
-    outputOpener(client, job),
-  );
+  const open = outputOpener(client, job);
+  const readerOf = (kind: ShardAttachment['kind']) =>
+    lazyReader(
+      reports.flatMap((each) => partOf(each, kind) ?? []),
+      open,
+    );
+  const read = { stdout: readerOf('stdout'), files: readerOf('files') };
   return reports.map((report) => resultOf(report, read));
 }
 
-function resultOf(report: ShardReport, read: ReturnType<typeof lazyReader>): ShardResult {
-  const { shard, input, exitCode, entered } = report;
+function resultOf(report: ShardReport, read: Record<ShardAttachment['kind'], ReturnType<typeof lazyReader>>): ShardResult {
+  const { shard, input, exitCode, entered, attachment } = report;
   const error = isAccepted(report) ? null : (report.reason ?? `the job ended while the shard was ${report.state}`);
+  const noOutput = (): GridError => new GridError('CONFLICT', `shard ${shard} has no output: ${error}`, { fix: 'check `ok` first' });
   async function bytes(): Promise<Buffer> {
     const stdout = partOf(report, 'stdout');
-    if (stdout !== undefined) return read(stdout);
-    if (!isAccepted(report)) throw new GridError('CONFLICT', `shard ${shard} has no output: ${error}`, { fix: 'check `ok` first' });
+    if (stdout !== undefined) return read.stdout(stdout);
+    if (!isAccepted(report)) throw noOutput();
     if (report.session === true) {
       throw new GridError('BAD_REQUEST', `the result of shard ${shard} is a set of files`, { fix: 'call job.download(folder)' });
     }
     return Buffer.alloc(0);
   }
+  async function files(): Promise<Map<string, Uint8Array>> {
+    if (!isAccepted(report)) throw noOutput();
+    const set = partOf(report, 'files');
+    const contents = new Map<string, Uint8Array>();
+    if (set === undefined) return contents;
+    return readFileSet([await read.files(set)], async (reader) => {
+      for (const entry of reader.entries) if (entry.type === 'file') contents.set(entry.path, await buffer(reader.contents(entry)));
+      return contents;
+    });
+  }
+  const unverified = error === null && attachment?.unverified && { unverified: attachment.kind };
   const failure = error !== null && report.failure && { failure: report.failure };
   const text = async (): Promise<string> => (await bytes()).toString();
-  return { shard, input, ok: error === null, exitCode, error, ...failure, ...(entered && { entered }), bytes, text };
+  return { shard, input, ok: error === null, exitCode, error, ...failure, ...(entered && { entered }), ...unverified, bytes, text, files };
 }
 
 /** A valid receipt counts only for the job, the shard and the output that it names. */
 export function verifyOutputs(
   job: string,
-  reports: readonly Pick<ShardReport, 'shard' | 'output'>[],
+  reports: readonly Pick<ShardReport, 'shard' | 'output' | 'attachment'>[],
   receipts: readonly unknown[],
   gridKey: string,
 ): Awaited<ReturnType<Job['verify']>> {
@@ -178,12 +194,14 @@ export function verifyOutputs(
   const problems: string[] = [];
   const warnings = new Set<string>();
   const accepted = reports.filter(({ output }) => output !== null);
-  for (const { shard, output } of accepted) {
+  for (const { shard, output, attachment } of accepted) {
     const receipt = byShard.get(shard);
     if (receipt?.manifest.job !== job || receipt.leaf.output.sha256 !== output?.sha256) {
       problems.push(`shard ${shard}: no receipt covers its output`);
       continue;
     }
+    if (deliveredAttachment(receipt.leaf.votes)?.ref.sha256 !== attachment?.sha256)
+      problems.push(`shard ${shard}: its receipt covers another attachment`);
     const verdict = verifyReceipt(receipt, { gridKey });
     for (const { ok, name, detail } of verdict.checks) if (!ok) problems.push(`shard ${shard}: ${name}: ${detail}`);
     for (const warning of verdict.warnings) warnings.add(warning);

@@ -45,11 +45,20 @@ export interface ShardResult {
   /**
    * Its standard output, checked against the accepted SHA-256.
    *
-   * @throws GridError CONFLICT unless `ok`; BAD_REQUEST for a session, whose files `Job.download` fetches; HASH_MISMATCH
+   * @throws GridError CONFLICT unless `ok` or `failure.keptStdout`; BAD_REQUEST for a session, whose files `Job.download` fetches; HASH_MISMATCH
    */
   bytes(): Promise<Uint8Array>;
   /** The output, decoded as UTF-8. */
   text(): Promise<string>;
+  /**
+   * The contents of the files that it returned, by path. They are all in memory. `Job.download` takes files of any size, and also has links,
+   * empty folders and permissions.
+   *
+   * @throws GridError CONFLICT unless `ok`; HASH_MISMATCH
+   */
+  files(): Promise<Map<string, Uint8Array>>;
+  /** The part that differs between the votes of its quorum, which compares only stdout, or with `outputs` only the files. */
+  readonly unverified?: 'files' | 'stdout';
 }
 
 export interface RetryOptions extends Pick<RetryChanges, 'limits' | 'resources' | 'out'> {

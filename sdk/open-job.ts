@@ -14,7 +14,7 @@ export interface NewShard {
   readonly files?: Readonly<Record<string, Uint8Array>>;
 }
 
-export interface FinishedShard extends Omit<ShardResult, 'input' | 'entered'> {
+export interface FinishedShard extends Omit<ShardResult, 'input' | 'entered' | 'files' | 'unverified'> {
   /** The last 64 KiB of its standard error. */
   readonly stderr: string;
 }

@@ -3,14 +3,18 @@
 /** A page ends with the shard that brings it to this number of files. */
 export const OUTPUT_PAGE_FILES = 5_000;
 
-/** A declared output file, or a standard output that is not empty. */
+/** A file of a result, or a standard output that is not empty. */
 export interface OutputFile {
   /** Null for a standard output. */
   readonly path: string | null;
   readonly size: number;
   readonly sha256: string;
-  /** Where its bytes start in the shard's output, for a request with `Range`. */
+  /** Where its bytes start in the shard's output or attachment, for a request with `Range`. */
   readonly offset: number;
+  /** Present if it is in the shard's attachment. */
+  readonly part?: 'attachment';
+  /** As `ShardAttachment.unverified`. */
+  readonly unverified?: true;
 }
 
 export interface ShardFiles {

@@ -157,7 +157,7 @@ function isReserved(name: string): boolean {
  * Returns a test of whether another output or a record collides with a path of a result, which then goes below its shard's folder. `all` are
  * the paths of the files and links of all shards, and `emptyFolders` those of their folder entries. Names with the same `keyOf` are one file.
  */
-export function collisionTest(
+function collisionTest(
   all: Iterable<string>,
   keyOf: (name: string) => string,
   emptyFolders: Iterable<string> = [],
@@ -175,6 +175,37 @@ export function collisionTest(
     const count = (files.get(key) ?? 0) + Number(folders.has(key));
     return isReserved(name) || count > 1 || parentsOf(key).some((parent) => files.has(parent));
   };
+}
+
+/** An entry of a result, with the name under which a system can store it if that is not its path. */
+type NamedEntry = Entry & { readonly name?: string };
+
+/** The path to which a link at this path leads. A target has `..` only at its start (`linkProblem`). */
+export function linkedPath(path: string, target: string): string {
+  const names = target.split('/').filter((name) => name !== '' && name !== '.');
+  const ups = names.lastIndexOf('..') + 1;
+  return [...path.split('/').slice(0, -1 - ups), ...names.slice(ups)].join('/');
+}
+
+/**
+ * Returns a test of whether an entry of one of these shards must go below its shard's folder. A link follows its target there.
+ *
+ * @param mergesEqual equal files and links of several shards are one, and do not collide
+ */
+export function entryCollisions(
+  entries: readonly NamedEntry[],
+  keyOf: (name: string) => string,
+  mergesEqual: boolean,
+): (entry: NamedEntry) => boolean {
+  const nameOf = ({ name, path }: NamedEntry): string => name ?? path;
+  const leaves = entries.filter(({ type }) => type !== 'folder');
+  const distinct = mergesEqual ? [...new Map(leaves.map((entry) => [identityOf(entry), entry])).values()] : leaves;
+  const collides = collisionTest(distinct.map(nameOf), keyOf, entries.filter(({ type }) => type === 'folder').map(nameOf));
+  return (entry) => collides(nameOf(entry)) || (entry.type === 'link' && collides(linkedPath(nameOf(entry), entry.target)));
+}
+
+function identityOf(entry: Entry): string {
+  return JSON.stringify(entry.type === 'file' ? [entry.path, entry.sha256, entry.executable, entry.mode] : entry);
 }
 
 const MAX_NAMED_LOST = 10;

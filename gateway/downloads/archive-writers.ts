@@ -17,21 +17,36 @@ export interface ArchiveEntry {
 export interface ArchiveWriter {
   /** One file at a time. `contents` has exactly the entry's size. */
   add(entry: ArchiveEntry, contents: AsyncGenerator<Uint8Array>): Promise<void>;
+  /** A symbolic link, or without `target` a folder. */
+  addOther(entry: Omit<ArchiveEntry, 'size'> & { readonly target?: string }): Promise<void>;
   end(): Promise<void>;
 }
 
 const BLOCK_BYTES = 512;
+/** The file type of a symbolic link in a Unix mode. */
+const S_IFLNK = 0o120000;
 
 export function tarWriter(write: Write): ArchiveWriter {
+  async function writeHeader(
+    type: 'File' | 'Directory' | 'SymbolicLink',
+    { mode, ...fields }: ArchiveEntry & { linkpath?: string },
+  ): Promise<void> {
+    const block = Buffer.alloc(BLOCK_BYTES);
+    const needsPax = new Header({ type, ...fields, mode, uid: 0, gid: 0 }).encode(block);
+    if (needsPax) await write(new Pax(fields).encode());
+    await write(block);
+  }
+
   return {
-    async add({ path, size, mode, mtime }, contents) {
-      const block = Buffer.alloc(BLOCK_BYTES);
-      const needsPax = new Header({ type: 'File', path, size, mtime, mode, uid: 0, gid: 0 }).encode(block);
-      if (needsPax) await write(new Pax({ path, size, mtime }).encode());
-      await write(block);
+    async add(entry, contents) {
+      await writeHeader('File', entry);
       for await (const chunk of contents) await write(chunk);
-      await write(new Uint8Array(-size & (BLOCK_BYTES - 1)));
+      await write(new Uint8Array(-entry.size & (BLOCK_BYTES - 1)));
     },
+    addOther: ({ target, ...entry }) =>
+      target === undefined
+        ? writeHeader('Directory', { ...entry, size: 0 })
+        : writeHeader('SymbolicLink', { ...entry, size: 0, linkpath: target }),
     end: () => write(new Uint8Array(2 * BLOCK_BYTES)),
   };
 }
@@ -61,7 +76,7 @@ function missingZip64Records(endRecord: Uint8Array, files: number): Uint8Array {
 
 /** The files are stored without compression. client-zip pulls its entries, so each `add` hands one over and waits until it was read. */
 export function zipWriter(write: Write): ArchiveWriter {
-  const entries = new TransformStream<{ name: string; input: AsyncIterable<Uint8Array>; mode: number; lastModified: Date }>();
+  const entries = new TransformStream<{ name: string; input?: AsyncIterable<Uint8Array> | string; mode: number; lastModified: Date }>();
   const queue = entries.writable.getWriter();
   let current = Promise.withResolvers<void>();
   let failure: { readonly error: unknown } | null = null;
@@ -105,6 +120,11 @@ export function zipWriter(write: Write): ArchiveWriter {
       } finally {
         await contents.return(undefined);
       }
+    },
+    async addOther({ path, mode, mtime: lastModified, target }) {
+      files += 1;
+      const entry = target === undefined ? { name: path, mode } : { name: path, mode: S_IFLNK | mode, input: target };
+      await step(() => queue.write({ ...entry, lastModified }).then(current.resolve));
     },
     end: () => step(() => queue.close()),
   };

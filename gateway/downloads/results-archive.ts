@@ -3,6 +3,7 @@ import { ResultsFolder } from '#actors/services/results/results-folder.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import * as layout from '#contract/jobs/results-layout.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
+import { modeOf } from '#runtime/files/file-set.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
@@ -30,13 +31,19 @@ export class ResultsArchive {
     this.#job = job;
     this.#writer = format === 'zip' ? zipWriter(write) : tarWriter(write);
     const mtime = new Date(job.finishedAt ?? 0);
+    const top = archiveFolderOf(job);
     this.#folder = new ResultsFolder(job, {
       objects: source.objects,
       verifiesFirst: true,
       // An empty write fails if the reader has left.
       reports: (range) => write(new Uint8Array()).then(() => source.jobs.shardReports(job.id, range, null)),
-      add: ({ path, size, executable }, contents) =>
-        this.#writer.add({ path: `${archiveFolderOf(job)}/${path}`, size, mode: executable ? 0o755 : 0o644, mtime }, contents),
+      add: (file, contents) => this.#writer.add({ path: `${top}/${file.path}`, size: file.size, mode: modeOf(file), mtime }, contents),
+      addOther: (entry) =>
+        this.#writer.addOther({
+          path: `${top}/${entry.path}`,
+          mtime,
+          ...(entry.type === 'link' ? { mode: 0o777, target: entry.target } : { mode: modeOf(entry) }),
+        }),
     });
   }
 
@@ -44,7 +51,7 @@ export class ResultsArchive {
   async write(maxFiles?: number): Promise<void> {
     const job = this.#job;
     const folder = this.#folder;
-    if (job.hasOutputs === true) await folder.plan('an archive', maxFiles);
+    if ((job.hasOutputs ?? job.hasChanges) === true) await folder.plan('an archive', maxFiles);
     await folder.addShards({ withFailed: true });
     const imported = job.imported && (await this.#source.objects.open(job.imported.sha256));
     if (imported) await folder.addRecord(layout.importedName(job.id), imported.stream);

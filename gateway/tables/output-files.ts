@@ -1,5 +1,5 @@
-import { OUTPUT_PAGE_FILES, type OutputFilesPage, type ShardFiles } from '#contract/data/output-files.ts';
-import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { OUTPUT_PAGE_FILES, type OutputFile, type OutputFilesPage, type ShardFiles } from '#contract/data/output-files.ts';
+import { inputLabel, type ResultPart, resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
 
 import { listFiles, type OpenStored, readerOf } from './read-result.ts';
 import { UnreadResult } from './result-records.ts';
@@ -8,23 +8,31 @@ const PARALLEL_READS = 8;
 /** Enough for the listing of about 100 files. The store would read and hash an output of a few MiB whole, if it were opened whole. */
 export const HEAD_BYTES = 16 * 1024;
 
+function placeOf({ part, unverified }: ResultPart): Pick<OutputFile, 'part' | 'unverified'> {
+  return { ...(part === 'attachment' && { part }), ...(unverified && { unverified }) };
+}
+
 async function filesOf(report: ShardReport, open: OpenStored): Promise<ShardFiles | null> {
-  const { shard, output, outputPatterns } = report;
-  if (output === null) return null;
+  if (report.output === null) return null;
+  const { shard } = report;
   const input = inputLabel(report.input);
-  if (outputPatterns === undefined) return { shard, input, files: output.size === 0 ? [] : [{ path: null, ...output, offset: 0 }] };
-  const read = readerOf(report, output, open);
+  const stdout = resultPart(report, 'stdout');
+  const printed = stdout === undefined || stdout.ref.size === 0 ? [] : [{ path: null, ...stdout.ref, offset: 0, ...placeOf(stdout) }];
+  const set = resultPart(report, 'files');
+  if (set === undefined) return { shard, input, files: printed };
+  const read = readerOf({ outputBase64: set.base64 }, set.ref, open);
   async function* headFirst(size: number): AsyncGenerator<Uint8Array> {
     if (size <= HEAD_BYTES) return yield* read();
     yield* read({ first: 0, last: HEAD_BYTES - 1 });
     yield* read({ first: HEAD_BYTES, last: size - 1 });
   }
   try {
-    const entries = await listFiles(() => headFirst(output.size), output);
-    return { shard, input, files: entries.map(({ path, size, sha256, first }) => ({ path, size, sha256, offset: first })) };
+    const entries = await listFiles(() => headFirst(set.ref.size), set.ref);
+    const files = entries.map(({ path, size, sha256, first }) => ({ path, size, sha256, offset: first, ...placeOf(set) }));
+    return { shard, input, files: [...files, ...printed] };
   } catch (error) {
     if (!(error instanceof UnreadResult)) throw error;
-    return { shard, input, files: [], problem: error.message };
+    return { shard, input, files: printed, problem: error.message };
   }
 }
 

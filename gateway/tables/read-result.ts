@@ -32,7 +32,7 @@ async function verified(chunks: AsyncIterable<Uint8Array>, { sha256 }: ObjectRef
 }
 
 /** Reads a shard's output from its report, or else from the store. The reader throws UnreadResult if the output is lost. */
-export function readerOf({ outputBase64 }: ShardReport, output: ObjectRef, open: OpenStored): Read {
+export function readerOf({ outputBase64 }: { readonly outputBase64?: string | undefined }, output: ObjectRef, open: OpenStored): Read {
   return async function* (range) {
     const { first = 0, last = output.size } = range ?? {};
     const chunks = outputBase64 === undefined ? await open(output, range) : [Buffer.from(outputBase64, 'base64').subarray(first, last + 1)];

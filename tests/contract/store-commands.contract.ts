@@ -34,6 +34,27 @@ export function storeCommandsContract(open: OpenStore): void {
       expect(await store.findUnwanted(2, 10)).toContain(failedFiles.sha256);
     });
 
+    it('stores the attachments of votes, and keeps a large one from the sweep until the job is deleted', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await scene.runningJob({ shards: { count: 3 }, quorum: 1 });
+      const attachment = object('files', 2 ** 31 + 1);
+      const attached = [{}, { attachment: object('few'), attachmentBytes: new Uint8Array([0, 1, 2]) }, { attachment }];
+      await store.recordObjects([attachment], 1);
+      const leases = await scene.claim(['a']);
+      for (const lease of leases) {
+        expect(await store.hasAttachments(JOB)).toBe(lease.index > 1);
+        await store.commit([scene.vote(lease, 'accept', attached[lease.index])]);
+      }
+      expect(await store.votesOf(JOB, null)).toEqual(leases.map((lease) => scene.voteRow(lease, attached[lease.index])));
+      await scene.move(['running'], 'failed');
+      expect(await store.findUnwanted(2, 10)).not.toContain(attachment.sha256);
+      expect((await store.objectUsers([attachment.sha256])).get(attachment.sha256)).toEqual([`job ${JOB}`]);
+      await store.deleteJobs({ ids: [JOB] }, 0);
+      while (await store.clearDeleted(1));
+      expect(await store.findUnwanted(2, 10)).toContain(attachment.sha256);
+    });
+
     it('keeps logs by arrival and by position, and usage, until the job is deleted', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

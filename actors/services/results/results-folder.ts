@@ -2,12 +2,19 @@ import { Readable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 
 import type { JobSummary } from '#contract/api/live.ts';
-import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
+import { MAX_SHARD_REPORTS, type ResultPart, resultPart, type ShardAttachment, type ShardReport } from '#contract/api/shard-reports.ts';
 import * as layout from '#contract/jobs/results-layout.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type FileEntry, FileSetError, type FileSetReader, mismatchError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import {
+  type Entry,
+  type FileEntry,
+  FileSetError,
+  type FileSetReader,
+  mismatchError,
+  outputsProblem,
+  readFileSet,
+} from '#runtime/files/file-set.ts';
 import { foldedName } from '#runtime/files/relative-path.ts';
 import { Spool } from '#runtime/files/spool.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -19,10 +26,13 @@ import { MAX_BUFFERED_BYTES } from '#runtime/objects/verified-reads.ts';
 const PARALLEL_READS = 8;
 /** The paths of all declared outputs are in memory at once. */
 const MAX_FILES = 500_000;
+/** As in Linux. */
+const MAX_LINK_HOPS = 40;
 
 type Job = Pick<JobSummary, 'id' | 'shards' | 'hasMerge'>;
 type File = Omit<FileEntry, 'type'>;
-type Accepted = ShardReport & { readonly output: ObjectRef };
+/** One object of a shard's result, with the patterns that its files must match. */
+type Part = Omit<ResultPart, 'part'> & Pick<ShardReport, 'shard' | 'outputPatterns'>;
 
 interface FolderIo {
   /** Must verify what it reads (`withVerifiedReads`). */
@@ -35,6 +45,8 @@ interface FolderIo {
    * bytes.
    */
   add(file: File, contents: AsyncGenerator<Uint8Array>): Promise<void>;
+  /** Left out: the destination has only files. It then gets a copy for each link to a file, and no stdout beside declared outputs. */
+  addOther?(entry: Exclude<Entry, FileEntry>): Promise<void>;
 }
 
 /**
@@ -51,35 +63,43 @@ export class ResultsFolder {
   emptyShards = 0;
   readonly #job: Job;
   readonly #io: FolderIo;
-  #collides: (name: string) => boolean = () => false;
+  /** By `baseOf`: whether an entry must go below the folder of its shard. */
+  #collides = new Map<string, (entry: Entry) => boolean>();
+  /** Equal changes of several shards share a path. */
+  readonly #added = new Set<string>();
 
   constructor(job: Job, io: FolderIo) {
     this.#job = job;
     this.#io = io;
   }
 
-  /** Returns the names of the accepted outputs. Call it first if the job declares outputs: the path of each depends on all others. */
+  /** Returns the names of the accepted outputs. Call it first if the job returns files: the path of each depends on all others. */
   async plan(destination: 'an archive' | 'an export', maxFiles = MAX_FILES): Promise<string[]> {
     const stdouts: string[] = [];
-    const declared: { shard: number; path: string }[] = [];
-    const list = async (report: Accepted): Promise<void> => {
-      const { shard, outputPatterns } = report;
-      if (outputPatterns === undefined) return void stdouts.push(this.#stdoutOf(shard));
-      const files = await this.#unlessLost(report, async () => this.#readFiles(report, await this.#open(report), (listed) => listed));
-      if (files === null) return;
-      if (files.length === 0) this.emptyShards += 1;
-      if (declared.length + files.length > maxFiles)
+    const listed: { part: Part; entry: Entry }[] = [];
+    const copies = new Set<Entry>();
+    const list = async (report: ShardReport): Promise<void> => {
+      if (report.outputPatterns === undefined) stdouts.push(this.#stdoutOf(report.shard));
+      const found = partOf(report, 'files');
+      if (found === undefined) return;
+      const entries = await this.#unlessLost(found, async () => this.#readFiles(found, await this.#open(found), (set) => set.entries));
+      if (entries === null) return;
+      if (entries.length === 0 && report.outputPatterns !== undefined) this.emptyShards += 1;
+      if (listed.length + entries.length > maxFiles)
         throw new GridError('BAD_REQUEST', `${destination} holds at most ${maxFiles} output files`, {
           fix: 'use `corpgrid results` with a folder',
         });
-      for (const { path } of files) declared.push({ shard, path });
+      const part = { ...found, base64: undefined };
+      for (const entry of entries) listed.push({ part, entry });
+      for (const link of linkedFiles(entries).keys()) copies.add(link);
     };
     for await (const page of this.#pages()) await mapBounded(page.filter(isAccepted), PARALLEL_READS, list);
-    this.#collides = layout.collisionTest(
-      declared.map(({ path }) => path),
-      foldedName,
-    );
-    return [...stdouts, ...declared.map(({ shard, path }) => this.#pathOf(shard, path))];
+    for (const [base, group] of Map.groupBy(listed, ({ part }) => baseOf(part))) {
+      const entries = group.map(({ entry }) => entry);
+      this.#collides.set(base, layout.entryCollisions(entries, foldedName, group[0]?.part.outputPatterns === undefined));
+    }
+    const files = listed.filter(({ entry }) => entry.type === 'file' || copies.has(entry));
+    return [...stdouts, ...new Set(files.map(({ part, entry }) => this.#pathOf(part, entry)))];
   }
 
   /** Adds the outputs, and then shards.json. */
@@ -103,8 +123,11 @@ export class ResultsFolder {
     }
   }
 
-  #pathOf(shard: number, path: string): string {
-    return this.#collides(path) ? `${layout.shardName(shard)}/${path}` : path;
+  #pathOf(part: Part, entry: Entry): string {
+    const base = baseOf(part);
+    const isInUnverified = this.#collides.size > 1 && foldedName(entry.path).split('/', 1)[0] === layout.UNVERIFIED_FOLDER;
+    const collides = isInUnverified || this.#collides.get(base)?.(entry) === true;
+    return `${base}${collides ? `${layout.shardFolder(part.shard, part.outputPatterns === undefined)}/` : ''}${entry.path}`;
   }
 
   #stdoutOf(shard: number): string {
@@ -120,107 +143,127 @@ export class ResultsFolder {
   async *#addOutputs(withFailed: boolean): AsyncGenerator<object[]> {
     for await (const page of this.#pages()) {
       const elements: object[] = [];
-      for (const report of page) {
-        let stdout: string | undefined;
-        let files: layout.SavedFile[] | undefined;
-        const output = isAccepted(report) ? await this.#openAccepted(report) : null;
-        if (!isAccepted(report) || output === null) {
-          this.missing.push(report.shard);
-          if (withFailed) files = await this.#addFailed(report);
-        } else if (report.outputPatterns !== undefined)
-          files = await this.#addDeclared(report, output, (path) => this.#pathOf(report.shard, path));
-        else {
-          stdout = this.#stdoutOf(report.shard);
-          this.stdouts.push(stdout);
-          await this.#add({ path: stdout, ...report.output, executable: false }, output).finally(() => output.destroy());
-        }
-        elements.push(
-          layout.shardElement(this.#job.id, layout.shardEntryOf(output === null ? { ...report, output: null } : report), stdout, files),
-        );
-      }
+      for (const report of page) elements.push(await this.#addShard(report, withFailed));
       yield elements;
     }
   }
 
+  async #addShard(report: ShardReport, withFailed: boolean): Promise<object> {
+    const { shard, attachment } = report;
+    const isAttached = attachment?.kind === 'stdout';
+    const printed = isAttached && this.#io.addOther === undefined ? undefined : partOf(report, 'stdout');
+    let stdout: string | undefined;
+    const text = printed && (await this.#openAccepted(printed));
+    if (printed && text) {
+      stdout = isAttached ? layout.attachedStdoutName(shard) : this.#stdoutOf(shard);
+      if (!isAttached) this.stdouts.push(stdout);
+      await this.#add({ path: stdout, ...printed.ref, executable: false }, text).finally(() => text.destroy());
+    }
+    const part = partOf(report, 'files');
+    const set = part && (await this.#openAccepted(part));
+    let files = part && set ? await this.#addFiles(part, set, (entry) => this.#pathOf(part, entry)) : undefined;
+    const isMissing = report.output === null || this.lost.has(shard);
+    if (isMissing) this.missing.push(shard);
+    if (isMissing && withFailed) files = await this.#addFailed(report);
+    const entry = layout.shardEntryOf(isMissing ? { ...report, output: null } : report);
+    return layout.shardElement(this.#job.id, entry, stdout, files?.saved, files?.deleted);
+  }
+
   /** Files of a failed shard that are lost or invalid are left out, so that they do not cost the accepted results. */
-  async #addFailed(report: ShardReport): Promise<layout.SavedFile[] | undefined> {
-    if (report.failedOutput === undefined) return undefined;
-    const failed = { ...report, output: report.failedOutput };
+  async #addFailed({ failedOutput: ref, ...report }: ShardReport): Promise<AddedFiles | undefined> {
+    if (ref === undefined) return undefined;
+    const failed = { ...report, ref };
     const isUsable = await this.#open(failed)
       .then((output) =>
-        this.#readFiles(failed, output, async (files, reader) => {
-          for (const file of files) for await (const chunk of contentsOf(reader, file)) void chunk;
+        this.#readFiles(failed, output, async (reader) => {
+          for (const file of reader.entries.filter((entry) => entry.type === 'file'))
+            for await (const chunk of checkedContents(reader.uncheckedContents(file), file)) void chunk;
           return true;
         }),
       )
       .catch((error: unknown) => (error instanceof GridError ? false : Promise.reject(error)));
-    return isUsable ? this.#addDeclared(failed, await this.#open(failed), (path) => layout.failedName(report.shard, path)) : undefined;
+    return isUsable ? this.#addFiles(failed, await this.#open(failed), ({ path }) => layout.failedName(report.shard, path)) : undefined;
   }
 
-  #addDeclared(report: Accepted, output: Readable, pathOf: (path: string) => string): Promise<layout.SavedFile[]> {
-    return this.#readFiles(report, output, async (files, reader) => {
-      const saved: layout.SavedFile[] = [];
-      for (const file of files) {
-        const savedAs = pathOf(file.path);
-        await this.#add({ ...file, path: savedAs }, contentsOf(reader, file));
-        saved.push({ ...file, savedAs });
+  #addFiles(part: Part, output: Readable, pathOf: (entry: Entry) => string): Promise<AddedFiles> {
+    return this.#readFiles(part, output, async (reader) => {
+      const saved: layout.SavedEntry[] = [];
+      const offsets = new Map<Entry, number>();
+      const copies = this.#io.addOther === undefined ? linkedFiles(reader.entries) : new Map<Entry, FileEntry>();
+      let offset = reader.listingBytes;
+      for (const entry of reader.entries) {
+        const savedAs = pathOf(entry);
+        saved.push({ ...entry, savedAs });
+        const isNew = !this.#added.has(savedAs);
+        this.#added.add(savedAs);
+        if (entry.type !== 'file') {
+          if (isNew) await this.#io.addOther?.({ ...entry, path: savedAs });
+          else copies.delete(entry);
+          continue;
+        }
+        offsets.set(entry, offset);
+        offset += entry.size;
+        const contents = checkedContents(reader.uncheckedContents(entry), entry);
+        if (isNew) await this.#add({ ...entry, path: savedAs }, contents);
+        else for await (const chunk of contents) void chunk;
       }
       await reader.finish();
-      return saved;
+      for (const [link, file] of copies) {
+        const first = offsets.get(file) ?? 0;
+        const contents = file.size === 0 ? [] : await this.#open(part, { first, last: first + file.size - 1 });
+        await this.#add({ ...file, path: pathOf(link) }, checkedContents(contents, file));
+      }
+      return { saved, deleted: reader.deleted };
     });
   }
 
-  async #readFiles<T>(
-    report: Accepted,
-    output: Readable,
-    use: (files: readonly FileEntry[], reader: FileSetReader) => T | Promise<T>,
-  ): Promise<T> {
+  async #readFiles<T>(part: Part, output: Readable, use: (reader: FileSetReader) => T | Promise<T>): Promise<T> {
     try {
       return await readFileSet(output, (reader) => {
-        const files = reader.entries.filter((entry) => entry.type === 'file');
-        const names = files.map(({ path }) => path);
-        const problem = outputsProblem(reader, report.output.size) ?? layout.undeclaredOutput(names, report.outputPatterns ?? []);
+        const names = reader.entries.flatMap(({ type, path }) => (type === 'file' ? path : []));
+        const problem = outputsProblem(reader, part.ref.size) ?? layout.undeclaredOutput(names, part.outputPatterns ?? ['.']);
         if (problem !== null) throw new FileSetError(problem);
-        return use(files, reader);
+        return use(reader);
       });
     } catch (cause) {
       if (!(cause instanceof FileSetError)) throw cause;
       // Damage in the store also makes a file set invalid, and is then the error to report.
-      await this.#verifyLarge(report);
-      throw new GridError('BAD_BUNDLE', `the outputs of shard ${report.shard} were refused: ${cause.message}`, { cause });
+      await this.#verifyLarge(part);
+      throw new GridError('BAD_BUNDLE', `the outputs of shard ${part.shard} were refused: ${cause.message}`, { cause });
     }
   }
 
-  #openAccepted(report: Accepted): Promise<Readable | null> {
-    return this.#unlessLost(report, async () => {
-      if (this.#io.verifiesFirst === true) await this.#verifyLarge(report);
-      return this.#open(report);
+  #openAccepted(part: Part): Promise<Readable | null> {
+    return this.#unlessLost(part, async () => {
+      if (this.#io.verifiesFirst === true) await this.#verifyLarge(part);
+      return this.#open(part);
     });
   }
 
   /** The store verifies a small object when it is opened, and a large one only at its end. @throws GridError OBJECT_MISSING */
-  async #verifyLarge(report: Accepted): Promise<void> {
-    if (report.output.size > MAX_BUFFERED_BYTES) await finished((await this.#open(report)).resume());
+  async #verifyLarge(part: Part): Promise<void> {
+    if (part.ref.size > MAX_BUFFERED_BYTES) await finished((await this.#open(part)).resume());
   }
 
   /** Null if the output is lost. One that `plan` has missed stays out, because its paths may collide with others. */
-  async #unlessLost<T>(report: Accepted, read: () => Promise<T>): Promise<T | null> {
+  async #unlessLost<T>({ shard }: Part, read: () => Promise<T>): Promise<T | null> {
     try {
-      if (!this.lost.has(report.shard)) return await read();
+      if (!this.lost.has(shard)) return await read();
     } catch (error) {
       if (!(error instanceof GridError) || error.code !== 'OBJECT_MISSING') throw error;
-      this.lost.add(report.shard);
+      this.lost.add(shard);
     }
     return null;
   }
 
   /** @throws GridError OBJECT_MISSING */
-  async #open({ shard, output, outputBase64 }: Accepted): Promise<Readable> {
-    const bytes = outputBase64 === undefined ? undefined : Buffer.from(outputBase64, 'base64');
-    if (bytes !== undefined && sha256Hex(bytes) === output.sha256) return Readable.from([bytes]);
-    const opened = await this.#io.objects.open(output.sha256);
+  async #open({ shard, ref, base64 }: Part, range?: Record<'first' | 'last', number>): Promise<Readable> {
+    const bytes = base64 === undefined ? undefined : Buffer.from(base64, 'base64');
+    if (bytes !== undefined && sha256Hex(bytes) === ref.sha256)
+      return Readable.from([range ? bytes.subarray(range.first, range.last + 1) : bytes]);
+    const opened = await this.#io.objects.open(ref.sha256, range);
     // The stream may fail before it is read. Its reader then gets the error.
-    if (opened?.size === output.size) return opened.stream.on('error', () => {});
+    if (opened?.size === ref.size) return opened.stream.on('error', () => {});
     opened?.stream.destroy();
     throw new GridError('OBJECT_MISSING', `the output of shard ${shard} is missing or damaged in the store`);
   }
@@ -239,14 +282,44 @@ export class ResultsFolder {
   }
 }
 
-function isAccepted(report: ShardReport): report is Accepted {
-  return report.output !== null;
+interface AddedFiles {
+  readonly saved: readonly layout.SavedEntry[];
+  readonly deleted: readonly string[];
 }
 
-/** `reader.contents`, hashed on another thread. */
-async function* contentsOf(reader: FileSetReader, file: FileEntry): AsyncGenerator<Uint8Array> {
+function isAccepted({ output }: ShardReport): boolean {
+  return output !== null;
+}
+
+function partOf(report: ShardReport, kind: ShardAttachment['kind']): Part | undefined {
+  const { shard, outputPatterns } = report;
+  const found = resultPart(report, kind);
+  return found && { ...found, shard, ...(outputPatterns && { outputPatterns }) };
+}
+
+/** What comes before the paths of a shard's files. */
+function baseOf({ unverified }: Part): string {
+  return unverified === true ? `${layout.UNVERIFIED_FOLDER}/` : '';
+}
+
+/** The links that lead to a file of their set, directly or through other such links, each with that file. */
+function linkedFiles(entries: readonly Entry[]): Map<Entry, FileEntry> {
+  const links = entries.filter(({ type }) => type === 'link');
+  const byPath = new Map(links.length === 0 ? [] : entries.map((entry) => [entry.path, entry]));
+  const linked = new Map<Entry, FileEntry>();
+  for (const link of links) {
+    let found: Entry | undefined = link;
+    for (let hops = 0; found?.type === 'link' && hops < MAX_LINK_HOPS; hops++)
+      found = byPath.get(layout.linkedPath(found.path, found.target));
+    if (found?.type === 'file') linked.set(link, found);
+  }
+  return linked;
+}
+
+/** The contents of a file, hashed on another thread. */
+async function* checkedContents(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, file: FileEntry): AsyncGenerator<Uint8Array> {
   using hash = new StreamHash();
-  for await (const chunk of reader.uncheckedContents(file)) {
+  for await (const chunk of chunks) {
     await hash.update(chunk);
     yield chunk;
   }

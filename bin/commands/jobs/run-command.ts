@@ -45,7 +45,7 @@ export function runCommand(program: Command): void {
     .option('--input <path...>', 'a file, folder or s3://BUCKET/KEY for every shard; repeatable')
     .option('--stdin', 'read standard input to its end, and give it to every shard')
     .option('--from <job>', 'start with the output files of this job, which --each then matches; waits for it; repeatable', repeated)
-    .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
+    .option('--output <glob>', 'return only these files, or none (default: all new and changed files); repeatable', repeated)
     .option('--out <dir>', 'where the outputs are downloaded (default: ./results), or s3://BUCKET/PREFIX')
     .addOption(new Option('--apply', 'write the changed files into the project instead').conflicts(['out', 'local', 'print']))
     .option(...PRUNE)

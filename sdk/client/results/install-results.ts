@@ -2,6 +2,7 @@ import { chmodSync, lstatSync, mkdirSync, symlinkSync, utimesSync } from 'node:f
 import path from 'node:path';
 
 import {
+  entryCollisions,
   failedName,
   RECORDS,
   type SavedEntry,
@@ -17,7 +18,7 @@ import { storedPaths } from '#runtime/files/windows-names.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { fileExistsError } from './folder-history.ts';
-import { entryCollisions, type FreePlaces, type NamedEntry } from './place-outputs.ts';
+import { type FreePlaces, keyOf } from './place-outputs.ts';
 import type { StagedEntry, StagedFiles } from './shard-output.ts';
 
 /** Chooses the place of everything that a download has staged, and moves it there. */
@@ -31,7 +32,10 @@ export interface StagedShard {
   readonly files?: StagedFiles | undefined;
 }
 
-export type PlacedEntry = StagedEntry & NamedEntry & SavedEntry & { readonly isRelocated: boolean };
+/** With the name under which this system can store it. */
+type NamedEntry = StagedEntry & { readonly name: string };
+
+export type PlacedEntry = NamedEntry & SavedEntry & { readonly isRelocated: boolean };
 
 export interface PlacedShard extends StagedShard {
   readonly placed: readonly PlacedEntry[];
@@ -59,6 +63,7 @@ export async function placeShards(
     const among = named.filter(({ shard }) => shard.entry.output !== null && hasUnverifiedFiles(shard) === isUnverified);
     return entryCollisions(
       among.flatMap(({ entries }) => entries),
+      keyOf,
       mergesEqual,
     );
   };
@@ -68,7 +73,7 @@ export async function placeShards(
     shards.flatMap((shard) => [shard.stdout?.name ?? [], hasUnverifiedFiles(shard) ? UNVERIFIED_FOLDER : []].flat()),
   );
 
-  function place(shard: StagedShard, entry: StagedEntry & NamedEntry): PlacedEntry {
+  function place(shard: StagedShard, entry: NamedEntry): PlacedEntry {
     const { name, type } = entry;
     const index = shard.entry.shard;
     const base = hasUnverifiedFiles(shard) ? `${UNVERIFIED_FOLDER}/` : '';

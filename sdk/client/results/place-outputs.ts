@@ -1,9 +1,7 @@
 import { lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
-import { collisionTest } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import type { Entry } from '#runtime/files/file-set.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 
 /** Equal for the paths that name one file on this system. */
@@ -67,28 +65,4 @@ export class FreePlaces {
     const isDownloaded = entries.length === 0 ? this.#downloaded.has(keyOf(folder)) : !trees.includes(undefined);
     return isDownloaded ? [...trees.flatMap((tree) => tree ?? []), folder] : undefined;
   }
-}
-
-/** An entry of a result, with the name under which this system can store it. */
-export type NamedEntry = Entry & { readonly name: string };
-
-/**
- * Returns a test of whether an entry of one of these shards must go below its shard's folder. A link follows its target there.
- *
- * @param mergesEqual equal files and links of several shards are one, and do not collide
- */
-export function entryCollisions(entries: readonly NamedEntry[], mergesEqual: boolean): (entry: NamedEntry) => boolean {
-  const leaves = entries.filter(({ type }) => type !== 'folder');
-  const distinct = mergesEqual ? [...new Map(leaves.map((entry) => [identityOf(entry), entry])).values()] : leaves;
-  const folders = entries.flatMap(({ type, name }) => (type === 'folder' ? name : []));
-  const collides = collisionTest(
-    distinct.map(({ name }) => name),
-    keyOf,
-    folders,
-  );
-  return (entry) => collides(entry.name) || (entry.type === 'link' && collides(path.posix.join(entry.name, '..', entry.target)));
-}
-
-function identityOf(entry: NamedEntry): string {
-  return JSON.stringify(entry.type === 'file' ? [entry.path, entry.sha256, entry.executable, entry.mode] : entry);
 }

@@ -62,7 +62,7 @@
       { name: 'Models', items: modelItems },
     ];
     // Only a job's own page knows the names of its outputs.
-    const shown = jobs.current.rows.find((job) => jobHref(job.id) === location.pathname && job.hasOutputs && job.finishedAt !== null);
+    const shown = jobs.current.rows.find((job) => jobHref(job.id) === location.pathname && (job.hasOutputs ?? job.hasChanges) && job.finishedAt !== null);
     const outputs = shown && { label: `Find “${text}” in the files of ${shown.name}`, target: `${jobHref(shown.id)}?${new URLSearchParams({ results: 'files', match: text })}` };
     return searchPalette([...commands, ...resources, { name: 'Results', items: outputs ? [outputs] : [] }], text);
   });

@@ -337,7 +337,7 @@ describe('signed bytes', () => {
     if (plain === undefined) throw new Error('no leaf');
     const batch = { size: 2, index: 1, proof: [MODULE] };
     const votes = plain.votes.map((vote, n) =>
-      n === 0 ? vote : { ...vote, batch, machineClass: 'x64/GenuineIntel-6', output: outputOf('y') },
+      n === 0 ? vote : { ...vote, batch, machineClass: 'x64/GenuineIntel-6', output: outputOf('y'), attachment: outputOf('z') },
     );
     for (const leaf of [
       plain,
@@ -347,6 +347,12 @@ describe('signed bytes', () => {
       { belief: null, by: 'core', ...plain, votes },
     ] as const)
       expect(leafHashOf(leaf, sha256)).toEqual(leafHash(utf8(canonicalJson(leaf)), sha256));
+  });
+
+  it('of a vote with an attachment are its canonical JSON', () => {
+    const fence = { epoch: 1, seq: 2 };
+    const statement = { job: JOB, shard: 0, fence, module: MODULE, inputDigest: MERGE, output: outputOf('y'), attachment: outputOf('z') };
+    expect(voteBytes(statement)).toEqual(utf8(`corpgrid.vote.v1\0${canonicalJson(statement)}`));
   });
 
   it('of an input are not made of broken text', () => {

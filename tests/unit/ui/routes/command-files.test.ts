@@ -5,7 +5,7 @@ import { globMatcher } from '#runtime/files/glob.ts';
 import { usesOfOtherShards } from '../../../../ui/src/routes/job/other-shards.ts';
 import { EMPTY_INDEX, extendIndex } from '../../../../ui/src/routes/job/results/output-index.ts';
 import { nameScale, numberScale } from '../../../../ui/src/routes/job/table/chart-scale.ts';
-import { namedInputs, suggestedOutputs, suggestedPatterns } from '../../../../ui/src/routes/jobs/new/command-files.ts';
+import { namedInputs, suggestedPatterns } from '../../../../ui/src/routes/jobs/new/command-files.ts';
 import { withAdded, withRestored } from '../../../../ui/src/routes/jobs/new/dropped-files.ts';
 
 describe('the suggested patterns', () => {
@@ -28,26 +28,6 @@ describe('the suggested patterns', () => {
     const paths = Array.from({ length: 5_000 }, (_, n) => `d/${n % 50}/part${n}.csv`);
     expect(suggestedPatterns('wc {file}', paths)).toEqual(['d/**/*.csv']);
   });
-});
-
-it.each<[string, string[]]>([
-  ['convert {file} -resize 50% {stem}.jpg', ['*.jpg']],
-  ['sh mean.sh {file} 2> errors.log | tee "{stem}.out"', ['*.out']],
-  ['ffmpeg -i {file} frames/{stem}_%03d.tif', ['frames/*_*.tif']],
-  ['gzip -c {file} >{file}.gz', ['**/*.gz']],
-  ['convert {file} {stem}.png', ['{stem}*.png']],
-  ['sort {file} > {stem}.sorted; sh mean.sh {stem}.sorted', []],
-  ['for n in 1 2; do seq $n > r{index}-part$n.txt; done', ['r*-part*.txt']],
-  ['python3 fit.py data/{id}.csv --output=fit.json', ['fit.json']],
-  ['grep -o foo.bar {file}', []],
-  ['sort a > tmp.txt; wc -l tmp.txt', []],
-  ['wc -l {file} > /dev/null; curl https://example.com/{id}.json; echo {rate}.5', []],
-])('`%s` is taken to create %j', (script, outputs) => {
-  expect(suggestedOutputs(script, ['a.png', 'data/1.csv'])).toEqual(outputs);
-});
-
-it('takes a file beside most inputs for an input', () => {
-  expect(suggestedOutputs('python3 score.py {file} {stem}.json', ['a.png', 'a.json'])).toEqual([]);
 });
 
 it.each([

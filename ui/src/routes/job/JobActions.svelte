@@ -45,7 +45,7 @@
   const stopped = $derived(isStopped(summary.state));
   const accepted = $derived(acceptedOf(summary.counts));
   const remaining = $derived(summary.shards - accepted);
-  const hasResults = $derived(summary.state === 'done' || (stopped && (accepted > 0 || summary.session !== undefined || (summary.hasOutputs === true && summary.counts.failed > 0))));
+  const hasResults = $derived(summary.state === 'done' || (stopped && (accepted > 0 || summary.session !== undefined || ((summary.hasOutputs ?? summary.hasChanges) === true && summary.counts.failed > 0))));
 
   let buttons: HTMLElement | undefined;
   // If the focused button disappears with a change of state, the heading takes the focus.

@@ -32,7 +32,7 @@
         {#if failed.failure}<Sentence text={headlineOf(failed.failure)} />{/if}
         {#if limitFlag}In the job form, this limit is {fieldName(limitFlag)}.{/if}
       </p>
-      {#if failed.failedOutput}<p>The Output tab has the declared files that it left.</p>{/if}
+      {#if failed.failedOutput}<p>The Output tab has the files that it left.</p>{:else if failed.attachment}<p>The Output tab has what it printed.</p>{/if}
     {/if}
     {#if ofJob}<p><Sentence text={ofJob} /></p>{/if}
   </Notice>

@@ -180,10 +180,13 @@
             {:else if tab === 'verification'}
               <ShardVerification view={inspected.current} {summary} />
             {:else if report?.output}
-              {#key `${report.shard} ${report.output.sha256}`}<OutputPreview job={id} {report} />{/key}
+              {#key `${report.shard} ${report.output.sha256} ${report.attachment?.sha256}`}<OutputPreview job={id} {report} />{/key}
             {:else if report?.failedOutput}
               <p class="quiet">{summary.session ? 'These are the session’s last saved files.' : 'The failed shard left these files.'} They are not a result, and no receipt covers them.</p>
               {#key `${report.shard} ${report.failedOutput.sha256}`}<OutputPreview job={id} {report} />{/key}
+            {:else if report?.attachment}
+              <p class="quiet">The shard’s files could not be returned. This is what it printed, and no receipt covers it.</p>
+              {#key `${report.shard} ${report.attachment.sha256}`}<OutputPreview job={id} {report} />{/key}
             {:else if report}
               <p class="quiet">This shard has no result.</p>
             {:else if reports.problem}

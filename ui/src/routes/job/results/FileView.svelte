@@ -46,7 +46,7 @@
 {/if}
 {#if saving.problem}<Problem problem={saving.problem} title="The file could not be saved." />{/if}
 <div class="toolbar">
-  <p class="quiet">{file.path ?? 'Printed text'}, {bytes(file.size)}, from {file.input || `shard ${count(file.shard)}`}</p>
+  <p class="quiet">{file.path ?? 'Printed text'}, {bytes(file.size)}, from {file.input || `shard ${count(file.shard)}`}{file.unverified ? '. Unverified: it differs between the devices' : ''}</p>
   <div class="end">
     <Button busy={saving.busy} onclick={() => saving.run(save)}>Save</Button>
     {@render children?.()}

@@ -74,10 +74,12 @@
   );
 
   function defaultView(): View {
-    const { outputs } = index;
+    const outputs = index.outputs.filter(({ path }) => path !== null);
     if (outputs.length > 1 && outputs.some(({ isPicture }) => isPicture)) return 'pictures';
     if (isEmpty || summary.shards === 1 || summary.hasMerge) return 'files';
     const isSweep = description?.shards.per !== 'file' && description?.shards.per !== 'input';
+    // The table of such a job has only its standard output.
+    if (summary.hasChanges && outputs.length > 0) return isSweep && outputs.length < index.outputs.length ? 'table' : 'files';
     if (summary.hasOutputs !== true) return isSweep || description?.kind === 'command' ? 'table' : 'files';
     // The table reads JSON and CSV files, or a shard's only file.
     const hasFields = outputs.some(({ name }) => /\.(jsonl?|[ct]sv)$/i.test(name)) || new Set(outputs.map(({ shard }) => shard)).size === outputs.length;
@@ -96,7 +98,7 @@
     {:else}
       <Tabs label="Results" tabs={TABS.slice(hasPictures ? 0 : 1)} selected={view} onselect={(results) => query.set({ results })}>
         {#if view === 'table'}
-          <ResultTable {summary} {selected} {onchoose} filesHref={summary.hasOutputs ? query.href({ results: 'files' }) : undefined} />
+          <ResultTable {summary} {selected} {onchoose} filesHref={index.outputs.some(({ path }) => path !== null) || summary.hasOutputs ? query.href({ results: 'files' }) : undefined} />
         {:else if isEmpty}
           <p class="quiet">{summary.hasOutputs ? 'No file matched the declared outputs.' : 'The job printed nothing, and it has no output files.'}</p>
         {:else if only && find === ''}

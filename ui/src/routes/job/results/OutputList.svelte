@@ -10,8 +10,8 @@
 
   /** One page of outputs, as a gallery or as a list. Each opens in a dialog. */
   const { job, files, isGallery, onchoose }: { job: string; files: readonly Output[]; isGallery: boolean; onchoose: (shard: number) => void } = $props();
-  const keyOf = ({ shard, name }: Output): string => `${shard} ${name}`;
-  const sourceOf = ({ shard, input }: Output): string => input || `shard ${count(shard)}`;
+  const keyOf = ({ shard, path }: Output): string => `${shard} ${path ?? ''}`;
+  const sourceOf = ({ shard, input, unverified }: Output): string => `${input || `shard ${count(shard)}`}${unverified ? ', unverified' : ''}`;
   let opened = $state.raw<Output | null>(null);
 </script>
 

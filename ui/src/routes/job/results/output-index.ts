@@ -1,6 +1,6 @@
 import type { OutputFile, OutputFilesPage } from '#contract/data/output-files.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
-import { stdoutName } from '#contract/jobs/results-layout.ts';
+import { attachedStdoutName, stdoutName } from '#contract/jobs/results-layout.ts';
 
 /** The first request is small, so that the view opens at once. */
 const FIRST_SHARDS = 100;
@@ -43,7 +43,7 @@ export async function extendIndex(
   const shards = [...merged, ...page.shards.filter(({ shard }) => shard !== mergeShard)];
   const added = shards.flatMap(({ shard, input, files }) =>
     files.map((file): Output => {
-      const name = file.path ?? stdoutName(shard, shard === mergeShard);
+      const name = file.path ?? (file.part === undefined ? stdoutName(shard, shard === mergeShard) : attachedStdoutName(shard));
       return { ...file, shard, input, name, isPicture: PICTURE.test(name), text: folded(`${name}\n${input}`) };
     }),
   );

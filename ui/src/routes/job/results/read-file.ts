@@ -9,7 +9,7 @@ import type { Output } from './output-index.ts';
  * The blob has no media type that a browser would run.
  */
 export async function readFile(
-  http: Pick<GridHttp, 'output'>,
+  http: Pick<GridHttp, 'output' | 'attachment'>,
   job: string,
   file: Output,
   length = file.size,
@@ -18,7 +18,7 @@ export async function readFile(
 ): Promise<Blob> {
   const size = Math.min(length, file.size);
   if (size === 0) return new Blob();
-  const response = await http.output(job, file.shard, signal, `bytes=${file.offset}-${file.offset + size - 1}`);
+  const response = await http[file.part ?? 'output'](job, file.shard, signal, `bytes=${file.offset}-${file.offset + size - 1}`);
   // The coordinator sends a small output whole.
   const start = response.status === 206 ? 0 : file.offset;
   const blob = (await response.blob()).slice(start, start + size, 'application/octet-stream');
