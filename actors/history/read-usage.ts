@@ -1,4 +1,4 @@
-import { dateOf, tokensOf } from '#contract/api/usage-format.ts';
+import { dateOf, tokensOf } from '#contract/api/words/usage-words.ts';
 import {
   DAY_MS,
   dayStart,

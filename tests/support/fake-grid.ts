@@ -7,7 +7,7 @@ import path from 'node:path';
 import { Server, type Socket } from 'socket.io';
 
 import { JOBS_AT_ONCE, JobsBefore, type Answer, type DeviceSummary, type JobDelta, type ProblemJson } from '#contract/api/live.ts';
-import { dateOf } from '#contract/api/usage-format.ts';
+import { dateOf } from '#contract/api/words/usage-words.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';

@@ -1,6 +1,6 @@
 import { note, print, printColumns, printJson, printTable } from '#bin/terminal/print.ts';
 import { currentRows } from '#contract/api/current-usage.ts';
-import { dateOf, hoursText, moneyText, tokensOf } from '#contract/api/usage-format.ts';
+import { dateOf, hoursText, moneyText, tokensOf } from '#contract/api/words/usage-words.ts';
 import { type Prices, USAGE_GROUPINGS, type UsageFigures } from '#contract/api/usage-totals.ts';
 import { roughDuration } from '#contract/data/duration-text.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -180,7 +180,7 @@ def test_a_detached_map_is_closed_at_once_and_collected_in_order(grid: Grid, mon
         name = path.rpartition("/")[2]
         sent[name] = body
         if name == "whoami":
-            return {"tenant": "lab", "name": "ann"}
+            return {"tenant": "lab", "name": "ann", "sharesWork": True}
         if name.startswith("jobs?"):
             own = {"id": "1", "name": "night", "submittedAt": 0, "submittedBy": "ann", "tenant": "lab", "open": {"closed": True}}
             newer = {**own, "id": "2", "submittedBy": "bob", "state": "done"}

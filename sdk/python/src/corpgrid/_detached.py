@@ -37,9 +37,12 @@ _ATTEMPTS = 3
 
 
 def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, Any], bool] | None:
-    """The summary and the description of the caller's newest detached map of that name, or else a colleague's, and whether it is theirs."""
+    """The summary and the description of the caller's newest detached map of that name, and whether it is theirs.
+
+    For a viewer, and in a tenant that shares its work, it is a colleague's if the caller has none.
+    """
     caller = connection.request("GET", "/api/whoami")
-    for is_own in (True, False):
+    for is_own in (True, False) if caller.get("role") == "viewer" or caller.get("sharesWork") else (True,):
         for job in connection.request("GET", f"/api/jobs?limit=1000&name={quote(name, safe='')}{'&mine=true' if is_own else ''}"):
             if (job["name"], job["tenant"]) == (name, caller["tenant"]) and "open" in job:
                 description = connection.request("GET", f"/api/jobs/{job['id']}/description")

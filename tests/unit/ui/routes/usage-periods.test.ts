@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { dateOf, hoursText } from '#contract/api/usage-format.ts';
+import { dateOf, hoursText } from '#contract/api/words/usage-words.ts';
 import type { UsageTotalsRow } from '#contract/api/usage-totals.ts';
 
 import { barsOf, datesPeriod, type Period, periodOf } from '../../../../ui/src/routes/usage/periods.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { dateOf, tokensOf } from '#contract/api/usage-format.ts';
+  import { dateOf, tokensOf } from '#contract/api/words/usage-words.ts';
   import { type UsageReport, userOf } from '#contract/api/usage.ts';
 
   import { useSession } from '../../app/context.ts';

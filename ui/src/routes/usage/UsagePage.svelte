@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { dateOf } from '#contract/api/usage-format.ts';
+  import { dateOf } from '#contract/api/words/usage-words.ts';
   import { dayStart, USAGE_GROUPINGS, type UsageTotals, type UsageTotalsRow } from '#contract/api/usage-totals.ts';
 
   import { useMay, useNow, useSession } from '../../app/context.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { hoursText, moneyText, tokensOf } from '#contract/api/usage-format.ts';
+  import { hoursText, moneyText, tokensOf } from '#contract/api/words/usage-words.ts';
   import { DAY_MS, type UsageTotals } from '#contract/api/usage-totals.ts';
 
   import FigureBand from '../../parts/FigureBand.svelte';

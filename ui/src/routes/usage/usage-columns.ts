@@ -1,4 +1,4 @@
-import { hoursText, moneyText, tokensOf } from '#contract/api/usage-format.ts';
+import { hoursText, moneyText, tokensOf } from '#contract/api/words/usage-words.ts';
 import type { UsageFigures } from '#contract/api/usage-totals.ts';
 
 import type { CsvColumns } from '../../parts/csv.ts';

@@ -1,4 +1,4 @@
-import type { UsageFigures } from './usage-totals.ts';
+import type { UsageFigures } from '../usage-totals.ts';
 
 /** How the CLI and the web UI write usage. */
 
