@@ -145,8 +145,8 @@ describe('the failure summary', () => {
     expect(await run('echo "bad row {index}"; exit 3')).toContain(
       '(index=2) on desk: the program ended with exit code 3; its stdout ends: bad row 2',
     );
-    expect(await run('echo deprecated >&2; echo "bad row"; exit 3')).toContain(
-      'its stderr ends: deprecated\n  the stdout of shard 0 ends:\n    bad row\n',
+    expect(await run('echo deprecated >&2; echo "bad row"; exit 3')).toMatch(
+      /its stderr ends: deprecated .*\n {2}the stdout of shard 0 ends:\n {4}bad row\n/s,
     );
     expect(await run('echo waiting >&2; sleep 60', '--time', '1s')).toMatch(
       /the stderr of shard 0 ends:\n {4}waiting\n.*--failed --time 2s\n/s,

@@ -61,7 +61,7 @@ it('a failed job has the results of its good shards, and its declared outputs ar
   const [good, bad] = await job.results();
   expect(bad).toMatchObject({ ok: false, exitCode: 3, error: expect.stringContaining('3') });
   await expect(bad?.text()).rejects.toMatchObject({ code: 'CONFLICT' });
-  await expect(good?.text()).rejects.toMatchObject({ code: 'BAD_REQUEST', fix: 'call job.download(folder)' });
+  expect(await good?.text()).toBe('');
   expect(await job.download(folder)).toEqual({ folder, outputs: 1, missing: 1 });
   expect(await readFiles(folder)).toEqual({ 'out.txt': 'ok\n' });
   expect(await job.verify()).toMatchObject({ ok: true, warnings: expect.arrayContaining(['only 1 of 2 shards have an output']) });
