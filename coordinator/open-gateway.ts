@@ -94,6 +94,7 @@ export async function openGateway(
     oidc: startup.oidc,
     uiFolder: startup.uiFolder,
     packagesFolder: path.join(dataFolder, 'packages'),
+    scratchFolder: dataFolder,
     trustedProxies: startup.trustedProxies,
     allowedOrigins: startup.allowedOrigins ?? [],
     keepAnswersMs: startup.keepAnswersMs ?? 0,

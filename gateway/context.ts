@@ -91,6 +91,8 @@ export interface GatewayArgs {
   readonly uiFolder: string;
   /** Caches the npm packages that joined machines need. */
   readonly packagesFolder: string;
+  /** For the nameless files of uploads in progress. */
+  readonly scratchFolder: string;
   /** Other origins whose pages may call the OpenAI and Anthropic APIs from a browser. */
   readonly allowedOrigins: readonly string[];
   /** The reverse proxies whose `X-Forwarded-For` is believed; undefined for none. */

@@ -273,9 +273,18 @@ export interface BatchRow extends Pick<FileRow, 'owner'> {
   readonly createdAt: number;
   /** When cancellation was requested; null if it was not. */
   readonly cancelAt: number | null;
+  /** The sum of the risks with which its holders were lost. */
+  readonly suspicion: number;
+}
+
+export interface BatchUpdate extends Partial<Pick<BatchRow, 'open' | 'body' | 'suspicion'>> {
+  /** Is added to `suspicion` when another holder takes over, unless this one has released the batch. */
+  readonly risk?: number;
 }
 
 export interface BatchResultRow {
+  /** The hash of the object that has the result, if it is large. The sweep keeps it while the batch is open. */
+  readonly object?: string;
   readonly line: number;
   readonly failed: boolean;
   /** JSON. */

@@ -41,6 +41,7 @@ import type {
   AttemptRow,
   BatchResultRow,
   BatchRow,
+  BatchUpdate,
   Decided,
   DeviceRow,
   EnrolmentTokenRow,
@@ -258,15 +259,15 @@ export interface Store
   deleteFile(id: string): Promise<boolean>;
 
   /** Stores a new batch. */
-  saveBatch(batch: Omit<BatchRow, 'cancelAt'>): Promise<void>;
+  saveBatch(batch: Omit<BatchRow, 'cancelAt' | 'suspicion'>): Promise<void>;
   /** Writes only if `holder` holds the batch, and returns whether it did. */
-  updateBatch(id: string, holder: string, now: Pick<BatchRow, 'open' | 'body'>): Promise<boolean>;
+  updateBatch(id: string, holder: string, update: BatchUpdate): Promise<boolean>;
   findBatch(id: string): Promise<BatchRow | null>;
   /** Newest first. */
-  listBatches(tenant: string, limit: number): Promise<readonly BatchRow[]>;
+  listBatches(tenant: string, limit: number): Promise<readonly Pick<BatchRow, 'id' | 'tenant' | 'apiKey' | 'owner'>[]>;
   /**
    * Leases the unheld open batches to `holder` and renews its own, until `until`, so that only one coordinator runs each batch. Returns all
-   * its batches, oldest first. Batches whose key is revoked are marked for cancellation.
+   * its batches, oldest first. Batches whose key is revoked are marked for cancellation. With `until` equal to `at`, it releases them.
    */
   holdBatches(holder: string, at: number, until: number): Promise<readonly BatchRow[]>;
   /**
@@ -277,6 +278,10 @@ export interface Store
   recordBatchResults(batch: string, results: readonly BatchResultRow[]): Promise<void>;
   /** The lines that have a result, in order. */
   answeredLines(batch: string): Promise<readonly Pick<BatchResultRow, 'line' | 'failed'>[]>;
-  /** At most `limit` results for the lines after `after`, in order. All results together may not fit in memory. */
-  batchResults(batch: string, after: number, limit: number): Promise<readonly BatchResultRow[]>;
+  /** The next results after the line `after`, in order. The page ends with the result that reaches its `bytes`. */
+  batchResults(
+    batch: string,
+    after: number,
+    page: { readonly results: number; readonly bytes: number },
+  ): Promise<readonly BatchResultRow[]>;
 }

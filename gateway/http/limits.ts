@@ -21,8 +21,8 @@ export function tooDeep(): GridError {
   });
 }
 
-function tooLargeMessage(limit: number): string {
-  return `the request body is larger than the limit of ${sizeText(limit)}`;
+export function bodyTooLarge(limit: number): GridError {
+  return new GridError('TOO_LARGE', `the request body is larger than the limit of ${sizeText(limit)}`);
 }
 
 function parseAsJson(app: FastifyInstance, contentType: string, isExact = false): void {
@@ -31,7 +31,7 @@ function parseAsJson(app: FastifyInstance, contentType: string, isExact = false)
     // Some clients declare JSON and send no body.
     if (body === '') return done(null, undefined);
     // A route that accepts large files does not accept JSON of that size.
-    if (body.length > MAX_JSON_BYTES) return done(new GridError('TOO_LARGE', tooLargeMessage(MAX_JSON_BYTES)));
+    if (body.length > MAX_JSON_BYTES) return done(bodyTooLarge(MAX_JSON_BYTES));
     // Parsed, nested brackets take fifty times their size.
     if (isTextTooDeep(body)) return done(tooDeep());
     return parse(request, body, (error, value: unknown) => {
@@ -53,7 +53,7 @@ export function acceptModelJson(scope: FastifyInstance): void {
 export function limitBodies(app: FastifyInstance): void {
   parseAsJson(app, 'application/json');
   app.addHook('onError', (request, _reply, error, done) => {
-    if (error.code === 'FST_ERR_CTP_BODY_TOO_LARGE') error.message = tooLargeMessage(request.routeOptions.bodyLimit);
+    if (error.code === 'FST_ERR_CTP_BODY_TOO_LARGE') error.message = bodyTooLarge(request.routeOptions.bodyLimit).message;
     done();
   });
 }

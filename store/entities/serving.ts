@@ -171,6 +171,9 @@ export const Batch = defineEntity({
     holder: p.text().nullable(),
     heldUntil: p.bigint('number').defaultRaw('0'),
     cancelAt: p.bigint('number').nullable(),
+    /** What the loss of its holders has added up to, and what the loss of the present one adds. They find a batch that causes crashes. */
+    suspicion: p.integer().default(0),
+    risk: p.integer().default(0),
     /** The size of its results, once `storage_totals` has it. */
     countedBytes: p.bigint('number').nullable(),
   },
@@ -182,9 +185,9 @@ export const Batch = defineEntity({
   ],
 });
 
-/** The response to one line of a batch. */
+/** The response to one line of a batch. A large one is in `object`, and `body` has only its usage. */
 export const BatchResult = defineEntity({
   name: 'BatchResult',
   tableName: 'batch_results',
-  properties: { batch: p.text().primary(), line: p.integer().primary(), failed: p.boolean(), body: p.text() },
+  properties: { batch: p.text().primary(), line: p.integer().primary(), failed: p.boolean(), body: p.text(), object: p.text().nullable() },
 });

@@ -26,6 +26,7 @@ const REFERRERS = sql`
   union all select (regexp_matches(steps::text, '[0-9a-f]{64}', 'g'))[1], 'schedule ' || name from schedules
   union all select (regexp_matches(server ->> 'spec', '[0-9a-f]{64}', 'g'))[1], 'model ' || name from model_servers
   union all select sha256, 'file ' || id from api_files
+  union all select object, 'batch ' || batch from batch_results where object is not null
   union all select pending_update #>> '{package,sha256}', 'update of ' || name from devices where pending_update is not null
   union all select list, 'chunk list of ' || sha256 from chunk_lists
   union all select built->'archive'->>'sha256', 'environment ' || id from environments where built is not null

@@ -1,8 +1,9 @@
 import { type InferEntity, type MikroORM, raw } from '@mikro-orm/postgresql';
+import { sql } from 'kysely';
 
-import { ApiFile, ApiKeyLimits, Batch, BatchResult } from '../entities/serving.ts';
+import { ApiFile, ApiKeyLimits, Batch } from '../entities/serving.ts';
 import { storableText } from '../rules/storable-text.ts';
-import type { BatchRow, FileRow } from '../rows.ts';
+import type { BatchResultRow, BatchRow, FileRow } from '../rows.ts';
 import type { Store } from '../store.ts';
 
 type Serving = Pick<
@@ -28,12 +29,13 @@ function fileRow({ id, tenant, apiKey = null, owner, purpose, filename, sha256, 
   return { id, tenant, ...(apiKey !== null && { apiKey }), owner: owner ?? undefined, purpose, filename, sha256, size, createdAt };
 }
 
-function batchRow({ id, tenant, apiKey, owner, open, body, createdAt, cancelAt = null }: InferEntity<typeof Batch>): BatchRow {
-  return { id, tenant, apiKey, owner: owner ?? undefined, open, body, createdAt, cancelAt };
+function batchRow({ id, tenant, apiKey, owner, open, body, createdAt, cancelAt = null, suspicion }: InferEntity<typeof Batch>): BatchRow {
+  return { id, tenant, apiKey, owner: owner ?? undefined, open, body, createdAt, cancelAt, suspicion };
 }
 
 /** Files, batches and limits are not on a hot path, so they use MikroORM's entities, with one short unit of work per method. */
 export function servingMethods(orm: MikroORM): Serving {
+  const db = orm.em.fork().getKysely<unknown>();
   return {
     async setKeyLimits(key, limits) {
       await orm.em.fork().upsert(ApiKeyLimits, { key, ...limits });
@@ -59,22 +61,26 @@ export function servingMethods(orm: MikroORM): Serving {
     async saveBatch({ id, tenant, apiKey, owner = null, open, body, createdAt }) {
       await orm.em.fork().upsert(Batch, { id, tenant, apiKey, owner, open, body: storableText(body), createdAt });
     },
-    async updateBatch(id, holder, { open, body }) {
-      return (await orm.em.fork().nativeUpdate(Batch, { id, holder }, { open, body: storableText(body) })) === 1;
+    async updateBatch(id, holder, { body, ...update }) {
+      return (await orm.em.fork().nativeUpdate(Batch, { id, holder }, { ...update, ...(body && { body: storableText(body) }) })) === 1;
     },
     async findBatch(id) {
       const row = await orm.em.fork().findOne(Batch, { id });
       return row && batchRow(row);
     },
     async listBatches(tenant, limit) {
-      return (await orm.em.fork().find(Batch, { tenant }, { orderBy: { createdAt: 'desc', id: 'desc' }, limit })).map(batchRow);
+      const options = { orderBy: { createdAt: 'desc', id: 'desc' }, limit, fields: ['apiKey', 'owner'] } as const;
+      const rows = await orm.em.fork().find(Batch, { tenant }, options);
+      return rows.map(({ id, apiKey, owner }) => ({ id, tenant, apiKey, owner: owner ?? undefined }));
     },
     async holdBatches(holder, at, until) {
       const em = orm.em.fork();
       // Cancels batches whose key is revoked, including one that was submitted during the revocation.
       const cancelAt = raw('coalesce(cancel_at, (select k.revoked_at from api_keys k where k.id = batches.api_key))');
       const free = { open: true, $or: [{ holder }, { heldUntil: { $lte: at } }] };
-      await em.nativeUpdate(Batch, free, { holder, heldUntil: until, cancelAt });
+      const suspicion = raw('suspicion + case when holder = ? then 0 else risk end', [holder]);
+      const risk = until > at ? raw('case when holder = ? then risk else 0 end', [holder]) : 0;
+      await em.nativeUpdate(Batch, free, { holder, heldUntil: until, cancelAt, suspicion, risk });
       return (await em.find(Batch, { open: true, holder }, { orderBy: { createdAt: 'asc', id: 'asc' } })).map(batchRow);
     },
     async cancelBatch(id, at) {
@@ -82,16 +88,23 @@ export function servingMethods(orm: MikroORM): Serving {
     },
     async recordBatchResults(batch, results) {
       if (results.length === 0) return;
-      const rows = results.map((result) => ({ batch, ...result, body: storableText(result.body) }));
-      await orm.em.fork().upsertMany(BatchResult, rows, { onConflictAction: 'ignore' });
+      // MikroORM would write the values into the statement, which takes twenty times their size.
+      const rows = results.map(
+        ({ line, failed, body, object = null }) => sql`(${sql.join([batch, line, failed, storableText(body), object])})`,
+      );
+      await sql`insert into batch_results (batch, line, failed, body, object) values ${sql.join(rows)} on conflict do nothing`.execute(db);
     },
     async answeredLines(batch) {
-      const rows = await orm.em.fork().find(BatchResult, { batch }, { orderBy: { line: 'asc' }, fields: ['line', 'failed'] });
-      return rows.map(({ line, failed }) => ({ line, failed }));
+      return (await sql<BatchResultRow>`select line, failed from batch_results where batch = ${batch} order by line`.execute(db)).rows;
     },
-    async batchResults(batch, after, limit) {
-      const rows = await orm.em.fork().find(BatchResult, { batch, line: { $gt: after } }, { orderBy: { line: 'asc' }, limit });
-      return rows.map(({ line, failed, body }) => ({ line, failed, body }));
+    async batchResults(batch, after, { results, bytes }) {
+      const { rows } = await sql<Omit<BatchResultRow, 'object'> & { object: string | null }>`
+        select line, failed, body, object from (
+          select *, sum(octet_length(body)) over (order by line) - octet_length(body) as start
+          from (select * from batch_results where batch = ${batch} and line > ${after} order by line limit ${results}) r
+        ) r where start < ${bytes} order by line
+      `.execute(db);
+      return rows.map(({ object, ...row }) => ({ ...row, ...(object !== null && { object }) }));
     },
   };
 }

@@ -180,17 +180,43 @@ export function storeRecordsContract(open: OpenStore): void {
       await store.recordBatchResults('batch-1', []);
       await store.recordBatchResults('batch-10', [{ line: 0, failed: false, body: 'other' }]);
       const [zero, two] = [{ line: 0, failed: true, body: 'zero' }, { line: 2, failed: false, body: 'two' }]; // prettier-ignore
-      expect(await store.batchResults('batch-1', -1, 10)).toEqual([zero, two]);
-      expect(await store.batchResults('batch-1', -1, 1)).toEqual([zero]);
-      expect(await store.batchResults('batch-1', 0, 10)).toEqual([two]);
+      expect(await store.batchResults('batch-1', -1, { results: 10, bytes: 5 })).toEqual([zero, two]);
+      expect(await store.batchResults('batch-1', -1, { results: 10, bytes: 4 })).toEqual([zero]);
+      expect(await store.batchResults('batch-1', -1, { results: 1, bytes: 99 })).toEqual([zero]);
+      expect(await store.batchResults('batch-1', 0, { results: 10, bytes: 1 })).toEqual([two]);
       expect(await store.answeredLines('batch-1')).toEqual([{ line: 0, failed: true }, { line: 2, failed: false }]); // prettier-ignore
+    });
+
+    it('keeps the object of a large result while its batch is open', async () => {
+      const { store } = await Scene.open(open);
+      const batch = { id: 'batch-1', tenant: 'acme', apiKey: 'key-1', open: true, body: '{}', createdAt: 3 };
+      const result = { line: 0, failed: false, body: '{}', object: 'a'.repeat(64) };
+      await store.saveBatch(batch);
+      await store.recordObjects([{ sha256: result.object, size: 9 }], 1);
+      await store.recordBatchResults(batch.id, [result]);
+      expect(await store.batchResults(batch.id, -1, { results: 1, bytes: 1 })).toEqual([result]);
+      expect(await store.findUnwanted(9, 9)).toEqual([]);
+      expect(await store.objectUsers([result.object])).toEqual(new Map([[result.object, ['batch batch-1']]]));
+      await store.saveBatch({ ...batch, open: false });
+      expect(await store.findUnwanted(9, 9)).toEqual([result.object]);
+    });
+
+    it('adds the risk of a batch to its suspicion once, and only if its holder is lost', async () => {
+      const { store } = await Scene.open(open);
+      await store.saveBatch({ id: 'batch-1', tenant: 'acme', apiKey: 'key-1', open: true, body: '{}', createdAt: 3 });
+      const hold = async (holder: string, at: number, until = at + 1) => (await store.holdBatches(holder, at, until))[0]?.suspicion;
+      await hold('a', 1);
+      await store.updateBatch('batch-1', 'a', { risk: 10 });
+      expect([await hold('a', 2), await hold('b', 3), await hold('c', 4)]).toEqual([0, 10, 10]);
+      await store.updateBatch('batch-1', 'c', { suspicion: 1, risk: 10 });
+      expect([await hold('c', 5, 5), await hold('d', 5)]).toEqual([1, 1]);
     });
 
     it('leases each open batch to one coordinator at a time, and reports cancellation requests to it', async () => {
       const { store } = await Scene.open(open);
       const first = { id: 'batch-1', tenant: 'acme', apiKey: 'key-1', open: true, body: '{"a":1}', createdAt: 3 };
       const second = { ...first, id: 'batch-2', createdAt: 4 };
-      const [one, two] = [first, second].map((batch) => ({ ...batch, cancelAt: null }));
+      const [one, two] = [first, second].map((batch) => ({ ...batch, cancelAt: null, suspicion: 0 }));
       await store.saveBatch(first);
       expect(await store.holdBatches('a', 100, 200)).toEqual([one]);
       await store.saveBatch(second);

@@ -18,6 +18,7 @@ import { createInProcessPresence } from '#runtime/presence/in-process-presence.t
 import type { Change, Outcome } from '#store/changes.ts';
 import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { Store } from '#store/store.ts';
+import { SCRATCH } from '#tests/support/scratch.ts';
 
 import { expectBalance } from './actors.ts';
 import { type HastyHost, hastyHost } from './hasty-host.ts';
@@ -88,6 +89,7 @@ export async function startGridInTime(): Promise<GridInTime> {
     serveObject: undefined,
     uiFolder: '',
     packagesFolder: '',
+    scratchFolder: SCRATCH,
     allowedOrigins: [],
     keepAnswersMs: 0,
     version: 'in time',

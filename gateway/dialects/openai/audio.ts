@@ -1,5 +1,3 @@
-import type { IncomingMessage } from 'node:http';
-
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
@@ -20,7 +18,7 @@ import { missingParameter } from '../../inference/request/bad-request.ts';
 import { type AudioForm, MAX_FIELD_BYTES, parseAudioForm } from './audio-form.ts';
 import { SSE_DONE, sseEvent } from './chunks.ts';
 import { openAiError, refuse } from './errors.ts';
-import { readText, streamMultipart } from './multipart.ts';
+import { chunksOf, readText, streamMultipart } from './multipart.ts';
 
 /** `/v1/audio/transcriptions` and `/v1/audio/translations` (docs/models/transcription.md). */
 
@@ -63,15 +61,6 @@ async function transcribe(
     const audio = { ...form, headers: { ...admitted.headers, ...ignoredHeader(form.ignored) } };
     await (form.streams ? sendStream(context, transcription, audio, reply) : sendWhole(transcription, audio, reply));
   });
-}
-
-/** Unlike the request's own iterator, it leaves the connection open for a refusal. */
-async function* chunksOf(raw: IncomingMessage): AsyncGenerator<Buffer> {
-  try {
-    yield* raw.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>;
-  } catch (cause) {
-    throw new GridError('BAD_REQUEST', 'The upload was interrupted.', { cause });
-  }
 }
 
 async function readForm(

@@ -1,27 +1,33 @@
+import type { FileHandle } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 
-import { keepBytes, keepStream } from '#actors/services/storage/want-object.ts';
+import { keepStream } from '#actors/services/storage/want-object.ts';
 import { admitBytes, releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { personName } from '#contract/api/person.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
+import { bodyTooLarge } from '#gateway/http/limits.ts';
+import { refreshKey } from '#gateway/http/recheck-key.ts';
+import { authenticate, bearerOf } from '#gateway/http/requests.ts';
 import { createRouter } from '#gateway/http/router.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
-import { sha256Hex } from '#runtime/identity/digest.ts';
+import { diskFullError } from '#runtime/os/disk-space.ts';
+import { openScratchFile } from '#runtime/os/scratch-file.ts';
 import type { BatchRow, FileRow } from '#store/rows.ts';
 
 import { PURPOSES } from '../declarations.ts';
-import { readMultipart } from './multipart.ts';
+import { chunksOf, readText, streamMultipart } from './multipart.ts';
 import { ignoredParts } from './request-body.ts';
 
 /** `/v1/files`: the inputs and outputs of batches. A file is a name for an object in the store. */
 
 /** The upload limit, after OpenAI's limit of 200 MB for batch inputs. */
 export const FILE_LIMIT = 200 * 1024 * 1024;
+const MAX_PURPOSE_BYTES = 100;
 
 export interface FileObject {
   readonly id: string;
@@ -37,27 +43,19 @@ function fileObject({ id, size, createdAt, filename, purpose }: FileRow): FileOb
   return { id, object: 'file', bytes: size, created_at: Math.floor(createdAt / 1_000), filename, purpose, status: 'processed' };
 }
 
-/** `read` is for content that is too large for memory, and is called twice. */
-type FileContent = { readonly bytes: Uint8Array } | { readonly read: () => AsyncIterable<Uint8Array> };
-
-/** Stores bytes as a file of a tenant. */
+/** Stores bytes as a file of a tenant. `read` is called twice. */
 export async function saveFile(
   { args }: InferenceContext,
   {
-    tenant,
-    apiKey,
-    owner,
-    purpose,
-    filename,
-    ...content
-  }: Pick<BatchRow, 'tenant' | 'apiKey' | 'owner'> & Pick<FileRow, 'purpose' | 'filename'> & FileContent,
+    read,
+    ...about
+  }: Pick<BatchRow, 'tenant' | 'apiKey' | 'owner'> &
+    Pick<FileRow, 'purpose' | 'filename'> & { readonly read: () => AsyncIterable<Uint8Array> },
 ): Promise<FileRow> {
   const createdAt = args.host.clock.wall();
-  const { sha256, size } = await ('bytes' in content
-    ? keepBytes(args.services, content.bytes, createdAt)
-    : keepStream(args.services, content.read, createdAt));
-  await args.services.store.grantObjects(tenant, [{ sha256, size }], createdAt);
-  const file = { id: `file-${args.randomId()}`, tenant, apiKey, owner, purpose, filename, sha256, size, createdAt };
+  const { sha256, size } = await keepStream(args.services, read, createdAt);
+  await args.services.store.grantObjects(about.tenant, [{ sha256, size }], createdAt);
+  const file = { id: `file-${args.randomId()}`, ...about, sha256, size, createdAt };
   await args.services.store.saveFile(file);
   return file;
 }
@@ -70,10 +68,42 @@ export async function findFile({ args }: InferenceContext, id: string, by: Princ
 }
 
 /** @throws GridError OBJECT_MISSING */
-export async function openFile({ args }: InferenceContext, { id, sha256 }: FileRow): Promise<Readable> {
+export async function openFile({ args }: InferenceContext, { id, sha256 }: Pick<FileRow, 'id' | 'sha256'>): Promise<Readable> {
   const opened = await args.services.objects.open(sha256);
   if (opened === null) throw new GridError('OBJECT_MISSING', `The content of ${id} is missing.`);
   return opened.stream;
+}
+
+/** Writes the form's file to `scratch`, because a quota needs the hash of an object before it is stored. */
+async function receiveForm({ args }: InferenceContext, { raw, headers }: FastifyRequest, scratch: FileHandle) {
+  const form = { filename: undefined as string | undefined, purpose: '', others: [] as string[] };
+  const contentType = headers['content-type'] ?? '';
+  if (!/^multipart\/form-data/i.test(contentType)) return form;
+  if (Number(headers['content-length']) > FILE_LIMIT) throw bodyTooLarge(FILE_LIMIT);
+  const chunks = chunksOf(raw);
+  let size = 0;
+  try {
+    for await (const { name, filename = 'file', body } of streamMultipart(chunks, contentType)) {
+      const isFile = name === 'file' && form.filename === undefined;
+      if (isFile) form.filename = filename;
+      if (name === 'purpose') form.purpose = (await readText(body, MAX_PURPOSE_BYTES)) ?? refusePurpose();
+      else if (name !== 'file') form.others.push(name);
+      for await (const chunk of body) {
+        if ((size += chunk.length) > FILE_LIMIT) throw bodyTooLarge(FILE_LIMIT);
+        if ((await args.services.objects.hasRoom?.(chunk.length)) === false) throw diskFullError('the coordinator’s data folder', null);
+        if (isFile) await scratch.appendFile(chunk);
+      }
+    }
+  } finally {
+    await chunks.return(undefined);
+    // Most clients read a refusal only after they have sent the whole file.
+    raw.resume();
+  }
+  return form;
+}
+
+function refusePurpose(): never {
+  throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
 }
 
 export function fileRoutes(app: FastifyInstance, context: InferenceContext): void {
@@ -81,39 +111,29 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
 
   void app.register(async (scope) => {
     const serve = createRouter(scope, context.args);
-    scope.addContentTypeParser('multipart/form-data', { parseAs: 'buffer', bodyLimit: FILE_LIMIT }, (_request, body, done) =>
-      done(null, body),
-    );
+    // The route is not declared as streamed, so the limit of large bodies in progress bounds its scratch files.
+    scope.addContentTypeParser('multipart/form-data', (_request, _payload, done) => done(null));
 
     serve(
       'POST /v1/files',
-      async ({ body, by, request, reply }) => {
-        const parts = Buffer.isBuffer(body) ? await readMultipart(body, request.headers['content-type'] ?? '') : null;
-        const file = parts?.find(({ name }) => name === 'file');
-        if (parts === null || file === undefined)
-          throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
-        const others = parts.map(({ name }) => name).filter((name) => name !== 'file' && name !== 'purpose');
+      async ({ by, request, reply }) => {
+        await using scratch = await openScratchFile(context.args.scratchFolder);
+        const { filename, purpose, others } = await receiveForm(context, request, scratch);
+        // The key may have been revoked during the upload.
+        await refreshKey(context.args.tenants, bearerOf(request));
+        await authenticate(context.args.tenants, bearerOf(request));
+        if (filename === undefined) throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
         void reply.headers(ignoredHeader(ignoredParts(others)));
-        const purpose = parts.find(({ name }) => name === 'purpose')?.body.toString('utf8') ?? '';
-        if (!PURPOSES.some((known) => known === purpose))
-          throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
+        if (!PURPOSES.some((known) => known === purpose)) refusePurpose();
         const { tenant, keyId: apiKey } = by;
-        const sha256 = sha256Hex(file.body);
+        const read = (): AsyncIterable<Uint8Array> => scratch.createReadStream({ start: 0, autoClose: false });
+        const ref = await services.objects.refOf(read());
         const at = context.args.host.clock.wall();
-        await admitBytes(services, tenant, { sha256, size: file.body.length }, at);
+        await admitBytes(services, tenant, ref, at);
         try {
-          return fileObject(
-            await saveFile(context, {
-              tenant,
-              apiKey,
-              owner: personName(by.name),
-              purpose,
-              filename: file.filename ?? 'file',
-              bytes: file.body,
-            }),
-          );
+          return fileObject(await saveFile(context, { tenant, apiKey, owner: personName(by.name), purpose, filename, read }));
         } finally {
-          await releaseBytes(services, tenant, sha256, at);
+          await releaseBytes(services, tenant, ref.sha256, at);
         }
       },
       { bodyLimit: FILE_LIMIT },

@@ -1,10 +1,12 @@
+import type { IncomingMessage } from 'node:http';
+
 import { GridError } from '#runtime/errors.ts';
 
 /** One part of a form. Its body must be read to its end before the next part is asked for. */
-export interface FormPart<Body = AsyncIterable<Buffer>> {
+interface FormPart {
   readonly name: string;
   readonly filename: string | undefined;
-  readonly body: Body;
+  readonly body: AsyncIterable<Buffer>;
 }
 
 export const MAX_PARTS = 32;
@@ -80,16 +82,13 @@ export async function readText(body: AsyncIterable<Buffer>, maxBytes: number): P
   return bytes.toString('utf8');
 }
 
-/** The parts of a buffered body. @throws as `streamMultipart` */
-export async function readMultipart(body: Buffer, contentType: string): Promise<FormPart<Buffer>[]> {
-  const parts: FormPart<Buffer>[] = [];
-  for await (const part of streamMultipart([body].values(), contentType)) {
-    let whole: Buffer = Buffer.alloc(0);
-    // A buffered body gives each part in one chunk, which needs no copy.
-    for await (const chunk of part.body) whole = chunk;
-    parts.push({ ...part, body: whole });
+/** Unlike the request's own iterator, it leaves the connection open for a refusal. */
+export async function* chunksOf(raw: IncomingMessage): AsyncGenerator<Buffer> {
+  try {
+    yield* raw.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>;
+  } catch (cause) {
+    throw new GridError('BAD_REQUEST', 'The upload was interrupted.', { cause });
   }
-  return parts;
 }
 
 function malformed(why: string): GridError {

@@ -35,7 +35,10 @@ export async function embeddingWhole(context: InferenceContext, call: EndpointCa
       const data = vectors.all.map((vector, index) => ({
         object: 'embedding',
         index,
-        embedding: base64 ? Buffer.from(vector.buffer, vector.byteOffset, vector.byteLength).toString('base64') : [...vector],
+        // The numbers of all vectors together would take six times their bytes in the heap.
+        embedding: {
+          toJSON: () => (base64 ? Buffer.from(vector.buffer, vector.byteOffset, vector.byteLength).toString('base64') : [...vector]),
+        },
       }));
       return { status: 200, body: { object: 'list', data, model, usage: { prompt_tokens: promptTokens, total_tokens: promptTokens } } };
     },

@@ -48,6 +48,7 @@ export const OTHER_OBJECTS = sql`
   union all select (regexp_matches(steps::text, '[0-9a-f]{64}', 'g'))[1] from schedules
   union all select (regexp_matches(server ->> 'spec', '[0-9a-f]{64}', 'g'))[1] from model_servers
   union all select sha256 from api_files
+  union all select object from batches b, lateral (select object from batch_results where batch = b.id offset 0) r where b.open and object is not null
   union all select pending_update #>> '{package,sha256}' from devices where pending_update is not null and state <> 'revoked'
   union all select built->'archive'->>'sha256' from environments where built is not null
 `;

@@ -25,6 +25,7 @@ function usersOf(tables: Tables, sha256: string): string[] {
   for (const [object, lists] of tables.chunkLists)
     if ([...lists.values()].some(({ list }) => list.sha256 === sha256)) users.add(`chunk list of ${object}`);
   for (const file of tables.files.values()) if (file?.sha256 === sha256) users.add(`file ${file.id}`);
+  for (const [name, { object }] of tables.batchResults) if (object === sha256) users.add(`batch ${name.split(' ')[0]}`);
   for (const { id, built } of tables.environments.values()) if (built?.archive.sha256 === sha256) users.add(`environment ${id}`);
   return [...users].toSorted();
 }

@@ -73,6 +73,7 @@ export function wanted(tables: Tables): ReadonlySet<string> {
   for (const { rangeTable } of tables.storedModels.values()) if (rangeTable !== undefined) all.add(rangeTable);
   for (const lists of tables.chunkLists.values()) for (const { list } of lists.values()) all.add(list.sha256);
   for (const file of tables.files.values()) if (file !== null) all.add(file.sha256);
+  for (const [name, { object }] of tables.batchResults) if (object && tables.batches.get(name.split(' ')[0] ?? '')?.open) all.add(object);
   for (const { built } of tables.environments.values()) if (built !== null) all.add(built.archive.sha256);
   for (const { row } of tables.devices.values())
     if (row.pendingUpdate && row.state !== 'revoked') all.add(row.pendingUpdate.package.sha256);

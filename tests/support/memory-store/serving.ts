@@ -18,9 +18,9 @@ const UNLIMITED = { requestsPerMinute: null, tokensPerMinute: null, monthlyToken
 const newestFirst = (a: { id: string; createdAt: number }, b: { id: string; createdAt: number }): number =>
   b.createdAt - a.createdAt || (a.id < b.id ? 1 : -1);
 
-function batchRow(row: (BatchRow & { holder: string | null; heldUntil: number }) | null): BatchRow | null {
+function batchRow(row: (BatchRow & { holder: string | null; heldUntil: number; risk: number }) | null): BatchRow | null {
   if (row === null) return null;
-  const { holder: _holder, heldUntil: _heldUntil, ...batch } = row;
+  const { holder: _holder, heldUntil: _heldUntil, risk: _risk, ...batch } = row;
   return batch;
 }
 
@@ -64,7 +64,7 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
   const resultsOf = (batch: string): BatchResultRow[] =>
     [...tables.batchResults]
       .filter(([name]) => name.startsWith(`${batch} `))
-      .map(([, { line, failed, body }]) => ({ line, failed, body }))
+      .map(([, result]) => ({ ...result }))
       .sort((a, b) => a.line - b.line);
   return {
     recordUsage: (usage) =>
@@ -115,16 +115,16 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
 
     saveBatch: (batch) =>
       write('saveBatch', batch.id, (tx) => {
-        const { holder = null, heldUntil = 0, cancelAt = null } = tables.batches.get(batch.id) ?? {};
-        tx.put(tables.batches, batch.id, { ...batch, body: storableText(batch.body), holder, heldUntil, cancelAt });
+        const { holder = null, heldUntil = 0, cancelAt = null, suspicion = 0, risk = 0 } = tables.batches.get(batch.id) ?? {};
+        tx.put(tables.batches, batch.id, { ...batch, body: storableText(batch.body), holder, heldUntil, cancelAt, suspicion, risk });
       }),
-    updateBatch: (id, holder, { open, body }) =>
+    updateBatch: (id, holder, update) =>
       connection.transaction('updateBatch', async (tx) => {
         await tx.statement();
         await tx.lock('serving', [id], 'update');
         const batch = tables.batches.get(id);
         if (batch?.holder !== holder) return false;
-        tx.put(tables.batches, id, { ...batch, open, body: storableText(body) });
+        tx.put(tables.batches, id, { ...batch, ...update, body: storableText(update.body ?? batch.body) });
         return true;
       }),
     findBatch: (id) => connection.read('findBatch', () => batchRow(tables.batches.get(id) ?? null)),
@@ -134,7 +134,7 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
           .filter((batch) => batch.tenant === tenant)
           .sort(newestFirst)
           .slice(0, limit)
-          .flatMap((batch) => batchRow(batch) ?? []),
+          .map(({ id, apiKey, owner }) => ({ id, tenant, apiKey, owner })),
       ),
     holdBatches: (holder, at, until) =>
       connection.transaction('holdBatches', async (tx) => {
@@ -154,6 +154,8 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
           ...batch,
           holder,
           heldUntil: until,
+          suspicion: batch.suspicion + (batch.holder === holder ? 0 : batch.risk),
+          risk: until > at && batch.holder === holder ? batch.risk : 0,
           cancelAt: batch.cancelAt ?? revokedAt.get(batch.apiKey) ?? null,
         }));
         for (const batch of held) tx.put(tables.batches, batch.id, batch);
@@ -172,11 +174,14 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
         }
       }),
     answeredLines: (batch) => connection.read('answeredLines', () => resultsOf(batch).map(({ line, failed }) => ({ line, failed }))),
-    batchResults: (batch, after, limit) =>
-      connection.read('batchResults', () =>
-        resultsOf(batch)
-          .filter(({ line }) => line > after)
-          .slice(0, limit),
-      ),
+    batchResults: (batch, after, { results, bytes }) =>
+      connection.read('batchResults', () => {
+        const page: BatchResultRow[] = [];
+        let size = 0;
+        for (const result of resultsOf(batch).filter(({ line }) => line > after)) {
+          if (page.push(result) === results || (size += Buffer.byteLength(result.body)) >= bytes) break;
+        }
+        return page;
+      }),
   };
 }

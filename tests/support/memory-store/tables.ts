@@ -204,7 +204,7 @@ export interface Tables {
   readonly ownedSizes: Map<string, number>;
   /** Null: deleted. */
   readonly files: Map<string, FileRow | null>;
-  readonly batches: Map<string, BatchRow & { readonly holder: string | null; readonly heldUntil: number }>;
+  readonly batches: Map<string, BatchRow & { readonly holder: string | null; readonly heldUntil: number; readonly risk: number }>;
   /** By batch and line. */
   readonly batchResults: Map<string, BatchResultRow>;
   readonly environments: Map<string, EnvironmentRow>;

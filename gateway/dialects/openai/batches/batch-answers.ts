@@ -1,13 +1,17 @@
 import { z } from 'zod';
 
+import { keepStream } from '#actors/services/storage/want-object.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
-import type { BatchRow } from '#store/rows.ts';
+import type { BatchResultRow, BatchRow } from '#store/rows.ts';
 
-import { saveFile } from '../files.ts';
+import { openFile, saveFile } from '../files.ts';
 import type { BatchUsage } from './batch-object.ts';
 
-/** Results are read in small pages: one may have megabytes, and all together may exceed the memory. */
-const RESULTS_PER_PAGE = 16;
+const PAGE = { results: 256, bytes: 1024 * 1024 };
+/** A longer answer is stored as an object. */
+const MAX_ROW_CHARACTERS = 256 * 1024;
+/** An answer's line, its response, its body, and the list of its vectors or choices. */
+const SPLIT_LEVELS = 4;
 
 const Count = z.number().default(0);
 /** The usage in a response of the endpoints that batches support. */
@@ -47,6 +51,35 @@ function add(usage: BatchUsage, answer: string): void {
   usage.total_tokens += input + output;
 }
 
+/** The JSON of a value in pieces, because an answer may have hundreds of megabytes. */
+function* jsonPieces(value: unknown, levels = SPLIT_LEVELS): Generator<string> {
+  const isArray = Array.isArray(value);
+  if (levels === 0 || !(isArray || (value instanceof Object && value.constructor === Object && !('toJSON' in value))))
+    return yield JSON.stringify(value) ?? 'null';
+  const members = Object.entries(value).filter(([, member]) => isArray || member !== undefined);
+  yield isArray ? '[' : '{';
+  for (const [n, [key, member]] of members.entries()) {
+    yield `${n === 0 ? '' : ','}${isArray ? '' : `${JSON.stringify(key)}:`}`;
+    yield* jsonPieces(member, levels - 1);
+  }
+  yield isArray ? ']' : '}';
+}
+
+/** The stored form of an answer. The row of one that is stored as an object has only its usage. */
+export async function keepAnswer(
+  { args }: InferenceContext,
+  answer: { readonly response: { readonly body: object } },
+): Promise<Pick<BatchResultRow, 'body' | 'object'>> {
+  async function* read(): AsyncGenerator<Uint8Array> {
+    for (const piece of jsonPieces(answer)) yield Buffer.from(piece);
+  }
+  let body = '';
+  for (const piece of jsonPieces(answer)) if ((body += piece).length > MAX_ROW_CHARACTERS) break;
+  if (body.length <= MAX_ROW_CHARACTERS) return { body };
+  const { sha256 } = await keepStream(args.services, read, args.host.clock.wall());
+  return { body: JSON.stringify(Answered.safeParse(answer).data ?? {}), object: sha256 };
+}
+
 /** Writes a batch's responses to a file, one per line; `file` is null if there are none. `failed` selects the errors or the successes. */
 export async function saveAnswers(
   context: InferenceContext,
@@ -61,11 +94,12 @@ export async function saveAnswers(
     // Reset, because the content is read more than once.
     usage = emptyUsage();
     for (let last = -1; ;) {
-      const answers = await store.batchResults(id, last, RESULTS_PER_PAGE);
+      const answers = await store.batchResults(id, last, PAGE);
       for (const answer of answers) {
         if (answer.failed !== failed) continue;
         add(usage, answer.body);
-        yield Buffer.from(`${answer.body}\n`);
+        if (answer.object !== undefined) yield* await openFile(context, { id: `a response of ${id}`, sha256: answer.object });
+        yield Buffer.from(answer.object === undefined ? `${answer.body}\n` : '\n');
       }
       const end = answers.at(-1);
       if (end === undefined) return;

@@ -81,7 +81,7 @@ export function batchRoutes(serve: Serve, context: InferenceContext, batches: Ba
   serve('GET /v1/batches', async ({ query: { limit, after }, by }) => {
     const all = (await store.listBatches(by.tenant, 10_000)).filter((row) => mayUse(by, row));
     const begin = after === undefined ? 0 : all.findIndex(({ id }) => id === after) + 1;
-    const rows = all.slice(begin, begin + limit);
+    const rows = (await Promise.all(all.slice(begin, begin + limit).map(({ id }) => store.findBatch(id)))).filter((row) => row !== null);
     const first = rows[0]?.id ?? null;
     const last = rows.at(-1)?.id ?? null;
     return { object: 'list', data: rows.map(shown), first_id: first, last_id: last, has_more: begin + limit < all.length };

@@ -1,7 +1,8 @@
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import type { BatchObject } from './batch-object.ts';
+import { type BatchObject, WINDOW_SECONDS } from './batch-object.ts';
+import type { CrashGuard } from './crash-guard.ts';
 
 /** A batch that this coordinator runs, with its requests in flight. */
 export class RunningBatch {
@@ -11,13 +12,15 @@ export class RunningBatch {
   readonly reconnectDeadline: number;
   /** The models that existed when the batch started, or have responded in it. If one goes missing, it is expected back. */
   readonly models = new Set<unknown>();
+  readonly guard: CrashGuard;
   readonly #host: Host;
   readonly #answers = new Set<Whole>();
   readonly #pauses = new Set<() => void>();
   #cancelled: boolean;
   #isHandedOver = false;
 
-  constructor(host: Host, batch: BatchObject, reconnectDeadline: number) {
+  constructor(host: Host, batch: BatchObject, reconnectDeadline: number, guard: CrashGuard) {
+    this.guard = guard;
     this.#host = host;
     this.batch = batch;
     this.reconnectDeadline = reconnectDeadline;
@@ -34,9 +37,20 @@ export class RunningBatch {
     return this.#isHandedOver;
   }
 
-  /** Whether no further lines may be started. */
+  /** Whether its requests are cancelled. */
   get stopped(): boolean {
     return this.#cancelled || this.#isHandedOver;
+  }
+
+  /** The time left in the completion window. */
+  get remainingMs(): number {
+    const { created_at: createdAt, expires_at: expiresAt } = this.batch;
+    return (expiresAt ?? createdAt + WINDOW_SECONDS) * 1_000 - this.#host.clock.wall();
+  }
+
+  /** False once it has stopped or expired. */
+  get takesLines(): boolean {
+    return !this.stopped && this.remainingMs > 0;
   }
 
   /** @param at seconds since 1970 */
@@ -68,20 +82,15 @@ export class RunningBatch {
     }
   }
 
-  /** Resolves after `ms`, or when the batch has stopped. */
-  async pause(ms: number): Promise<void> {
-    let timer: { cancel(): void } | undefined;
-    await this.until((over) => void (timer = this.#host.scheduler.after(ms, over)));
-    timer?.cancel();
-  }
-
-  /** Calls `begin` with a callback. Resolves when that callback is called, or when the batch has stopped. */
-  async until(begin: (over: () => void) => void): Promise<void> {
-    if (this.stopped) return;
+  /** Resolves after `ms`, or when the batch has stopped. `begin` gets a function that ends the pause early. */
+  async pause(ms: number, begin?: (end: () => void) => void): Promise<void> {
+    if (!this.takesLines) return;
     const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#host.scheduler.after(ms, resolve);
     this.#pauses.add(resolve);
-    begin(resolve);
+    begin?.(resolve);
     await promise;
     this.#pauses.delete(resolve);
+    timer.cancel();
   }
 }

@@ -9,7 +9,7 @@ import { jsonLine } from '#contract/speech/speech-shards.ts';
 import { cuesOf, MAX_RECORDING_BYTES, type TranscriptSegment } from '#contract/speech/transcript.ts';
 import { changesState, denial } from '#gateway/access/permissions.ts';
 import { parseAudioForm } from '#gateway/dialects/openai/audio-form.ts';
-import { readMultipart, streamMultipart } from '#gateway/dialects/openai/multipart.ts';
+import { streamMultipart } from '#gateway/dialects/openai/multipart.ts';
 import { checkedRecording } from '#gateway/transcription/check-upload.ts';
 import { readSplit } from '#gateway/transcription/replies.ts';
 import { programFiles } from '#gateway/transcription/speech-files.ts';
@@ -38,12 +38,11 @@ describe('a streamed form', () => {
     );
   });
 
-  it('is not copied for an empty part without a line break of its own', async () => {
+  it('may have an empty part without a line break of its own', async () => {
     const head = (name: string) => `--x\r\nContent-Disposition: form-data; name=${name}\r\n\r\n`;
     const body = Buffer.from(`${head('prompt')}${head('file')}${'a'.repeat(100_000)}\r\n${head('language')}--x--\r\n`);
-    const parts = await readMultipart(body, 'multipart/form-data; boundary=x');
-    expect(parts.map((part) => `${part.name} ${part.body.length}`)).toEqual(['prompt 0', 'file 100000', 'language 0']);
-    expect(parts[1].body.buffer === body.buffer).toBe(true);
+    const parts = await partsOf(body, body.length, 'multipart/form-data; boundary=x');
+    expect(parts.map(([name, text]) => `${name} ${text.length}`)).toEqual(['prompt 0', 'file 100000', 'language 0']);
   });
 
   it('may have names without quotes', async () => {

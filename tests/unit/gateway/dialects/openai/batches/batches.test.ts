@@ -34,7 +34,9 @@ function scene() {
   let refusing: string | null = null;
   const names = ['m'];
 
-  function coordinator(): { batches: Batches; context: InferenceContext } {
+  /** A line with `crashes` kills its coordinator. A dead one never hears from the store again. */
+  function coordinator(): { batches: Batches; context: InferenceContext; kill: () => void; isDead: () => boolean } {
+    let isDead = false;
     const flaky: Store = {
       ...store,
       async recordBatchResults(...results) {
@@ -42,22 +44,25 @@ function scene() {
         return store.recordBatchResults(...results);
       },
     };
-    const services = { store: flaky, objects, log: logRecord(), retrying: async <T>(work: () => Promise<T>) => work() };
+    const mortal = new Proxy(flaky, { get: (all, name: keyof Store) => (isDead ? () => new Promise(() => {}) : all[name]) });
+    const services = { store: mortal, objects, log: logRecord(), retrying: async <T>(work: () => Promise<T>) => work() };
     const models = { names: async () => names.map((name) => ({ model: { name } })) };
     const args = { services, host, models, randomId: () => `id-${(ids += 1)}` } as unknown as InferenceContext['args'];
     const context = { args, admission: new AdmissionControl(store, host.clock) };
     const batches = new Batches(context, {
       async [ENDPOINT](_context, { by, body }) {
         const { headers } = await context.admission.admit(by, () => 0);
-        const { model, q } = body as { model: string; q: string };
+        const { model, q, crashes, data, ms = 1_000 } = body as { model: string; q: string; crashes?: string; data?: unknown; ms?: number };
+        isDead ||= crashes === q;
+        if (isDead) return new Promise(() => {});
         if (refusal !== null && (refusing ?? model) === model)
           return { headers, over: Promise.resolve(openAiError(refusal, 'r')), cancel: () => {} };
         asked.push(q);
         const { promise, resolve } = Promise.withResolvers<{ status: number; body: object }>();
-        const timer = host.scheduler.after(1_000, () =>
+        const timer = host.scheduler.after(ms, () =>
           resolve({
             status: 200,
-            body: { usage: { prompt_tokens: 3, completion_tokens: 2, completion_tokens_details: { reasoning_tokens: 1 } } },
+            body: { data, usage: { prompt_tokens: 3, completion_tokens: 2, completion_tokens_details: { reasoning_tokens: 1 } } },
           }),
         );
         const cancel = (): void => {
@@ -67,18 +72,23 @@ function scene() {
         return { headers, over: promise, cancel };
       },
     });
-    return { batches, context };
+    return { batches, context, kill: () => void (isDead = true), isDead: () => isDead };
   }
 
   async function submit(
     { context }: { context: InferenceContext },
     lines: number,
-    { id = 'batch_1', model = 'm', seconds = 86_400 } = {},
+    { id = 'batch_1', model = 'm', seconds = 86_400, more = {} } = {},
   ): Promise<BatchRow> {
     const text = Array.from({ length: lines }, (_, n) =>
-      JSON.stringify({ custom_id: `${n}`, method: 'POST', url: ENDPOINT, body: { model, q: `${n}` } }),
+      JSON.stringify({ custom_id: `${n}`, method: 'POST', url: ENDPOINT, body: { model, q: `${n}`, ...more } }),
     );
-    const file = await saveFile(context, { tenant: 't', purpose: 'batch', filename: 'f', bytes: Buffer.from(text.join('\n')) });
+    const file = await saveFile(context, {
+      tenant: 't',
+      purpose: 'batch',
+      filename: 'f',
+      read: () => Readable.from([Buffer.from(text.join('\n'))]),
+    });
     const now = Math.floor(host.clock.wall() / 1_000);
     const never = { in_progress_at: null, finalizing_at: null, completed_at: null, failed_at: null, expired_at: null, cancelling_at: null, cancelled_at: null }; // prettier-ignore
     const batch: BatchObject = {
@@ -94,6 +104,7 @@ function scene() {
       body: JSON.stringify(batch),
       createdAt: host.clock.wall(),
       cancelAt: null,
+      suspicion: 0,
     };
     await store.saveBatch(row);
     return row;
@@ -111,7 +122,7 @@ function scene() {
   }
 
   return {
-    host, store, contentOf, asked, coordinator, submit, shown, names,
+    host, store, objects, contentOf, asked, coordinator, submit, shown, names,
     failWrites: (times: number) => void (failures = times),
     refuse: (error: GridError | null, model: string | null = null) => void ([refusal, refusing] = [error, model]),
   }; // prettier-ignore
@@ -187,23 +198,32 @@ describe('a batch', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('writes its output in portions, since the whole may exceed the maximum string length', async () => {
+  it.each([10, 100_000])('writes answers with %i numbers in their order, with their usage, and keeps their rows small', async (length) => {
     const { host, store, contentOf, coordinator, submit, shown } = scene();
-    const asked: number[] = [];
-    const real = { ...store };
-    store.batchResults = async (batch, after, limit) => {
-      const answers = await real.batchResults(batch, after, limit);
-      asked.push(answers.length);
-      return answers;
-    };
+    const data = [{ 'a"’': Array.from({ length }, (_, n) => n) }, null, [], {}];
     const one = coordinator();
-    await submit(one, 100);
+    await submit(one, 3, { more: { data } });
     void one.batches.hold();
-    await host.advance(30_000);
-    const { output_file_id: output, error_file_id: errors } = await shown();
-    expect([errors, Math.max(...asked)]).toEqual([null, 16]);
-    const ids = (await contentOf(output)).split('\n').map((line) => (JSON.parse(line) as { custom_id: string }).custom_id); // prettier-ignore
-    expect(ids).toEqual(Array.from({ length: 100 }, (_, n) => `${n}`));
+    await host.advance(5_000);
+    const batch = await shown();
+    expect(batch).toMatchObject({ status: 'completed', error_file_id: null, usage: { total_tokens: 15 } });
+    const answers = (await contentOf(batch.output_file_id)).split('\n').map((line) => JSON.parse(line));
+    expect(answers.map(({ custom_id: id, response }) => [id, JSON.stringify(response.body.data)])).toEqual(
+      ['0', '1', '2'].map((id) => [id, JSON.stringify(data)]),
+    );
+    const rows = await store.batchResults(batch.id, -1, { results: 9, bytes: 1_000 });
+    expect(rows.map(({ object }) => object !== undefined)).toEqual(Array(3).fill(length > 10));
+    one.batches.close();
+  });
+
+  it('fails with the cause if the object of an answer is lost', async () => {
+    const { host, store, coordinator, submit, shown } = scene();
+    const one = coordinator();
+    await submit(one, 33);
+    await store.recordBatchResults('batch_1', [{ line: 0, failed: false, body: '{}', object: 'a'.repeat(64) }]);
+    void one.batches.hold();
+    await host.advance(5_000);
+    expect(await shown()).toMatchObject({ status: 'failed', completed_at: null, errors: { data: [{ code: 'response_lost' }] } });
     one.batches.close();
   });
 
@@ -218,15 +238,15 @@ describe('a batch', () => {
     one.batches.close();
   });
 
-  it('delivers its results so far if its input is deleted while it waits for machines', async () => {
-    const { host, store, contentOf, coordinator, submit, shown, refuse } = scene();
+  it('delivers its results so far if its input is lost while it waits for machines', async () => {
+    const { host, store, objects, contentOf, coordinator, submit, shown, refuse } = scene();
     const one = coordinator();
-    await submit(one, 100);
+    await submit(one, 100, { more: { padding: 'x'.repeat(20_000) } });
     void one.batches.hold();
-    await host.advance(1_500);
+    await host.advance(2_500);
     refuse(new GridError('UNREACHABLE', 'no connected device offers it'));
     await host.advance(200_000);
-    await store.deleteFile((await shown()).input_file_id);
+    await objects.delete((await store.findFile((await shown()).input_file_id))?.sha256 ?? '');
     refuse(null);
     await host.advance(60_000);
     const batch = await shown();
@@ -238,90 +258,100 @@ describe('a batch', () => {
     one.batches.close();
   });
 
-  it('waits while the inputs of other batches fill the memory budget', async () => {
+  /** Its answer is expected to take more than half of the memory for large lines. */
+  const LARGE = { n: 4_000 };
+
+  it('runs large lines one at a time, without holding up small ones', async () => {
     const { host, store, coordinator, submit, shown } = scene();
-    const real = { ...store };
-    store.findFile = async (id) => {
-      const file = await real.findFile(id);
-      return file && { ...file, size: 150 * 1024 * 1024 };
-    };
     const one = coordinator();
-    const two = coordinator();
-    const ids = ['batch_1', 'batch_2', 'batch_3', 'batch_4'];
-    for (const id of ids) {
-      await submit(one, 320, { id });
-      await host.advance(1);
-    }
+    const ids = ['batch_1', 'batch_2', 'batch_3'];
+    for (const id of ids) await submit(one, 10, { id, more: id === 'batch_3' ? {} : LARGE });
     const states = async (): Promise<string[]> => Promise.all(ids.map(async (id) => (await shown(id)).status));
     void one.batches.hold();
-    await host.advance(5_000);
-    expect(await states()).toEqual(['in_progress', 'validating', 'validating', 'validating']);
-    // A waiting batch can be cancelled, and keeps its progress.
-    const second = await store.findBatch('batch_2');
-    if (second === null) throw new Error('there is no second batch');
-    expect(await one.batches.cancel(second)).toMatchObject({ status: 'cancelling' });
-    void two.batches.hold();
+    await host.advance(2_500);
+    expect(await states()).toEqual(['in_progress', 'in_progress', 'completed']);
+    expect(ids.map((id) => one.batches.current(id)?.request_counts.completed)).toEqual([2, 0, undefined]);
+    await one.batches.cancel((await store.findBatch('batch_2'))!);
     await host.advance(1_000);
-    expect(await states()).toEqual(['in_progress', 'cancelled', 'validating', 'validating']);
-    await host.advance(6_000);
-    expect(await states()).toEqual(['completed', 'cancelled', 'in_progress', 'validating']);
-    // No waiter is left behind.
+    expect(await states()).toEqual(['in_progress', 'cancelled', 'completed']);
+    await host.advance(7_000);
+    expect(await states()).toEqual(['completed', 'cancelled', 'completed']);
     one.batches.close();
-    await host.advance(40_000);
-    expect(await states()).toEqual(['completed', 'cancelled', 'completed', 'completed']);
-    two.batches.close();
     await host.settle();
     expect(host.pendingTimers).toBe(0);
   });
 
   it('releases its memory while its model is unavailable, and resumes when it returns', async () => {
-    const { host, store, asked, coordinator, submit, shown, names, refuse } = scene();
-    const real = { ...store };
-    store.findFile = async (id) => {
-      const file = await real.findFile(id);
-      return file && { ...file, size: 150 * 1024 * 1024 };
-    };
+    const { host, asked, coordinator, submit, shown, names, refuse } = scene();
     names.push('away');
     refuse(new GridError('UNREACHABLE', 'no connected device offers it'), 'away');
     const one = coordinator();
-    await submit(one, 100, { id: 'batch_1', model: 'away' });
-    await host.advance(1);
-    await submit(one, 200, { id: 'batch_2' });
-    const states = async (): Promise<string[]> => Promise.all(['batch_1', 'batch_2'].map(async (id) => (await shown(id)).status));
+    await submit(one, 40, { id: 'batch_1', model: 'away', more: LARGE });
+    await submit(one, 5, { id: 'batch_2', more: LARGE });
     void one.batches.hold();
-    await host.advance(60_000);
-    expect(await states()).toEqual(['in_progress', 'validating']);
-    await host.advance(90_000);
-    expect(await states()).toEqual(['in_progress', 'completed']);
+    await host.advance(6_000);
+    expect([(await shown('batch_1')).status, (await shown('batch_2')).status]).toEqual(['in_progress', 'completed']);
     asked.length = 0;
     refuse(null);
-    await host.advance(30_000);
-    expect(await shown('batch_1')).toMatchObject({ status: 'completed', request_counts: { total: 100, completed: 100, failed: 0 } });
-    expect(asked.toSorted((a, b) => Number(a) - Number(b))).toEqual(Array.from({ length: 100 }, (_, n) => `${n}`));
+    await host.advance(60_000);
+    expect(await shown('batch_1')).toMatchObject({ status: 'completed', request_counts: { total: 40, completed: 40, failed: 0 } });
+    expect(asked.toSorted((a, b) => Number(a) - Number(b))).toEqual(Array.from({ length: 40 }, (_, n) => `${n}`));
     one.batches.close();
     await host.settle();
     expect(host.pendingTimers).toBe(0);
   });
 
   it('expires even while it waits for memory', async () => {
-    const { host, store, coordinator, submit, shown } = scene();
-    await store.setKeyLimits(KEY.keyId, { requestsPerMinute: 1, tokensPerMinute: null, monthlyTokens: null });
-    const real = { ...store };
-    store.findFile = async (id) => {
-      const file = await real.findFile(id);
-      return file && { ...file, size: 150 * 1024 * 1024 };
-    };
+    const { host, coordinator, submit, shown } = scene();
     const one = coordinator();
-    await submit(one, 200, { id: 'batch_1' });
-    await host.advance(1);
-    await submit(one, 1, { id: 'batch_2', seconds: 3_600 });
+    await submit(one, 1, { id: 'batch_1', more: { ...LARGE, ms: 600_000 } });
+    await submit(one, 1, { id: 'batch_2', seconds: 60, more: LARGE });
     void one.batches.hold();
-    await host.advance(3_590_000);
-    expect(await shown('batch_2')).toMatchObject({ status: 'validating' });
-    await host.advance(20_000);
+    await host.advance(61_000);
     expect(await shown('batch_2')).toMatchObject({ status: 'expired', request_counts: { completed: 0 } });
     expect(await shown('batch_1')).toMatchObject({ status: 'in_progress' });
     one.batches.close();
+  });
+
+  it('fails with the cause if it crashes each coordinator, and the batch beside it completes', async () => {
+    const { host, contentOf, coordinator, submit, shown } = scene();
+    let one = coordinator();
+    await submit(one, 200, { id: 'batch_1', more: { crashes: '90' } });
+    await submit(one, 400, { id: 'batch_2' });
+    let deaths = 0;
+    for (; ; deaths++, one = coordinator()) {
+      void one.batches.hold();
+      await host.advance(200_000);
+      if (!one.isDead()) break;
+    }
+    const failed = await shown('batch_1');
+    expect(failed).toMatchObject({ status: 'failed', errors: { data: [{ code: 'coordinator_crashed' }] } });
+    expect([deaths, (await contentOf(failed.output_file_id)).split('\n').length]).toEqual([4, 90]);
+    expect(await shown('batch_2')).toMatchObject({ status: 'completed', request_counts: { completed: 400 } });
+    one.batches.close();
+  });
+
+  it.each([
+    ['stopped while its model works', 30],
+    ['killed while its model works', 10],
+    ['killed while its model is unavailable', 30],
+  ])('completes although its coordinators are %s, %i times in a row', async (how, times) => {
+    const { host, coordinator, submit, shown, refuse } = scene();
+    await submit(coordinator(), 2, { more: { ms: 60_000 } });
+    if (how.endsWith('unavailable')) refuse(new GridError('UNREACHABLE', 'no connected device offers it'));
+    for (let n = 0; n < times; n++) {
+      const one = coordinator();
+      void one.batches.hold();
+      await host.advance(20_000);
+      if (how.startsWith('killed')) one.kill();
+      else one.batches.close();
+    }
+    refuse(null);
+    const last = coordinator();
+    void last.batches.hold();
+    await host.advance(150_000);
+    expect(await shown()).toMatchObject({ status: 'completed', request_counts: { completed: 2 } });
+    last.batches.close();
   });
 
   it.each([
