@@ -15,11 +15,20 @@ export function policyAfter(before: TenantPolicy, change: Partial<Record<keyof T
   return { ...DEFAULT_POLICY, ...settingsAfter(before, change) };
 }
 
+/** `from` and `to` are persons. Unfinished jobs and batches then call models with `keyId`, a key of `to`. */
+export type HandOverOrder = Readonly<Record<'tenant' | 'from' | 'to' | 'keyId', string>>;
+export type HandOverCounts = Readonly<Record<'jobs' | 'batches' | 'files', number>>;
+
 /** Tenant policies. A tenant without a stored policy has the default. */
 export interface TenantMethods extends StorageMethods, JobLimitMethods {
   setTenantPolicy(tenant: string, policy: TenantPolicy, at: number): Promise<void>;
   /** The policies of all known tenants, by name. */
   tenantPolicies(): Promise<ReadonlyMap<string, TenantPolicy>>;
+  /**
+   * Gives a person's jobs, batches, files and rights to objects to another. A session that keeps a home folder stays, because that folder
+   * holds its owner's tokens. `openJobs` are all unfinished jobs of the recipient.
+   */
+  handOver(order: HandOverOrder): Promise<HandOverCounts & { readonly openJobs: readonly string[] }>;
 }
 
 /** How long an upload that nothing refers to counts towards the storage quota (its reservation). The sweep keeps it as long. */

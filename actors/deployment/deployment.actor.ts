@@ -108,6 +108,7 @@ class Deployment {
           if (!versions.some(({ id }) => id === order.id)) changes.setVersions(withVersion(versions, order, context.clock.wall()));
           this.#lanes.forgetFailure();
         }),
+      handOver: (to) => this.#commitChange(() => changes.setVersions(changes.row.versions?.map((one) => ({ ...one, ...to })) ?? null)),
       remove: async () => {
         if (changes.row.versions !== null) {
           await this.#commitChange(() => changes.setVersions(null));

@@ -62,6 +62,8 @@ export const DeploymentProtocol = protocol('deployment', {
   parts: ask<PartsOrder, PartsPage>(),
   /** Adds a version, which takes over once a worker has loaded it. */
   deploy: ask<VersionOrder>(),
+  /** Gives all versions another owner, and the key with which they call models. */
+  handOver: ask<Required<Pick<VersionRow, 'owner' | 'keyId'>>>(),
   /** Resolves when all the deployment's rows and jobs are gone. */
   remove: ask(),
   removeEntity: ask<EntityName>(),

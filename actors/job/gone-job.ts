@@ -56,6 +56,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     summary: refuse,
     snapshot: refuse,
     entered: ignore,
+    handedOver: ignore,
     storeReports: refuse,
   };
 }

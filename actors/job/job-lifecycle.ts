@@ -134,6 +134,13 @@ export class JobLifecycle {
     return job.summary();
   }
 
+  async readOwner(): Promise<void> {
+    const { job, args } = this.#parts;
+    const { submittedBy, submittedKey } = (await args.services.retrying(() => args.services.store.findJob(args.job))) ?? job.row;
+    job.update({ submittedBy, ...(submittedKey !== undefined && { submittedKey }) });
+    this.tellPlacement();
+  }
+
   async setTimeLimit(timeLimitSeconds: number): Promise<JobSummary> {
     const { job, args, shards } = this.#parts;
     await args.services.store.setTimeLimit(args.job, args.epoch, timeLimitSeconds);

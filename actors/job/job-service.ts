@@ -145,6 +145,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     shard: async (id, index, tenant) => readShard(services, await requireJob(store, id, tenant), index),
     shardReports: async (id, range, tenant, withSaved) => shardReports.of(await requireJob(store, id, tenant), range, withSaved),
     storeReports: async (id) => void (await askIfActive(id, (job) => job.storeReports(undefined, ASK))),
+    async handOver(order) {
+      const { openJobs, ...counts } = await store.handOver(order);
+      for (const id of openJobs) await askIfActive(id, (job) => job.handedOver(undefined, ASK));
+      return counts;
+    },
     async markEntered(id, mark) {
       await store.markEntered(id, mark);
       await askIfActive(id, (job) => job.entered(mark, ASK));

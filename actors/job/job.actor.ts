@@ -134,6 +134,7 @@ function handlersOf(
       job.publish();
     },
     entered: (mark) => job.update({ entered: [...(job.row.entered ?? []), mark] }),
+    handedOver: () => lifecycle.readOwner(),
     control: (action) => lifecycle.control(action),
     suspend: () => lifecycle.suspend(),
     setTimeLimit: (seconds) => lifecycle.setTimeLimit(seconds),

@@ -139,6 +139,8 @@ export const JobProtocol = protocol('job', {
   /** `abandon` ends a cancelled session without waiting for its files, and leaves any other job as it is. */
   control: ask<'pause' | 'resume' | 'cancel' | 'abandon', JobSummary>(),
   suspend: ask<void, SuspendedJob>(),
+  /** The job has another owner, which the store has already recorded. */
+  handedOver: ask(),
   setPriority: ask<number, JobSummary>(),
   /** For a session, in seconds. */
   setTimeLimit: ask<number, JobSummary>(),

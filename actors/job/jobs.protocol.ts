@@ -23,6 +23,7 @@ import type { HistoryQuery } from '#store/history.ts';
 import type { JobListQuery } from '#store/job-list.ts';
 import type { OldJobs } from '#store/retention.ts';
 import type { JobRow } from '#store/rows.ts';
+import type { HandOverCounts, HandOverOrder } from '#store/tenant-policy.ts';
 
 import type {
   AttemptEvent,
@@ -141,6 +142,8 @@ export interface JobService extends OpenJobService {
   ): Promise<ShardReport[]>;
   /** Resolves when the logs and usage that a running job has received are in the store. Never rejects for a job that has ended. */
   storeReports(id: string): Promise<void>;
+  /** As `Store.handOver`, and tells the actors of the unfinished jobs. */
+  handOver(order: HandOverOrder): Promise<HandOverCounts>;
   /** Stores that someone has entered the attempt with `corpgrid exec`. The caller has checked the tenant. */
   markEntered(id: string, mark: EnteredAttempt): Promise<void>;
   logs(job: string, request: LogRequest, tenant: string | null): Promise<LogPage>;

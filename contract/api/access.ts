@@ -116,3 +116,10 @@ export interface KeyWork {
   /** The valid enrolment tokens that the key has created. They are revoked with it. */
   readonly tokens: readonly TokenSummary[];
 }
+
+/** The response of `POST /api/tenants/NAME/hand-over`: how much of each kind has a new owner. */
+export interface HandedOver
+  extends Record<'tenant' | 'from' | 'to', string>, Record<'jobs' | 'schedules' | 'deployments' | 'batches' | 'files' | 'secrets', number> {
+  /** The secrets that stay with `from`, because `to` has one of the same name. */
+  readonly keptSecrets: readonly string[];
+}

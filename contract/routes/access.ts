@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import {
   type AuditEvent,
+  type HandedOver,
   type Identity,
   type KeySummary,
   type KeyWork,
@@ -14,7 +15,7 @@ import { ACT_KINDS, type AuditActsPage } from '../api/audit-acts.ts';
 import { CLI_SECRET, type CliApproved } from '../api/cli-sign-in.ts';
 import { type JobLimits, JobLimitsChange, type ResourceSummary } from '../api/job-limits.ts';
 import { SecretChange, SecretSummary } from '../api/secrets.ts';
-import { PolicyChange, TenantName, type TenantSummary } from '../api/tenant-policy.ts';
+import { PersonName, PolicyChange, TenantName, type TenantSummary } from '../api/tenant-policy.ts';
 import type { KeyLimits } from '../api/usage.ts';
 import { StoredSecretName } from '../data/bucket-secret.ts';
 import { MAX_LARGEST, TenantStorage } from '../data/storage.ts';
@@ -175,6 +176,15 @@ export const ACCESS_ROUTES = {
     body: PolicyChange,
     response: json<TenantSummary>(),
     audit: ['settings', 'change/changed the tenant {target}'],
+  },
+  'POST /api/tenants/:name/hand-over': {
+    id: 'handOverWork',
+    summary: 'Give the jobs, schedules, deployments, batches, files and secrets of one person to another',
+    roles: ADMINS,
+    params: ByTenant,
+    body: z.strictObject({ from: PersonName, to: PersonName }),
+    response: json<HandedOver>(),
+    audit: ['access', 'hand/handed over work in the tenant {target}'],
   },
   'GET /api/storage': {
     id: 'getStorage',

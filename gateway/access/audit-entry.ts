@@ -71,6 +71,7 @@ const RECORDED_FIELDS = [
   'millionCompletionTokens',
   'count',
   'allTenants',
+  'shared',
   ...Object.keys(PERSON_SETTINGS),
   ...Object.keys(TENANT_SETTINGS),
   ...Object.keys(POOL_SETTINGS),
@@ -96,6 +97,8 @@ export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'>
     settings.push(['shard', response['shard']], ['device', response['deviceName']]);
   if (action === 'POST /api/old-jobs/delete' && status < 400)
     settings.push(['jobs', response['jobs']], ['finishedBefore', new Date(Number(body['finishedBefore'])).toISOString()]);
+  if (action === 'POST /api/tenants/:name/hand-over' && status < 400)
+    settings.push(['from', redactValue(body['from'])], ['to', redactValue(body['to'])]);
   const release = fieldsOf(body['package'])['sha256'];
   return {
     tenant: tenantOf(answered, response),

@@ -1,7 +1,8 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { KeyWork } from '#contract/api/access.ts';
+import { personName } from '#contract/api/person.ts';
 import { GridError } from '#runtime/errors.ts';
-import { currentVersion } from '#store/deployments.ts';
+import { deploymentOwner } from '#store/deployments.ts';
 
 import type { GatewayArgs } from '../context.ts';
 
@@ -17,7 +18,7 @@ export async function keyWork({ tenants, jobs, services: { store } }: GatewayArg
   for (const issuer of ids) for (const one of keys) if (one.issuedBy === issuer) ids.add(one.id);
   // An admin also submits for other tenants.
   const scope = key.role === 'admin' ? null : key.tenant;
-  const deployments = (await store.listDeployments(scope)).filter((row) => currentVersion(row)?.createdBy === key.name);
+  const deployments = (await store.listDeployments(scope)).filter((row) => deploymentOwner(row) === personName(key.name));
   const schedules = (await store.listSchedules({ tenant: null })).filter((row) => ids.has(row.key.id));
   const servers = (await store.listModelServers()).flatMap(({ keyId, order }) => (ids.has(keyId) ? order.model : []));
   const open = await jobs.list(scope, MAX_JOBS + 1, { by: key.name, areOpen: true });

@@ -4,6 +4,7 @@ import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { pinsOf } from '../access/grid-pins.ts';
+import { handOver } from '../access/hand-over.ts';
 import { keyWork } from '../access/key-work.ts';
 import { type Login, loginBehind } from '../access/login-behind.ts';
 import type { GatewayArgs } from '../context.ts';
@@ -56,6 +57,8 @@ export function adminRoutes(serve: Serve, args: GatewayArgs): void {
     if (revoked || work.tokens.length > 0) return { id, revoked: true, work };
     throw new GridError('NOT_FOUND', `key ${id} is already revoked`);
   });
+
+  serve('POST /api/tenants/:name/hand-over', ({ params, body }) => handOver(args, { tenant: params.name, ...body }));
 
   serve('POST /api/tokens', async ({ body: { owner, ...token }, by }) => {
     if (owner !== undefined && token.temporary !== undefined)

@@ -3,6 +3,7 @@ import { sql } from 'kysely';
 import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
 
 import { DEFAULT_POLICY, policyAfter, type TenantMethods, type TenantPolicy } from '../tenant-policy.ts';
+import { handOverMethods } from './hand-over.ts';
 import { jobLimitMethods } from './job-limits.ts';
 import { storageMethods } from './tenant-storage.ts';
 import type { Database } from './transaction.ts';
@@ -14,6 +15,7 @@ const valueOf = (value: unknown) => (Array.isArray(value) ? sql`nullif(${JSON.st
 
 export function tenantMethods(db: Database): TenantMethods {
   return {
+    ...handOverMethods(db),
     ...storageMethods(db),
     ...jobLimitMethods(db),
     async setTenantPolicy(tenant, policy, at) {

@@ -85,7 +85,7 @@ describe('credentials', () => {
     vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true').stubEnv('AWS_ENDPOINT_URL_S3', other.url).stubEnv('AWS_USE_FIPS_ENDPOINT', 'true');
     vi.stubEnv('AWS_ACCESS_KEY_ID', accessKeyId).stubEnv('AWS_SECRET_ACCESS_KEY', secretAccessKey).stubEnv('AWS_REGION', 'other');
     await probe({ tenant: 'art' });
-    await expect(probe({ secrets: {} })).rejects.toThrow('the tenant physics has no credentials for s3://grid');
+    await expect(probe({ secrets: {} })).rejects.toThrow('ann has no credentials for s3://grid');
     const wrong = front.secret().replace(secretAccessKey, 'wrong');
     await probe({ secrets: { 's3:*': front.secret() } });
     await expect(probe({ secrets: { 's3:*': front.secret(), 's3:grid': wrong } })).rejects.toMatchObject({ code: 'FORBIDDEN' });

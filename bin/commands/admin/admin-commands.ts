@@ -11,6 +11,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import { printColumns, printResult } from '../../terminal/print.ts';
 import type { CreateKeyOptions } from './create-key.ts';
 import type { TokenOptions } from './create-token.ts';
+import type { HandOverOptions } from './hand-over.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import type { RecoverOptions } from '../coordinator/run-recover.ts';
 import { clientOf, DATA_FOLDER, type GridOptions } from '../settings.ts';
@@ -65,6 +66,15 @@ export function adminCommands(program: Command): void {
   )
     .option('--all', 'revoke every key of that name, also expired ones, such as all sessions of a user who leaves')
     .action(async (given: string, options: GridOptions) => (await import('./revoke-key.ts')).revokeKey(given, options));
+  withGrid(
+    keys
+      .command('hand-over')
+      .argument('<name>', 'the name of the keys of a person')
+      .description('give a person’s jobs, schedules, deployments, batches, files and secrets to a colleague'),
+  )
+    .requiredOption('--to <name>', 'the name of the colleague’s keys')
+    .option('--tenant <name>', 'the tenant of the work (default: that of the person’s keys)')
+    .action(async (from: string, options: HandOverOptions) => (await import('./hand-over.ts')).handOver(from, options));
   limitCommand(keys);
   withGrid(
     keys.command('link').description('print a link that signs a browser in to the web UI as an admin, once, within 10 minutes'),

@@ -34,6 +34,7 @@ function workLines({ tokens, schedules, deployments, servers = [], jobs, hasMore
     ...servers.map((name) => `the server of the model ${name} continues`),
     ...jobs.map((job) => `the job ${job.name} (${shortId(job.id)}, ${jobStatus(job)}) continues`),
     ...(jobs.length === 0 ? [] : [`to cancel: ${CLI} cancel ${jobs.map(({ id }) => shortId(id)).join(' ')}`]),
+    ...(jobs.length + schedules.length + deployments.length === 0 ? [] : [`to keep this work: ${CLI} keys hand-over NAME --to COLLEAGUE`]),
     ...(hasMoreJobs
       ? [
           `this list is cut after the newest ${jobs.length} jobs, and older ones continue too; once these have ended, GET /api/keys/${key}/work lists the next`,

@@ -28,6 +28,8 @@ export function accessRoutes({ call }: RouteCalls) {
     tenants: () => call('GET /api/tenants'),
     /** Creates the tenant if it does not exist. */
     setTenant: (name: string, change: PolicyChange) => call('PUT /api/tenants/:name', { params: { name }, body: change }),
+    handOver: (name: string, body: BodyOf<'POST /api/tenants/:name/hand-over'>) =>
+      call('POST /api/tenants/:name/hand-over', { params: { name }, body }),
     secrets: (tenant?: string) => call('GET /api/secrets', { query: { tenant } }),
     setSecret: (name: string, value: string, tenant?: string, access: Pick<SecretChange, 'owner' | 'shared'> = {}) =>
       call('PUT /api/secrets/:name', { params: { name }, body: { value, tenant, ...access } }),

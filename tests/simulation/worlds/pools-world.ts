@@ -124,7 +124,8 @@ export async function poolsGrid(seed: number, durationMs: (random: number, spec:
     });
     await store.enrol(id, { id, name: id, publicKey: own.publicKey }, 1);
   }
-  for (const tenant of TENANTS) await testVault(store).set({ tenant, name: SECRET, updatedAt: 0, updatedBy: 'admin' }, 'a secret value');
+  for (const tenant of TENANTS)
+    await testVault(store).set({ tenant, name: SECRET, owner: 'admin', shared: true, updatedAt: 0, updatedBy: 'admin' }, 'a secret value');
   for (const address of ADDRESSES) startCoordinator(address);
   for (const agent of agents) agent.start();
   await host.advance(3_000);

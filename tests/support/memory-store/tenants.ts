@@ -1,4 +1,5 @@
 import { DEFAULT_POLICY, type TenantMethods } from '#store/tenant-policy.ts';
+import { handOverMethods } from './hand-over.ts';
 import { jobLimitMethods } from './job-limits.ts';
 import type { Tables } from './tables.ts';
 import { storageMethods } from './tenant-storage.ts';
@@ -7,6 +8,7 @@ import type { Connection } from './transaction.ts';
 export function tenantMethods(connection: Connection, tables: Tables): TenantMethods {
   return {
     ...storageMethods(connection, tables),
+    ...handOverMethods(connection, tables),
     ...jobLimitMethods(connection, tables),
     setTenantPolicy: (tenant, policy) =>
       connection.transaction('setTenantPolicy', async (tx) => {

@@ -37,6 +37,14 @@ describe('secrets', () => {
     await expect(vault.read({ tenant: 'physics', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
   });
 
+  it('of a person come before shared ones, and those of colleagues are not usable', async () => {
+    const vault = await grid().open();
+    await vault.set({ ...SECRET, name: 's3:data', owner: 'bob', shared: true }, 'shared');
+    await vault.set({ ...SECRET, name: 's3:*' }, 'of ann');
+    const usable = async (name: string) => (await vault.usableBy({ tenant: 'art', name })).map((row) => row.name);
+    expect([await usable('ann (web UI)'), await usable('cy')]).toEqual([['s3:*', 's3:data'], ['s3:data']]);
+  });
+
   it('move from the key file to a given key, and from that to the next', async () => {
     const { open } = grid();
     const dataFolder = await temporaryFolder('data');

@@ -1,0 +1,62 @@
+import { ASK } from '#actors/ask-deadlines.ts';
+import type { HandedOver } from '#contract/api/access.ts';
+import { keyState } from '#contract/api/key-state.ts';
+import { personName } from '#contract/api/person.ts';
+import { SUBMITTERS } from '#contract/routes/route.ts';
+import { GridError } from '#runtime/errors.ts';
+import { deploymentOwner } from '#store/deployments.ts';
+import type { ApiKeyRow } from '#store/rows.ts';
+import type { ScheduleRow } from '#store/schedules/schedules.ts';
+import type { Store } from '#store/store.ts';
+import type { HandOverOrder } from '#store/tenant-policy.ts';
+
+import type { GatewayArgs } from '../context.ts';
+
+type Order = Omit<HandOverOrder, 'keyId'>;
+
+/** Gives one person's work to another. A repetition completes a call that was interrupted. @throws GridError BAD_REQUEST */
+export async function handOver(args: GatewayArgs, order: Order): Promise<HandedOver> {
+  const { jobs, jobOwners, deployments, host } = args;
+  const { store } = args.services;
+  const { tenant, from, to } = order;
+  const key = await recipientKey(store, order, host.clock.wall());
+  const secrets = await store.listSecrets(tenant);
+  const own = secrets.filter(({ owner }) => owner === from);
+  const kept = own.filter(({ name, ciphertext }) => secrets.some((s) => s.owner === to && s.name === name && s.ciphertext !== ciphertext));
+  const moved = own.filter((secret) => !kept.includes(secret));
+  // Both have the secrets until all work has its new owner, so that no attempt starts without them.
+  for (const secret of moved) await store.saveSecret({ ...secret, owner: to }, true);
+  const schedules = await handOverSchedules(store, order, { id: key.id, name: to, expiresAt: key.expiresAt ?? null });
+  const deployed = (await store.listDeployments(tenant)).filter((row) => deploymentOwner(row) === from);
+  for (const { id } of deployed) await deployments.routes(id).handOver({ owner: to, keyId: key.id }, ASK);
+  const counts = await jobs.handOver({ ...order, keyId: key.id });
+  jobOwners.forgetAll();
+  for (const secret of moved) await store.deleteSecret(secret);
+  return { ...order, ...counts, schedules, deployments: deployed.length, secrets: moved.length, keptSecrets: kept.map(({ name }) => name) };
+}
+
+/** The recipient's key that lasts longest. */
+async function recipientKey(store: Store, { tenant, from, to }: Order, at: number): Promise<ApiKeyRow> {
+  if (from === to) throw new GridError('BAD_REQUEST', `the work belongs to ${to} already`, { path: 'to', fix: 'name another person' });
+  const endOf = ({ expiresAt }: ApiKeyRow): number => expiresAt ?? Number.MAX_SAFE_INTEGER;
+  const [key] = (await store.listApiKeys())
+    .filter((key) => key.tenant === tenant && key.name === to && SUBMITTERS.includes(key.role) && keyState(key, at) === 'valid')
+    .sort((a, b) => endOf(b) - endOf(a));
+  if (key !== undefined) return key;
+  throw new GridError('BAD_REQUEST', `${to} has no valid submitter or admin key in the tenant ${tenant}`, {
+    path: 'to',
+    fix: `\`corpgrid keys\` lists the keys, and \`corpgrid keys create NAME --tenant ${tenant}\` creates one`,
+  });
+}
+
+/** A schedule that has stopped with its key continues. */
+async function handOverSchedules(store: Store, order: Order, key: ScheduleRow['key']): Promise<number> {
+  const rows = (await store.listSchedules({ tenant: order.tenant })).filter((row) => personName(row.key.name) === order.from);
+  let saved = 0;
+  for (const row of rows) {
+    const resumed = row.state === 'stopped' && { state: 'active' as const, reason: null };
+    if (await store.saveSchedule({ ...row, ...resumed, key, revision: row.revision + 1 }, {})) saved += 1;
+  }
+  // The others have changed since they were read.
+  return saved === rows.length ? saved : saved + (await handOverSchedules(store, order, key));
+}
