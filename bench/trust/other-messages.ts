@@ -32,4 +32,5 @@ export const OTHER_MESSAGES = {
   setTimeLimit: unasked,
   restartShard: unasked,
   uploaded: unasked,
+  handedOver: unasked,
 };

@@ -78,6 +78,7 @@ describeRealGridUi('Run again', (ui) => {
     await ui.grid.startAgent('desk', { slots: 2 });
     for (const name of ['engineer', 'colleague'] as const)
       keys[name] = (await ui.createKey({ name, role: 'submitter', tenant: 'lab' })).key;
+    await ui.grid.client.setTenant('lab', { shareWork: true });
   });
 
   it.each<[string, Files, string]>([

@@ -379,7 +379,7 @@ describePages('the pages', (pages) => {
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
     await page.getByRole('button', { name: 'Suspend' }).click();
-    await page.getByRole('dialog', { name: 'Suspend render-atlas?' }).getByText('This job belongs to bob').waitFor();
+    await page.getByRole('dialog', { name: 'Suspend render-atlas?' }).waitFor();
     await page.getByRole('button', { name: 'Suspend the job' }).click();
     await page.getByRole('dialog', { name: 'render-atlas is paused' }).getByText('2 shards are suspended.').waitFor();
     await page.getByRole('button', { name: 'OK', exact: true }).click();

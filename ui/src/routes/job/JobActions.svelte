@@ -22,11 +22,12 @@
   import RetryDialog from './RetryDialog.svelte';
 
   /** The actions that the job's state and the user's role allow. The parent shows the error of `action`. */
-  const { summary, action, isCommand }: { summary: JobSummary; action: Action; isCommand: boolean | null } = $props();
+  const { summary, action, isCommand, hidesResults }: { summary: JobSummary; action: Action; isCommand: boolean | null; hidesResults: boolean } = $props();
   const { http } = useSession();
   const identity = reactive(useSession().identity);
   const router = useRouter();
-  const may = useMay();
+  const mayUse = useMay();
+  const may = (route: string): boolean => mayUse(route, summary.submittedBy);
   let cancelDialog: Dialog;
   let retryDialog: RetryDialog;
   let eraseDialog: Dialog;
@@ -125,13 +126,15 @@
     <Button title="Opens the form with this job's command, files and limits." onclick={() => router.go(`/jobs/new?again=${summary.id}`)}>Run again</Button>
   {/if}
   {#if (stopped || summary.state === 'done') && may('DELETE /api/jobs/:id')}<Button onclick={() => eraseDialog.open()}>Delete or erase</Button>{/if}
-  {#if summary.hasMerge && summary.state === 'done'}<Button busy={action.busy} onclick={() => action.run(saveMerged)}>Save merged result</Button>{/if}
-  <div class="download">
-    <Button look={stopped ? 'line' : 'solid'} disabled={!hasResults} busy={action.busy} title={hasResults ? undefined : stopped ? 'The job ended before any shard was done.' : 'Results are available when the job has ended.'} onclick={() => action.run(() => download('zip'))}>
-      Download results
-    </Button>
-    {#if hasResults}<Button busy={action.busy} aria-label="Download as .tar.gz" title="The same results as a compressed .tar.gz file instead of a .zip file." onclick={() => action.run(() => download('tar.gz'))}>.tar.gz</Button>{/if}
-  </div>
+  {#if !hidesResults && summary.hasMerge && summary.state === 'done'}<Button busy={action.busy} onclick={() => action.run(saveMerged)}>Save merged result</Button>{/if}
+  {#if !hidesResults}
+    <div class="download">
+      <Button look={stopped ? 'line' : 'solid'} disabled={!hasResults} busy={action.busy} title={hasResults ? undefined : stopped ? 'The job ended before any shard was done.' : 'Results are available when the job has ended.'} onclick={() => action.run(() => download('zip'))}>
+        Download results
+      </Button>
+      {#if hasResults}<Button busy={action.busy} aria-label="Download as .tar.gz" title="The same results as a compressed .tar.gz file instead of a .zip file." onclick={() => action.run(() => download('tar.gz'))}>.tar.gz</Button>{/if}
+    </div>
+  {/if}
 </div>
 
 <RetryDialog bind:this={retryDialog} {summary} onretry={(changes) => retry(true, changes)} />

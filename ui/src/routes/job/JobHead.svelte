@@ -18,7 +18,7 @@
    * The name, origin, status and actions of a job. `summary` is null while it loads, and if the request was `refused`.
    * `isCommand` is null until the job's description has loaded. The heading stays the same element, because it has the focus after a navigation.
    */
-  const { summary, refused, isCommand }: { summary: JobSummary | null; refused: boolean; isCommand: boolean | null } = $props();
+  const { summary, refused, isCommand, hidesResults }: { summary: JobSummary | null; refused: boolean; isCommand: boolean | null; hidesResults: boolean } = $props();
   const now = useNow();
   const action = new Action();
   const { socket } = useSession();
@@ -42,7 +42,7 @@
       {/if}
     </div>
   </div>
-  {#if summary && !summary.isRestricted}<JobActions {summary} {action} {isCommand} />{/if}
+  {#if summary && !summary.isRestricted}<JobActions {summary} {action} {isCommand} {hidesResults} />{/if}
 </header>
 
 {#if action.problem}<Problem problem={action.problem} />{/if}

@@ -46,7 +46,7 @@
 
   /** One job, live: what it runs, its progress and failures, its results, the log and output of the selected shard, and all shards. */
   const { job }: { job: string } = $props();
-  const { socket, http, timing } = useSession();
+  const { socket, http, timing, identity } = useSession();
   const query = useQuery({ shard: param.integer(), failed: param.flag(), tab: param.oneOf(['log', 'output', 'table', 'timeline', 'verification'], 'log') });
   const TABS = [{ value: 'log', text: 'Log' }, { value: 'output', text: 'Output' }, { value: 'table', text: 'Table' }, { value: 'timeline', text: 'Timeline' }, { value: 'verification', text: 'Verification' }] as const;
   const MAX_WITHOUT_GRID = 10;
@@ -97,13 +97,17 @@
   const reports = shardReports(id, () => view.current, () => (selected === null ? [] : [...new Set([...page.shards, selected])].sort((a, b) => a - b)), () => query.current.tab === 'output' || summary?.finishedAt !== null);
   const report = $derived(selected === null ? undefined : reports.value?.get(selected));
 
+  /** Results are not masked, so a viewer gets none of a job with secrets. */
+  const caller = reactive(identity);
+  const hidesResults = $derived(caller.current?.role === 'viewer' && (description.value === null || description.value.secrets !== undefined));
   /** The results of a session are changes to a project, and those of an open job belong to its client. */
-  const hasResults = $derived(summary?.finishedAt != null && acceptedOf(summary.counts) > 0 && summary.session === undefined && summary.open === undefined && description.value?.kind !== 'build');
+  const hasResults = $derived(!hidesResults && summary?.finishedAt != null && acceptedOf(summary.counts) > 0 && summary.session === undefined && summary.open === undefined && description.value?.kind !== 'build');
   /** A failure, a picture of tiles, and the shard that a link names come before the results. */
   const linksToShard = untrack(() => shard !== null || !['log', 'table'].includes(query.current.tab));
   const opensOnResults = $derived(summary?.state === 'done' && !summary.view && !linksToShard);
   /** The results of a finished job include its table. */
-  const tab = $derived(hasResults && query.current.tab === 'table' ? 'log' : query.current.tab);
+  const tabs = $derived(TABS.filter(({ value }) => (value === 'table' ? !hasResults && !hidesResults : value !== 'output' || !hidesResults)));
+  const tab = $derived(tabs.some(({ value }) => value === query.current.tab) ? query.current.tab : 'log');
   let shardPanel = $state<HTMLElement>();
 
   function choose(next: number): void {
@@ -125,7 +129,7 @@
 {/snippet}
 
 <div class="page">
-  <JobHead summary={visible} {refused} isCommand={description.value && description.value.kind === 'command'} />
+  <JobHead summary={visible} {refused} {hidesResults} isCommand={description.value && description.value.kind === 'command'} />
   {#if view.current.problem}
     <Problem problem={view.current.problem} title={refused ? undefined : 'The job could not be read.'} again={!refused} />
   {/if}
@@ -169,7 +173,7 @@
           <TilePicture job={id} name={summary.name} picture={summary.view} tiles={summary.shards - (summary.hasMerge ? 1 : 0)} view={view.current} onchoose={choose} />
         {/if}
         <ShardPanel shard={selected} view={inspected.current} {summary} {report} isCommand={description.value?.kind === 'command'} showsProof={query.current.tab === 'verification'}>
-          <Tabs label="Details" tabs={TABS.filter(({ value }) => value !== 'table' || !hasResults)} selected={tab} onselect={(next) => query.set({ tab: next })}>
+          <Tabs label="Details" {tabs} selected={tab} onselect={(next) => query.set({ tab: next })}>
             {#if tab === 'log'}
               <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} lastWords={report?.failure?.quote?.text ?? ''} />
             {:else if tab === 'table'}

@@ -58,7 +58,7 @@
       {#if report?.device}<span>on <a href={deviceHref(report.device)}>{report.deviceName}</a></span>{/if}
       {#if runTime !== null}<span>{duration(runTime)}</span>{/if}
       {#if report?.peakMemoryBytes}<span>{bytes(report.peakMemoryBytes)} at peak</span>{/if}
-      {#if isRunning && may('POST /api/jobs/:id/shards/:index/restart')}<span class="row-actions"><Button onclick={() => restart.open()}>Restart</Button></span>{/if}
+      {#if isRunning && may('POST /api/jobs/:id/shards/:index/restart', summary.submittedBy)}<span class="row-actions"><Button onclick={() => restart.open()}>Restart</Button></span>{/if}
     </p>
   {/if}
 {/snippet}

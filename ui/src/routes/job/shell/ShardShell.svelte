@@ -23,7 +23,7 @@
   }
 </script>
 
-{#if shell !== null || (isRunning && may('POST /api/jobs/:id/exec'))}
+{#if shell !== null || (isRunning && may('POST /api/jobs/:id/exec', summary.submittedBy))}
   <div class="toolbar">
     <Button onclick={() => (shell = shell === null ? { job: summary.id, shard } : null)}>{shell === null ? 'Open a shell' : 'Close the shell'}</Button>
     <p class="quiet" role="status">
