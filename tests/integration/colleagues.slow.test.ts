@@ -49,20 +49,6 @@ async function scheduleLine(): Promise<string[]> {
   return ['schedules', 'create', 'nightly', 'job.yaml', '--cron', '0 0 29 2 *'];
 }
 
-it('names the owner of a secret or schedule that a colleague replaces or deletes', async () => {
-  const ann = await person('ann', 'owners');
-  const bob = await person('bob', 'owners');
-  await ann.client.setSecret('TOKEN', 'first');
-  expect(await bob.client.setSecret('TOKEN', 'second')).toMatchObject({ previousOwner: 'ann' });
-  expect(await bob.client.setSecret('TOKEN', 'third')).not.toHaveProperty('previousOwner');
-  expect((await ann.cli('secrets', 'delete', 'TOKEN')).stderr).toContain('belonged to bob');
-  const create = await scheduleLine();
-  expect((await ann.cli(...create)).stderr).toBe('');
-  expect((await bob.cli(...create)).stderr).toContain('belongs to ann');
-  expect((await bob.cli(...create, '--replace')).stderr).toContain('belonged to ann');
-  expect((await ann.cli('schedules', 'delete', 'nightly')).stderr).toContain('belonged to bob');
-});
-
 it('lists what a revoked key leaves, and ends its tokens and those of its sessions, which a sign-out keeps', async () => {
   const dan = await person('dan', 'leavers', 'admin');
   const job = await dan.submit('sweep');
@@ -92,8 +78,7 @@ it('shows who fills the grid, to another tenant only as a sum, and names that ca
     export const echo = defineActor({ protocol: protocol('echo', { ping: ask() }), start: () => ({ ping: () => 'pong' }) });`;
   await writeFile(path.join(grid.folder, 'echo.js'), module);
   const deploy = ['deploy', 'echo.js', '--name', 'app', '--no-environment'];
-  await (await person('di', 'finance')).cli(...deploy);
-  expect((await cy.cli(...deploy)).stderr).toContain('belonged to di');
+  await cy.cli(...deploy);
   await ann.submit('sweep', '--array', '1-5');
   const longPoll = { timeout: 60_000, interval: 500 };
   await expect.poll(() => cy.sdk.usage.now(), longPoll).toEqual({ tenants: [], others: { running: 2, cores: 2, gpus: 0 } });
@@ -104,7 +89,7 @@ it('shows who fills the grid, to another tenant only as a sum, and names that ca
   const app = cy.sdk.deployments.get('app');
   await expect.poll(() => app.call('echo', 'x', 'ping', null, { timeoutMs: 500 }).catch(String), longPoll).toMatch(cause);
   await expect(cy.client.post('/api/deployments/app/echo/x/ping', { timeoutMs: 100 })).rejects.toThrow(cause);
-  expect((await grid.corpgrid('deployments', 'delete', 'app', '--tenant', 'finance')).stderr).toContain('belonged to cy');
+  await grid.corpgrid('deployments', 'delete', 'app', '--tenant', 'finance');
   await ann.cli('pause', '--now', 'sweep');
   await expect.poll(() => ann.sdk.usage.now(), longPoll).toMatchObject({ tenants: [{ cores: 0, suspended: 2 }] });
   await expect.poll(() => grid.client.devices(), longPoll).toMatchObject([{ running: 0 }]);

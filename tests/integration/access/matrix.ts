@@ -261,6 +261,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/tokens/:id/revoke': { access: 'admin', of: the.token },
   'GET /api/tenants': { access: 'admin' },
   'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, storageBytes: 1, cacheSeconds: 60, eraseAfterJob: true, allowHosts: ['api.test'], pools: [] } },
+  'POST /api/tenants/:name/hand-over': { access: 'admin', of: () => TENANT, body: { from: 'a leaver', to: 'a key' } },
   'GET /api/schedules': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/schedules/:name': { ...scheduled, body: the.scheduleRequest },
   'PUT /api/schedules/:name/settings': { ...scheduled, body: { cron: '@yearly', timeZone: 'UTC', missed: 'once', overlap: 'allow', keep: 5 } },

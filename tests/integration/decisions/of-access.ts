@@ -79,6 +79,13 @@ export const OF_ACCESS: Decisions = {
     await decide(['TOKEN'], undefined, { query: { tenant } });
     return omits('/api/secrets', { tenant });
   },
+  async 'POST /api/tenants/:name/hand-over'(scene, decide) {
+    const { tenant, name: from } = await newKey(scene);
+    const { name: to } = await newKey(scene, tenant);
+    await scene.admin.put('/api/secrets/TOKEN', { tenant, owner: from, value: 'a secret value' });
+    await decide([tenant], { from, to });
+    return [lists('/api/secrets', { tenant, owner: to, readable: true }), omits('/api/secrets', { tenant, owner: from })];
+  },
   async 'POST /api/notices/secret'(scene, decide) {
     const { tenant } = await newKey(scene);
     return shows(`/api/notices/secret?tenant=${tenant}`, await decide([], undefined, { query: { tenant } }));
