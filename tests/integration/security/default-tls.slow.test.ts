@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { startTestGrid } from '#tests/faults/grid-under-test.ts';
+import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -12,7 +12,9 @@ it('a grid of loopback machines gets TLS beyond loopback, and its agent and comm
   const environment = { CORPGRID_CREDENTIALS: path.join(await temporaryFolder('login'), 'credentials.json') };
   const more = [...EXPOSED, '--tls', 'off'];
   const grid = await startTestGrid({ environment, more, withAgent: true });
-  await (await grid.startAgent('neighbour')).stop();
+  const neighbour = await grid.startAgent('neighbour');
+  await untilPresent(grid, [neighbour.device]);
+  await neighbour.stop();
   await grid.coordinator.stop();
   more.splice(-2);
   await grid.restartCoordinator();
@@ -25,7 +27,9 @@ it('a grid with a machine on plain HTTP does not start until its admin has chose
   const more = [...EXPOSED, '--tls', 'off'];
   const grid = await startTestGrid({ more });
   // The connection's two addresses differ, as those of another host do.
-  await (await grid.startAgent('remote', { url: grid.url.replace('127.0.0.1', '127.0.0.2') })).stop();
+  const remote = await grid.startAgent('remote', { url: grid.url.replace('127.0.0.1', '127.0.0.2') });
+  await untilPresent(grid, [remote.device]);
+  await remote.stop();
   async function restartWith(...options: string[]): Promise<string> {
     await grid.coordinator.stop();
     more.splice(0, Infinity, ...options);
