@@ -1,6 +1,7 @@
-import type { Activity, ProcessTree } from '#agent/sandbox/process-tree.ts';
+import type { Activity, ProcessTree, TreeCommand } from '#agent/sandbox/process-tree.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
+import type { PreparedAttempt } from '../driver.ts';
 import { repeat, type Repeating } from './repeat.ts';
 import { writesFingerprint } from './sessions/file-writes.ts';
 
@@ -24,12 +25,15 @@ export type BackgroundState = 'idle' | 'busy' | 'writing';
 
 export interface Background {
   readonly tree: Pick<ProcessTree, 'activity' | 'files'>;
-  /** A clock that stands still while the processes are suspended. */
-  readonly seconds: () => number;
-  readonly isPaused: () => boolean;
-  readonly printedBytes: () => number;
-  /** Called once, when the processes are to be killed. */
-  readonly end: (state: BackgroundState) => void;
+  /** It stands still while the processes are suspended. */
+  readonly time: { seconds(): number };
+  readonly suspension: { isPaused(): boolean };
+  readonly output: { printedBytes(): number };
+}
+
+export interface BackgroundWait extends Repeating {
+  readonly outlived: NonNullable<TreeCommand['outlived']>;
+  state(): BackgroundState;
 }
 
 /** The lengths of the waits that may end in more work. */
@@ -41,11 +45,33 @@ function shortWaits({ waits = [undefined] }: Activity, restedSeconds: number): n
   });
 }
 
-export function watchBackground(
+/** Only the result of a successful command waits for other processes. Sessions and servers do not. */
+export function createBackgroundWait(
   scheduler: Pick<Scheduler, 'after'>,
-  { tree, seconds, isPaused, printedBytes, end }: Background,
+  { process }: Pick<PreparedAttempt, 'process'>,
+  background: Background,
+): BackgroundWait {
+  const { session, server, okExitCodes = [0] } = process ?? {};
+  let watch: Repeating | undefined;
+  let state: BackgroundState = 'idle';
+  return {
+    outlived(code) {
+      if ((session ?? server) !== undefined || code === null || !okExitCodes.includes(code)) return undefined;
+      return new Promise<BackgroundState>((end) => (watch = watchBackground(scheduler, background, end))).then(
+        (last) => void (state = last),
+      );
+    },
+    state: () => state,
+    stop: async () => watch?.stop(),
+  };
+}
+
+function watchBackground(
+  scheduler: Pick<Scheduler, 'after'>,
+  { tree, time, suspension, output }: Background,
+  end: (state: BackgroundState) => void,
 ): Repeating {
-  const since = seconds();
+  const since = time.seconds();
   let last: { readonly written: string; readonly cpuSeconds: number } | undefined;
   let wasActive = true;
   let restingSince = 0;
@@ -54,11 +80,11 @@ export function watchBackground(
   let hasEnded = false;
 
   async function check(): Promise<number> {
-    if (hasEnded || isPaused()) return POLL_MS;
-    const written = `${await writesFingerprint(tree.files().changes ?? tree.files().workdir)} ${printedBytes()}`;
+    if (hasEnded || suspension.isPaused()) return POLL_MS;
+    const written = `${await writesFingerprint(tree.files().changes ?? tree.files().workdir)} ${output.printedBytes()}`;
     const activity = await tree.activity();
     const { isRunning, cpuSeconds = 0 } = activity;
-    const now = seconds() - since;
+    const now = time.seconds() - since;
     last ??= { written, cpuSeconds };
     if (written !== last.written) wroteAt = now;
     const isActive = isRunning || written !== last.written || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;

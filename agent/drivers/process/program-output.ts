@@ -38,6 +38,8 @@ export interface ProgramOutput {
   /** Logs the bytes that were held back as the possible start of a secret. For the end of the program. */
   flush(): void;
   resultBytes(): number;
+  /** The bytes of both streams so far. */
+  printedBytes(): number;
   /** The last bytes of a stream, with secrets masked. */
   tail(stream: LogStream): string;
   forgetTail(stream: LogStream): void;
@@ -128,6 +130,7 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
       }
     },
     resultBytes: () => resultBytes,
+    printedBytes: () => resultBytes + logBytes,
     tail: (stream) => tails[stream].toString('utf8'),
     forgetTail: (stream) => void (tails[stream] = Buffer.alloc(0)),
     bytes: () => (mode === 'attachment' ? undefined : result.bytes),

@@ -14,7 +14,7 @@ import { type CheckpointStore, type DriverAttachment, type DriverHost, type Prep
 import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
-import { type BackgroundState, MAX_BACKGROUND_SECONDS, watchBackground } from './background-work.ts';
+import { type BackgroundState, createBackgroundWait, MAX_BACKGROUND_SECONDS } from './background-work.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
@@ -25,7 +25,7 @@ import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { outsideWarnings } from './outside-results.ts';
 import { OVERLAY_WARNINGS } from './overlay-layers.ts';
-import { createProgramOutput } from './program-output.ts';
+import { createProgramOutput, type ProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
 import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
@@ -173,7 +173,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     cause ??= why;
   }
   const stop = (): void => endFor('stopped');
-  const { session, server, okExitCodes = [0] } = request.process ?? {};
+  const { session, okExitCodes = [] } = request.process ?? {};
   const timeoutSeconds = (): number => session?.changedTimeLimit?.() ?? limits.timeoutSeconds;
   const time = createTimeLimit(
     host,
@@ -186,14 +186,12 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   const network = request.process?.network;
   const memory = memoryGuardOf(host, borrowed, needs);
   const shown = session && watchInstalls(noteWriterFor(request));
+  const background = createBackgroundWait(host.scheduler, request, { tree, time, suspension, output });
   const observed: Observed[] = [];
   let watch: LimitWatch | undefined;
   let checkpointTaker: CheckpointTaker | undefined;
   let idleWatch: Repeating | undefined;
   let killTimer: Cancellable | undefined;
-  let backgroundWatch: Repeating | undefined;
-  let background = 'idle' as BackgroundState;
-  let printedBytes = 0;
 
   function finish(reason?: string): void {
     if (killTimer !== undefined || suspension.sandbox?.() === null) return;
@@ -208,23 +206,6 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (killTimer === undefined) stop();
     else tree.kill();
     return cause === 'stopped';
-  }
-
-  /** Only the result of a successful command waits for other processes. */
-  function outlived(code: number | null): Promise<void> | undefined {
-    if ((session ?? server) !== undefined || code === null || !okExitCodes.includes(code)) return undefined;
-    return new Promise((resolve) => {
-      backgroundWatch = watchBackground(host.scheduler, {
-        tree,
-        seconds: () => time.seconds(),
-        isPaused: () => suspension.isPaused(),
-        printedBytes: () => printedBytes,
-        end(state) {
-          background = state;
-          resolve();
-        },
-      });
-    });
   }
 
   function started(): void {
@@ -281,13 +262,12 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
-      outlived,
+      outlived: background.outlived,
       observed: (each) => void observed.push(each),
       onStaleFolder: () => noteWriterFor(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output(stream, bytes) {
         shown?.(bytes);
-        printedBytes += bytes.length;
         return output.write(stream, bytes);
       },
     });
@@ -296,12 +276,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     const exceededMiB = memory?.justExceededMiB();
     // A session that was told to finish succeeds, however its program exited.
     if (killTimer !== undefined && end.kind === 'exit') end = { ...end, code: okExitCodes[0] ?? 0, signal: null, leftovers: 0 };
-    const [sampledBytes = 0] = await Promise.all([
-      watch?.stop(),
-      checkpointTaker?.stop(),
-      idleWatch?.stop().catch(() => undefined),
-      backgroundWatch?.stop(),
-    ]);
+    const idleStopped = idleWatch?.stop().catch(() => undefined);
+    const [sampledBytes = 0] = await Promise.all([watch?.stop(), checkpointTaker?.stop(), idleStopped, background.stop()]);
     const hasStarted = watch !== undefined;
     await output.follow();
     output.flush();
@@ -309,13 +285,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (exceededMiB !== undefined && !isSuccess(end, request)) cause ??= 'memory';
     if (hasStarted) cause ??= await scratch.check('ended', output.resultBytes());
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
-    if (end.kind === 'exit' && end.leftovers > 0 && cause === null) {
-      const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
-      if (background === 'writing') cause = 'writer';
-      else if (background === 'idle') output.note(`stopped ${what} that the program left behind`);
-      else
-        noteWriterFor(request)(`warning: killed ${what} that still ran after ${MAX_BACKGROUND_SECONDS} s; use "wait" if it should finish`);
-    }
+    if (end.kind === 'exit' && end.leftovers > 0) cause ??= judgeLeftovers(end.leftovers, background.state(), request, output);
     if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
       noteWriterFor(request)(OVERLAY_WARNINGS.interrupted);
     return {
@@ -335,6 +305,15 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     signal.removeEventListener('abort', stop);
     await output.close();
   }
+}
+
+/** Reports the processes that outlived the main one and were killed. Only a writer among them fails the attempt. */
+function judgeLeftovers(count: number, state: BackgroundState, request: PreparedAttempt, output: ProgramOutput): Cause | null {
+  const what = count === 1 ? '1 background process' : `${count} background processes`;
+  if (state === 'idle') output.note(`stopped ${what} that the program left behind`);
+  if (state === 'busy')
+    noteWriterFor(request)(`warning: killed ${what} that still ran after ${MAX_BACKGROUND_SECONDS} s; use "wait" if it should finish`);
+  return state === 'writing' ? 'writer' : null;
 }
 
 function memoryGuardOf({ clock }: DriverHost, { tree }: BorrowedSandbox, { request, limits }: SandboxNeeds): MemoryGuard | undefined {

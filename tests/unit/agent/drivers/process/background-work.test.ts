@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
-import { type BackgroundState, watchBackground } from '#agent/drivers/process/background-work.ts';
+import { type BackgroundState, createBackgroundWait } from '#agent/drivers/process/background-work.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import type { Activity } from '#agent/sandbox/process-tree.ts';
 import { commandDriver, processesWith, sandbox as usual, uniqueSeconds } from '#tests/support/command-driver.ts';
 
 /** Watches processes whose activity and output are functions of the time. Resolves to the verdict and its second. */
-function verdictOn(activity: (now: number) => Partial<Activity>, printed = (_now: number) => 0): Promise<[BackgroundState, number]> {
+async function verdictOn(activity: (now: number) => Partial<Activity>, printed = (_now: number) => 0): Promise<[BackgroundState, number]> {
   let now = 0;
   function after(ms: number, run: () => void): { cancel(): void } {
     const timer = setImmediate(() => {
@@ -15,24 +15,19 @@ function verdictOn(activity: (now: number) => Partial<Activity>, printed = (_now
     });
     return { cancel: () => clearImmediate(timer) };
   }
-  return new Promise((resolve) => {
-    const watch = watchBackground(
-      { after },
-      {
-        tree: {
-          activity: async () => ({ isRunning: false, waits: [], ...activity(now) }),
-          files: () => ({ workdir: '/missing', tmp: '' }),
-        },
-        seconds: () => now,
-        isPaused: () => false,
-        printedBytes: () => printed(now),
-        end(state) {
-          resolve([state, Math.floor(now)]);
-          void watch.stop();
-        },
-      },
-    );
-  });
+  const wait = createBackgroundWait(
+    { after },
+    {},
+    {
+      tree: { activity: async () => ({ isRunning: false, waits: [], ...activity(now) }), files: () => ({ workdir: '/missing', tmp: '' }) },
+      time: { seconds: () => now },
+      suspension: { isPaused: () => false },
+      output: { printedBytes: () => printed(now) },
+    },
+  );
+  await wait.outlived(0);
+  await wait.stop();
+  return [wait.state(), Math.floor(now)];
 }
 
 describe('the wait for processes that outlive the main one', () => {
