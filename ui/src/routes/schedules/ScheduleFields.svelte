@@ -1,6 +1,7 @@
 <script lang="ts">
   import { MAX_KEPT_RUNS } from '#contract/schedules/schedules.ts';
 
+  import { useSession } from '../../app/context.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import SelectField from '../../parts/SelectField.svelte';
@@ -9,6 +10,7 @@
 
   /** `key` is empty for that of the session. With `isEdit`, only the settings that an existing schedule can change are shown. */
   let { form = $bindable(), key = $bindable(''), isEdit = false }: { form: ScheduleRequest; key?: string; isEdit?: boolean } = $props();
+  const { identity } = useSession();
   /** The option that leaves the choice to the coordinator. An existing schedule has made it. */
   const automatic = (text: string) => (isEdit ? [] : [{ value: null, text }]);
 </script>
