@@ -116,6 +116,9 @@ describe('a grid of current agents', () => {
     expect(await readdir(path.join(folder, 'results/out'))).toHaveLength(3);
     await corpgrid('run', '--local', '--', 'touch', 'answer.txt');
     expect(await readdir(path.join(folder, 'results'))).toContain('answer.txt');
+    const tooLarge = ['--max-output', '1M', '--', 'sh', '-c', 'echo kept; truncate -s 2M big'];
+    for (const flags of [[], ['--local']])
+      expect(await corpgrid('run', ...flags, ...tooLarge)).toMatchObject({ code: 1, stdout: 'kept\n' });
     const client = await connect({ url: grid.url, key: grid.adminKey });
     const job = await client.run({ run: ['touch', 'answer.txt'], workdir: false });
     expect((await job.wait()).warning).toBeUndefined();

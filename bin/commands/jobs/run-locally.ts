@@ -18,6 +18,7 @@ import { usageOf } from '#contract/agent/attempt-report.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { inputLabel, resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { hasRandomIds, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
@@ -193,6 +194,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     const warn = ({ code, text }: ShardWarning): void => (code === 'logged' ? undefined : note(onOneLine(`warning: ${text}`)));
     let watched: WatchRecord | undefined;
     const record = job.spec.watch === false ? undefined : (given: WatchRecord): void => void (watched = given);
+    const facts: Partial<ShardFailure> = {};
     const result = await driver.run({
       modulePath: '',
       args: [],
@@ -213,6 +215,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
         grid,
       ),
       log: (stream, bytes) => void (stream === 'stderr' ? process.stderr : stdoutLog)?.write(Buffer.from(bytes)),
+      explain: (more) => void Object.assign(facts, more),
       signal,
     });
     if (record !== undefined && job.origin !== undefined && !signal.aborted)
@@ -222,7 +225,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     const unchanged = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
     const stale = unchanged ?? equalTimesWarning(job.spec);
     if (stale !== null) note(onOneLine(`warning: ${stale}`));
-    return result;
+    return result.ok ? result : { ...result, facts };
   } finally {
     await seat.worker?.close();
     await driver.close?.();
