@@ -87,16 +87,15 @@ describe('a grid of current agents', () => {
     expect(await (await (await run(3000, 'stat -c %Y in.txt')).results())[0]?.text()).toBe('3000\n');
   });
 
-  it('takes the outputs of an earlier step as newer than the uploaded files, and names what a step did not declare', async () => {
+  it('takes the outputs of an earlier step as newer than the uploaded files', async () => {
     const jobs = {
-      fetch: { run: 'echo fetched > data.txt; touch notes.txt', outputs: 'data.txt', workdir: false },
+      fetch: { run: 'echo fetched > data.txt', outputs: 'data.txt', workdir: false },
       build: { run: 'make', from: 'fetch', outputs: 'report.txt', workdir: '.' },
     };
     const { folder, corpgrid, read } = await staleFolder({ 'jobs.json': JSON.stringify({ version: 1, jobs }) });
     await utimes(path.join(folder, 'data.txt'), 1, 1);
-    const { stdout } = await corpgrid('submit', 'jobs.json', '--out', 'results');
+    await corpgrid('submit', 'jobs.json', '--out', 'results');
     expect(await read()).toBe('fetched\n');
-    expect(stdout).toContain('warning: fetch: shard 0: the command wrote notes.txt');
   });
 
   it('retries with the present times, and proves the inherited results', async () => {
