@@ -5,11 +5,12 @@ import { continuesOnFailure, needsOf } from '#contract/jobs/job-spec.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';
 
+import { failingAfterCrashes } from './faults/failed-starts.ts';
 import { FaultReview } from './faults/fault-review.ts';
 import { goneJob, takenJob } from './gone-job.ts';
 import { JobLeases } from './job-leases.ts';
 import { JobLifecycle } from './job-lifecycle.ts';
-import { type JobArgs, type JobParts, openJob } from './job-parts.ts';
+import { type JobParts, openJob } from './job-parts.ts';
 import { JobProtocol } from './job.protocol.ts';
 import { afterVote, isClosed } from './job.state.ts';
 import { OpenJob } from './open/open-job.ts';
@@ -24,7 +25,7 @@ export const jobActor = defineActor({
   protocol: JobProtocol,
   supervise: { strategy: 'one-for-one', intensity: 0, periodMs: 1_000 },
   mailbox: { capacity: 65_536 },
-  async start(context, args: JobArgs) {
+  start: failingAfterCrashes(async (context, args) => {
     const { services, epoch } = args;
     // After a database outage, changes of an earlier incarnation may still be pending. Read the job after them.
     await services.commitQueue.answered();
@@ -46,7 +47,7 @@ export const jobActor = defineActor({
     const leases = new JobLeases(parts, active.attempts);
     lifecycle.resume();
     return handlersOf(parts, lifecycle, leases, open, faults);
-  },
+  }),
 });
 
 function handlersOf(

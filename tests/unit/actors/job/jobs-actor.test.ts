@@ -82,6 +82,23 @@ it('jobs that crash at every start do not restart the other jobs', async () => {
     await stage.host.advance(180_000);
     const crashed = new Set(stage.takeCrashes().map(({ path }) => path.split('/').at(-1)));
     expect(crashed).toEqual(new Set(bad));
+    for (const id of bad)
+      expect(await grid.store.findJob(id)).toMatchObject({ state: 'failed', reason: expect.stringContaining('cannot be read') });
+    await grid.close();
+  });
+});
+
+it('a job that cannot be loaded because of the database does not fail', async () => {
+  await withSystem(async (stage) => {
+    const grid = await simulatedGrid(stage);
+    const activateJob = grid.store.activateJob.bind(grid.store);
+    grid.store.activateJob = () => Promise.reject(Object.assign(new Error('statement timeout'), { code: '57014' }));
+    await grid.submit(JOB, 1, 1);
+    await stage.host.advance(60_000);
+    grid.store.activateJob = activateJob;
+    await stage.host.advance(10_000);
+    expect(stage.takeCrashes().length).toBeGreaterThan(5);
+    expect(await grid.store.findJob(JOB)).toMatchObject({ state: 'running' });
     await grid.close();
   });
 });
