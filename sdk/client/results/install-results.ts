@@ -15,7 +15,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 import { storedPaths } from '#runtime/files/windows-names.ts';
-import { rename } from '#runtime/os/rename.ts';
+import { renameSync } from '#runtime/programs/rename-sync.js';
 
 import { fileExistsError } from './folder-history.ts';
 import { type FreePlaces, keyOf } from './place-outputs.ts';
@@ -120,7 +120,8 @@ export async function moveFiles(folder: string, shards: readonly PlacedShard[]):
     const target = path.join(folder, name);
     // Names that differ only in letter case can be one file here.
     if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name);
-    await rename(staged, target);
+    await shareEventLoop();
+    renameSync(staged, target);
     setTime(name);
   }
 }

@@ -90,6 +90,7 @@ export async function saveResults(folder: string, source: ResultSource, options:
       // Refuses an unsuitable folder before the download.
       await staging.exclusively(() => historyOf(folder), options.signal);
       const shards = await download(staging, source, options);
+      options.signal?.throwIfAborted();
       return await staging.exclusively(() => replaceResults(folder, staging, source, shards), options.signal);
     } finally {
       await staging.remove();
@@ -162,7 +163,7 @@ async function download(
       onOutput: (shard) => started.has(shard) || onOutput?.(started.add(shard).size),
       onLost: (shard) => lost.add(shard),
     });
-    const failed = await staging.addFailed(page, openFailed);
+    const failed = await staging.addFailed(page, openFailed, signal);
     for (const [n, report] of page.entries()) {
       const { shard, attachment } = report;
       const isLost = lost.has(shard);

@@ -79,7 +79,7 @@ export interface StagedFiles {
  *
  * @throws GridError BAD_BUNDLE if the output is not a valid set of the declared files
  */
-export async function stageFiles(report: AcceptedShard, open: OpenOutput, stage: () => string): Promise<StagedFiles> {
+export async function stageFiles(report: AcceptedShard, open: OpenOutput, stage: () => string, signal?: AbortSignal): Promise<StagedFiles> {
   try {
     return await readFileSet(outputBytes(report, open), async (reader) => {
       const { outputPatterns, output } = report;
@@ -89,6 +89,7 @@ export async function stageFiles(report: AcceptedShard, open: OpenOutput, stage:
       const problem = outputsProblem(reader, output.size) ?? undeclaredOutput(names, outputPatterns ?? ['.']);
       if (problem !== null) throw new FileSetError(problem);
       for (const file of entries.filter((entry) => entry.type === 'file')) {
+        signal?.throwIfAborted();
         await writeNewFile(file.staged, reader.contents(file), file.executable ? 0o777 : 0o666, file.size);
         if (file.mode !== undefined) chmodSync(file.staged, file.mode);
       }

@@ -201,12 +201,12 @@ export class Staging {
   }
 
   /** Downloads the files that failed shards left. Those that are lost or invalid must not cost the accepted results. */
-  addFailed(reports: readonly ShardReport[], open: OpenOutput): Promise<(StagedOutput['files'] | undefined)[]> {
+  addFailed(reports: readonly ShardReport[], open: OpenOutput, signal?: AbortSignal): Promise<(StagedOutput['files'] | undefined)[]> {
     return mapBounded(reports, PARALLEL_DOWNLOADS, async (report) => {
       if (report.failedOutput === undefined) return undefined;
       const folder = await this.folder();
       const newFile = (): string => path.join(folder, String((this.#fileCount += 1)));
-      return stageFiles({ ...report, output: report.failedOutput }, open, newFile).catch((error: unknown) => {
+      return stageFiles({ ...report, output: report.failedOutput }, open, newFile, signal).catch((error: unknown) => {
         if (error instanceof GridError && UNUSABLE_OUTPUT_CODES.has(error.code)) return undefined;
         throw error;
       });
@@ -226,7 +226,8 @@ export class Staging {
   }
 
   async remove(): Promise<void> {
-    if (existsSync(this.#folder)) await rm(this.#folder, { recursive: true, force: true });
+    // The asynchronous call goes through the thread pool twice for each file.
+    rmSync(this.#folder, { recursive: true, force: true, maxRetries: 3 });
     inUse.delete(this.#folder);
   }
 
@@ -236,7 +237,7 @@ export class Staging {
     const folder = await this.folder();
     const { size } = report.output;
     const write = (from: OpenOutput): Promise<StagedOutput> =>
-      size > MAX_WHOLE_BYTES ? this.#writeLarge(report, kind, from) : this.#write(report, kind, from, folder);
+      size > MAX_WHOLE_BYTES ? this.#writeLarge(report, kind, from, signal) : this.#write(report, kind, from, folder, signal);
     const first = size > MAX_BATCH_BYTES ? (open.unchecked ?? open) : open;
     const output = await write(first).catch((error: unknown) => {
       if (first === open || !(error instanceof GridError) || !['HASH_MISMATCH', 'BAD_BUNDLE'].includes(error.code)) throw error;
@@ -246,14 +247,14 @@ export class Staging {
     return output;
   }
 
-  async #writeLarge(report: AcceptedShard, kind: Kind, open: OpenOutput): Promise<StagedOutput> {
+  async #writeLarge(report: AcceptedShard, kind: Kind, open: OpenOutput, signal?: AbortSignal): Promise<StagedOutput> {
     const resumeFolder = path.join(path.dirname(this.#folder), STAGING_PREFIX + report.output.sha256);
     const earlier = [await interruptedIn(resumeFolder), await this.#savedOutput(report.shard, kind)].filter(({ size }) => size > 0);
     const own = path.join(resumeFolder, `${path.basename(this.#folder)}.${randomUUID()}`);
     await mkdir(own, { recursive: true, mode: 0o700 });
     this.#largeOutputFolders.add(resumeFolder);
     try {
-      return await this.#write(report, kind, (shard, size) => open(shard, size, earlier, report.part), own);
+      return await this.#write(report, kind, (shard, size) => open(shard, size, earlier, report.part), own, signal);
     } catch (error) {
       // The next download would copy these bytes, so they would keep the disk full.
       if (['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? ''))
@@ -265,10 +266,10 @@ export class Staging {
     }
   }
 
-  async #write(report: AcceptedShard, kind: Kind, open: OpenOutput, folder: string): Promise<StagedOutput> {
+  async #write(report: AcceptedShard, kind: Kind, open: OpenOutput, folder: string, signal?: AbortSignal): Promise<StagedOutput> {
     const { sha256 } = report.output;
     const newFile = (): string => path.join(folder, String((this.#fileCount += 1)));
-    if (kind === 'files') return { sha256, files: await stageFiles(report, open, newFile) };
+    if (kind === 'files') return { sha256, files: await stageFiles(report, open, newFile, signal) };
     const stdout = newFile();
     await writeNewFile(stdout, outputBytes(report, open), 0o666, report.output.size);
     return { sha256, stdout };

@@ -206,6 +206,25 @@ it.each([
   });
 });
 
+it.each(['accepted', 'failed'])('stops between the files of one %s shard when it is interrupted, and places none', async (kind) => {
+  const folder = await temporaryFolder('results');
+  const bytes = fileSetOf({ a: '1', b: '2' });
+  const { outputBase64: _, ...report } = reportOf(bytes, 0, ['.']);
+  const stop = new AbortController();
+  const staging = new Staging(folder);
+  async function* open() {
+    stop.abort(new Error('interrupted'));
+    yield bytes;
+  }
+  const staged =
+    kind === 'accepted'
+      ? staging.add([report], async () => open(), { signal: stop.signal })
+      : staging.addFailed([{ ...report, output: null, failedOutput: report.output ?? undefined }], async () => open(), stop.signal);
+  await expect(staged).rejects.toThrow('interrupted');
+  expect(await readFiles(folder)).toEqual({});
+  await staging.remove();
+});
+
 it('does not overwrite a file that is edited during the download', async () => {
   const folder = await temporaryFolder('results');
   await save(folder, [{ notes: '1' }]);
