@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
@@ -24,7 +24,7 @@ const FILE_BYTES = FILE_LIMIT - 1_024;
 
 /** An embedding server whose numbers have all their digits. */
 async function startUpstream(): Promise<string> {
-  const server = createServer(async (request, response) => {
+  async function respond(request: IncomingMessage, response: ServerResponse) {
     const send = (body: object) => response.setHeader('content-type', 'application/json').end(JSON.stringify(body));
     if (request.url === '/v1/models') return send({ data: Object.keys(DIMENSIONS).map((id) => ({ id, object: 'model' })) });
     if (request.url !== '/v1/embeddings') return response.writeHead(404).end('{}');
@@ -33,9 +33,10 @@ async function startUpstream(): Promise<string> {
     const embedding = format === 'base64' ? Buffer.from(vector.buffer).toString('base64') : [...vector];
     const data = [input].flat().map((_, index) => ({ object: 'embedding', index, embedding }));
     return send({ object: 'list', model, data, usage: { prompt_tokens: data.length, total_tokens: data.length } });
-  }).listen(0, '127.0.0.1');
+  }
+  const server = createServer((request, response) => void respond(request, response)).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1`;
 }
 

@@ -172,7 +172,8 @@ export class BatchInput {
     const { objects, retrying } = this.#services;
     const { sha256, size } = this.#file;
     return retrying(async () => {
-      const opened = await (objects.openUnchecked ?? objects.open)(sha256, { first, last: Math.min(size, first + length) - 1 });
+      const range = { first, last: Math.min(size, first + length) - 1 };
+      const opened = await (objects.openUnchecked?.(sha256, range) ?? objects.open(sha256, range));
       return opened === null ? new Uint8Array() : joinChunks(opened.stream);
     });
   }

@@ -58,7 +58,11 @@ export class CrashGuard {
     if (!this.isOnProbation) return work();
     return inTurn(async () => {
       await update({ risk: RISK.working });
-      return work().finally(() => update({ risk: RISK[then] }));
+      try {
+        return await work();
+      } finally {
+        await update({ risk: RISK[then] });
+      }
     });
   }
 

@@ -262,16 +262,17 @@ describe('a batch', () => {
   const LARGE = { n: 4_000 };
 
   it('runs large lines one at a time, without holding up small ones', async () => {
-    const { host, store, coordinator, submit, shown } = scene();
+    const { host, coordinator, submit, shown } = scene();
     const one = coordinator();
     const ids = ['batch_1', 'batch_2', 'batch_3'];
-    for (const id of ids) await submit(one, 10, { id, more: id === 'batch_3' ? {} : LARGE });
+    const rows = [];
+    for (const id of ids) rows.push(await submit(one, 10, { id, more: id === 'batch_3' ? {} : LARGE }));
     const states = async (): Promise<string[]> => Promise.all(ids.map(async (id) => (await shown(id)).status));
     void one.batches.hold();
     await host.advance(2_500);
     expect(await states()).toEqual(['in_progress', 'in_progress', 'completed']);
     expect(ids.map((id) => one.batches.current(id)?.request_counts.completed)).toEqual([2, 0, undefined]);
-    await one.batches.cancel((await store.findBatch('batch_2'))!);
+    await one.batches.cancel(rows[1]);
     await host.advance(1_000);
     expect(await states()).toEqual(['in_progress', 'cancelled', 'completed']);
     await host.advance(7_000);
