@@ -108,7 +108,7 @@ describe('the declared files of a failed shard', () => {
       '1.txt': 'ok\n',
       'shard-000001.failed/2.log': 'row 2\n',
     });
-    exited(0, await corpgrid('verify', 'results', '--grid-key', grid.gridKey));
+    expect(exited(1, await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).stdout).toContain('1 of 1 receipts are valid');
     const { url } = await grid.client.archiveLink(idOf(run), 'tar.gz');
     const archive = (await fetch(new URL(url, grid.url))).body?.pipeThrough(new DecompressionStream('gzip'));
     expect(await new Response(archive).text()).toContain('sh-results/shard-000001.failed/2.log');

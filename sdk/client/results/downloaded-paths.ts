@@ -1,6 +1,6 @@
 import { isClientRecord, OUTPUT_FOLDER_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import { type FolderEntry, listFolder, lstatSync, path } from '#runtime/files/file-platform.ts';
+import { existsSync, type FolderEntry, listFolder, lstatSync, path } from '#runtime/files/file-platform.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 
 import { historyOf, type Written, writtenFor } from './folder-history.ts';
@@ -24,6 +24,12 @@ export async function downloadedIn(folder: string): Promise<string[]> {
     return mtimeMs === savedAt || recorded.sha256 === null || (await describeFile(location, name)).sha256 === recorded.sha256;
   }
 
+  /** The last steps of a pipeline and a local shard have results folders of their own in this one. */
+  function isResultsFolder(name: string): boolean {
+    const record = `${name}/${RECORDS.shards}`;
+    return !written.has(record) && existsSync(path.join(folder, record));
+  }
+
   /** `name` is empty for the results folder. */
   async function visit(name: string): Promise<string[]> {
     const location = path.join(folder, name);
@@ -35,7 +41,7 @@ export async function downloadedIn(folder: string): Promise<string[]> {
       const place = path.join(location, entry.name);
       let own: string[] = [];
       if (isClientRecord(inner) || records.includes(inner)) own = inner === OUTPUT_FOLDER_RECORD ? [] : [place];
-      else if (entry.isDirectory()) own = await visit(inner);
+      else if (entry.isDirectory()) own = await (isResultsFolder(inner) ? downloadedIn(place) : visit(inner));
       else if (await isUnedited(inner, entry).catch(() => false)) own = [place];
       isWhole &&= own[0] === place;
       found.push(own);

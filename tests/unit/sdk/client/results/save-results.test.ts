@@ -130,11 +130,12 @@ it('knows which paths hold only what downloads wrote', async () => {
   const folder = await temporaryFolder('results');
   await save(folder, [{ 'whole/a': '1', 'mixed/a': '1', edited: '1' }]);
   await save(folder, [{ new: '2' }], 'second');
+  await save(path.join(folder, 'step'), [{ a: '3' }], 'third');
   await writeFiles(folder, { 'mixed/mine': '', edited: '!' });
   await utimes(path.join(folder, 'edited'), 0, 0);
   await utimes(path.join(folder, 'new'), 0, 0);
   const names = (await downloadedIn(folder)).map((location) => path.relative(folder, location));
-  expect(names.sort()).toEqual(['.corpgrid-earlier', 'mixed/a', 'new', 'shards.json', 'whole']);
+  expect(names.sort()).toEqual(['.corpgrid-earlier', 'mixed/a', 'new', 'shards.json', 'step', 'whole']);
 });
 
 describe('the changed files of a job without declared outputs', () => {
