@@ -26,16 +26,18 @@ export interface JobUpdate {
   readonly reports: readonly ShardReport[];
   /** With the last reports of a sealed job: the SHA-256 of the `outputLine` of all its shards, in order. */
   readonly outputsDigest?: string;
+  /** Like `outputsDigest`, over each `attachmentLine`. Absent if no result has an attachment. */
+  readonly attachmentsDigest?: string;
   /** Read after `job`. Absent unless the query asks for logs. */
   readonly logs?: LogPage;
 }
 
 /** What a shard adds to `outputsDigest`. */
-export function outputLine(
-  shard: number,
-  output: { readonly sha256: string } | null,
-  attachment?: { readonly sha256: string; readonly unverified?: boolean },
-): string {
-  const attached = attachment === undefined ? '' : ` ${attachment.sha256}${attachment.unverified === true ? ' unverified' : ''}`;
-  return output === null ? '' : `${shard} ${output.sha256}${attached}\n`;
+export function outputLine(shard: number, output: { readonly sha256: string } | null): string {
+  return output === null ? '' : `${shard} ${output.sha256}\n`;
+}
+
+/** What the attachment of a shard with an output adds to `attachmentsDigest`. */
+export function attachmentLine(shard: number, { sha256, unverified }: { readonly sha256: string; readonly unverified?: boolean }): string {
+  return `${shard} ${sha256}${unverified === true ? ' unverified' : ''}\n`;
 }

@@ -91,7 +91,7 @@ export const SHARD_ROUTES = {
     jobUse: 'results',
     description: '`limit` is the most shards. A page may end earlier, so continue with `from` set to its `next` until that is null.',
     params: ByJob,
-    query: ShardPage,
+    query: ShardPage.extend({ stdout: z.enum(['true', 'false']).optional().describe('Also lists the stdout beside declared outputs.') }),
     response: json<OutputFilesPage>(),
   },
   'GET /api/jobs/:id/output-batch': {

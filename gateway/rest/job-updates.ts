@@ -4,7 +4,7 @@ import type { Audience } from '#actors/feed/feed.actor.ts';
 import { attachmentsOfJob } from '#actors/job/evidence/attachments.ts';
 import { isFinal } from '#actors/job/job.state.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
-import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
+import { attachmentLine, type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
@@ -52,7 +52,7 @@ export class JobUpdates {
     const sealed = job.state === 'done' || (job.state === 'failed' && (await this.#args.services.store.findManifest(id)) !== null);
     const reports = from === undefined || left.aborted ? [] : await this.#reports(job, tenant, from);
     const isLast = sealed && from !== undefined && from + reports.length >= job.shards;
-    const update = { job, version: versionOf(job), sealed, reports, ...(isLast && { outputsDigest: await this.#digest(job) }) };
+    const update = { job, version: versionOf(job), sealed, reports, ...(isLast && (await this.#digests(job))) };
     if (logs === undefined || left.aborted) return update;
     const streams = logs === 'all' ? LogStream.options : [logs];
     return { ...update, logs: await this.#args.jobs.logs(id, { index: null, streams, order: 'arrival', after }, tenant) };
@@ -109,15 +109,15 @@ export class JobUpdates {
     return open < 0 ? reports : reports.slice(0, open);
   }
 
-  async #digest(job: JobSummary): Promise<string> {
+  async #digests(job: JobSummary): Promise<Pick<JobUpdate, 'outputsDigest' | 'attachmentsDigest'>> {
     const { id, shards } = job;
     const { services } = this.#args;
     const digest = createHash('sha256');
-    const attachments = await attachmentsOfJob(services, job);
     for (let from = 0; from < shards; from += DIGEST_PAGE_SHARDS) {
       const rows = await services.store.shardsOf(id, { from, to: from + DIGEST_PAGE_SHARDS });
-      digest.update(rows.map(({ index, output }) => outputLine(index, output, attachments.get(index))).join(''));
+      digest.update(rows.map(({ index, output }) => outputLine(index, output)).join(''));
     }
-    return digest.digest('hex');
+    const attached = Array.from(await attachmentsOfJob(services, job), ([index, attachment]) => attachmentLine(index, attachment));
+    return { outputsDigest: digest.digest('hex'), ...(attached.length > 0 && { attachmentsDigest: hash('sha256', attached.join('')) }) };
   }
 }

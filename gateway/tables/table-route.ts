@@ -20,10 +20,14 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
   /** The tables that are being built or sent, each with its job's tenant. */
   const running = new Map<object, string>();
 
-  serve('GET /api/jobs/:id/output-files', async ({ params, query: { from, limit }, scope }) => {
+  serve('GET /api/jobs/:id/output-files', async ({ params, query: { from, limit, stdout }, scope }) => {
     const { id, shards } = await jobs.summary(params.id, scope);
     const { outputFilesPage } = await import('./output-files.ts');
-    return outputFilesPage(await jobs.shardReports(id, { from, to: from + limit }, scope, false), shards, open);
+    const reports = await jobs.shardReports(id, { from, to: from + limit }, scope, false);
+    const listed = reports.map((each) =>
+      stdout === 'true' || each.outputPatterns === undefined ? each : { ...each, attachment: undefined },
+    );
+    return outputFilesPage(listed, shards, open);
   });
 
   serve('GET /api/jobs/:id/table', async ({ params, query: { format, limit }, scope, reply }) => {

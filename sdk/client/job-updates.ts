@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { isOver } from '#contract/api/job-status.ts';
-import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
+import { attachmentLine, type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { type LogPage, MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -55,16 +55,21 @@ export class ResultsChanged extends GridError {
 export async function* jobUpdates(client: GridApi, id: string, options: UpdateOptions = {}): AsyncGenerator<JobUpdate> {
   const { logs, signal, onUnreachable } = options;
   // Loaded on demand, because with a static import short commands that follow no job would take twice as long.
-  const reported = process.getBuiltinModule('node:crypto').createHash('sha256');
+  const { createHash } = process.getBuiltinModule('node:crypto');
+  const reported = createHash('sha256');
+  const attached = createHash('sha256');
   let query: UpdateQuery = { from: options.reports === true ? 0 : undefined };
 
   for (;;) {
     const update = await retrying(() => client.jobUpdate(id, { ...query, ...logs?.query() }, signal), signal, onUnreachable);
-    const { job, version, outputsDigest } = update;
+    const { job, version, outputsDigest, attachmentsDigest } = update;
     const reports = logs === undefined || isOver(job) ? update.reports : [];
     yield { ...update, reports };
     if (logs !== undefined) await passLogs(logs, update, options);
-    reported.update(reports.map(({ shard, output, attachment }) => outputLine(shard, output, attachment)).join(''));
+    reported.update(reports.map(({ shard, output }) => outputLine(shard, output)).join(''));
+    for (const { shard, output, attachment } of reports)
+      if (output !== null && attachment) attached.update(attachmentLine(shard, attachment));
+    if (attachmentsDigest !== undefined && attachmentsDigest !== attached.digest('hex')) throw new ResultsChanged(job);
     if (outputsDigest !== undefined && outputsDigest !== reported.digest('hex')) throw new ResultsChanged(job);
     const from = query.from === undefined ? undefined : query.from + reports.length;
     if (isOver(job) && (reports.length === 0 || from === job.shards)) return;

@@ -64,7 +64,7 @@ describeRealGridUi('a user without a terminal', (ui) => {
     const { page, folder } = await formWithPhotos();
     await preview(page).getByText('12 of 14 files get a shard').waitFor();
     expect(await preview(page).innerText()).toMatch(
-      /can read\s+copy.sh\s+Not sent\s+photos\/.DS_Store\s+First shard\s+sh copy.sh photos\/berlin\/IMG_0.png IMG_0.jpg\s+Result\s+The files that match \*.jpg/,
+      /can read\s+copy.sh\s+Not sent\s+photos\/.DS_Store\s+First shard\s+sh copy.sh photos\/berlin\/IMG_0.png IMG_0.jpg\s+Result\s+The printed text, and all new and changed files/,
     );
     await checkView(page, 'new-preview');
     const patterns = await page.getByLabel('Files that match').inputValue();
@@ -84,7 +84,7 @@ describeRealGridUi('a user without a terminal', (ui) => {
     await button(page, 'Close').click();
 
     const out = await folderWith({});
-    const line = ['run', '--each', 'photos/**/*', '--output', '*.jpg', '--out', out, '--', 'sh', 'copy.sh', '{file}', '{stem}.jpg'];
+    const line = ['run', '--each', 'photos/**/*', '--out', out, '--', 'sh', 'copy.sh', '{file}', '{stem}.jpg'];
     expect(await runCorpgrid(line, { CORPGRID_URL: ui.grid.url, CORPGRID_KEY: ui.grid.adminKey }, folder)).toMatchObject({ code: 0 });
     const expected = globSync('**/*.jpg', { cwd: out }).map((name) => [name, readFileSync(path.join(out, name), 'latin1')]);
     const received = Object.entries((await downloadResults(page)).files).filter(([name]) => name.endsWith('.jpg'));
@@ -96,16 +96,21 @@ describeRealGridUi('a user without a terminal', (ui) => {
     expect(await input.evaluate((element) => element.scrollWidth - element.clientWidth), 'the input is not cut').toBe(0);
   });
 
-  it('runs a job that discarded its files again with one button', async () => {
+  it('gets the pictures that a command writes beside its inputs, and what it printed, with no choice of outputs', async () => {
     const { page } = await formWithPhotos();
-    await page.getByLabel('The result is').selectOption('The text that the command prints');
-    await preview(page).getByText('Files that the command creates are discarded').waitFor();
+    await command(page).fill('f={file}; sh copy.sh "$f" "${f%.*}.jpeg"; echo converted');
     await button(page, 'Submit job').click();
-    await results(page).getByText('The job printed nothing').waitFor();
-    await checkView(page, 'results-discarded');
-    await button(page, 'Run again and keep the files').click();
     await results(page).getByText('12 pictures').waitFor();
-    expect(await button(page, 'Run again and keep the files').count()).toBe(0);
+    await page.getByRole('tab', { name: 'Output' }).click();
+    await page.getByText('converted', { exact: true }).waitFor();
+    await checkView(page, 'results-default');
+    await page
+      .getByRole('list', { name: 'Output files' })
+      .getByRole('button', { name: /IMG_0.jpeg/ })
+      .click();
+    await page.getByRole('img', { name: 'Preview of photos/berlin/IMG_0.jpeg' }).waitFor();
+    const { files } = await downloadResults(page);
+    expect(Object.keys(files).filter((name) => /^photos\/\w+\/IMG_\d\.jpeg$/.test(name))).toHaveLength(12);
   });
 
   it('is warned of a file that replaces another of its name, and keeps both', async () => {

@@ -69,7 +69,7 @@ it('fails a shard whose files exceed the limit, delivers its stdout, and keeps t
   expect([(await job.status()).state, large?.ok, large?.error, await large?.text()]).toEqual([
     'failed',
     false,
-    expect.stringMatching(/big.*--output/),
+    expect.stringMatching(/--output.*"big"/),
     numbers(3_000),
   ]);
   const again = await job.retry({ failed: true, limits: { outputMiB: 3 } });
@@ -94,5 +94,5 @@ it.each([
       'shard-000001 shard-000001.files shard-000001.files/own shards.json',
   );
   expect([readlinkSync(path.join(results, 'link')), statSync(path.join(results, 'same')).mode & 0o777]).toEqual(['same', 0o600]);
-  expect(await corpgrid('verify', 'job-results')).toMatchObject({ code: 0 });
+  expect(await corpgrid('verify', 'job-results', '--grid-key', client.identity.gridKey)).toMatchObject({ code: 0 });
 });

@@ -76,7 +76,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     outputs: (id: string) => call('GET /api/jobs/:id/outputs', { params: { id } }),
     /** One page of the output files' names, starting at the shard `from`. */
     outputFiles: (id: string, from: number, limit?: number) =>
-      call('GET /api/jobs/:id/output-files', { params: { id }, query: { from, limit } }),
+      call('GET /api/jobs/:id/output-files', { params: { id }, query: { from, limit, stdout: 'true' } }),
     lostOutputs: (id: string, query: { verify?: 'all' } = {}) => call('GET /api/jobs/:id/lost-outputs', { params: { id }, query }),
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number, more?: { saved: boolean }) =>

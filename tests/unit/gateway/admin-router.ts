@@ -7,5 +7,10 @@ import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 /** A router that takes every API key for an admin's key with the id `key`. */
 export function adminRouter(app: FastifyInstance): Serve {
   const tenants = { authenticate: async () => ({ keyId: 'key', tenant: 'default', name: 'admin', role: 'admin' }) };
-  return createRouter(app, { tenants: tenants as never, knownKeys: new KnownKeys(), host: virtualHost(1) });
+  return createRouter(app, {
+    tenants: tenants as never,
+    jobOwners: { require: async () => {} } as never,
+    knownKeys: new KnownKeys(),
+    host: virtualHost(1),
+  });
 }

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { outputLine } from '#contract/api/job-update.ts';
+import { attachmentLine, outputLine } from '#contract/api/job-update.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { jobUpdates, ResultsChanged } from '#sdk/client/job-updates.ts';
@@ -28,6 +28,13 @@ function sealedWith(first: string): Record<string, Reply> {
 it('notices that a result was replaced after it had been delivered', async () => {
   expect(await shardsFrom(sealedWith('a'))).toEqual([0, 1]);
   await expect(shardsFrom(sealedWith('other'))).rejects.toBeInstanceOf(ResultsChanged);
+});
+
+it('notices that a result has gained another attachment after it had been delivered', async () => {
+  const attachmentsDigest = sha256Hex(Buffer.from(attachmentLine(0, { sha256: 'files', unverified: true })));
+  const reports = [{ ...report(0, 'a'), attachment: { sha256: 'files' } }, report(1, 'b')];
+  const replies = { '/api/jobs/j/updates?from=0': json({ job: job('done'), version: 'v', reports, attachmentsDigest }) };
+  await expect(shardsFrom(replies)).rejects.toBeInstanceOf(ResultsChanged);
 });
 
 it('follows all pages of the logs, each once', async () => {
