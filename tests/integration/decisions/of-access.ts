@@ -14,6 +14,18 @@ const codeOf = ({ path }: { path: string }): string => path.replace('/#code=', '
 const newCode = async ({ admin }: Scene): Promise<string> => codeOf(await admin.post('/api/sign-in/links'));
 const PRICES = { currency: 'EUR', coreHour: 1, gpuHour: 2, millionPromptTokens: 3, millionCompletionTokens: 4 };
 
+/** More than a decision is ever checked. */
+const CODES = 8;
+
+/** A code works once, so each check uses another one. */
+async function eachWorks(create: () => Promise<string>, identity: object): Promise<Check> {
+  const codes = await Promise.all(Array.from({ length: CODES }, create));
+  return async (scene) => {
+    const { key } = await scene.admin.post<{ key: string }>('/api/sign-in', { code: codes.pop() });
+    await acceptsKey(key, identity)(scene);
+  };
+}
+
 export const OF_ACCESS: Decisions = {
   async 'POST /api/keys'({ name, flag }, decide) {
     const identity = { name: name(), tenant: name(), role: flag() ? 'viewer' : 'submitter' };
@@ -40,6 +52,11 @@ export const OF_ACCESS: Decisions = {
     const { key } = await decide<{ key: string }>([], { code });
     const isUsedUp: Check = ({ admin }) => expect(admin.post('/api/sign-in', { code })).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
     return [acceptsKey(key, { role: 'admin' }), isUsedUp];
+  },
+  'POST /api/sign-in/links': (_scene, decide) => eachWorks(async () => codeOf(await decide([])), { role: 'admin' }),
+  async 'POST /api/sign-in/codes'(scene, decide) {
+    const { key, name } = await newKey(scene);
+    return eachWorks(async () => (await decide<{ code: string }>([], { key })).code, { name });
   },
   async 'POST /api/sign-out'(scene, decide) {
     const { key } = await scene.admin.post<{ key: string }>('/api/sign-in', { code: await newCode(scene) });

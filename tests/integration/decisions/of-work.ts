@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { expect } from 'vitest';
 
+import type { DeviceActivity } from '#contract/api/history.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { connect, type Deployment } from '#sdk/index.ts';
 import { writeTree } from '#tests/support/environments.ts';
@@ -32,7 +33,14 @@ export const OF_JOBS: Decisions = {
     return shows(`/api/jobs/${(await decide([await newJob(scene)])).id}`, { state: 'paused' });
   },
   async 'POST /api/jobs/:id/suspend'(scene, decide) {
-    return shows(`/api/jobs/${(await decide([await newJob(scene)])).id}`, { state: 'paused' });
+    const id = await newJob(scene, { run: ['sleep', '3600'], constraints: { excludeDevices: [scene.device('desk')] } });
+    async function running(): Promise<unknown[]> {
+      const { attempts } = await scene.admin.get<DeviceActivity>(`/api/devices/${scene.device('worker')}/activity`);
+      return attempts.filter(({ job, suspended }) => job === id && !suspended);
+    }
+    await expect.poll(running).toHaveLength(1);
+    await decide([id]);
+    return [shows(`/api/jobs/${id}`, { state: 'paused' }), async () => expect(await running()).toEqual([])];
   },
   async 'POST /api/jobs/:id/resume'(scene, decide) {
     const { id } = await scene.admin.control(await newJob(scene), 'pause');
@@ -76,6 +84,22 @@ export const OF_JOBS: Decisions = {
     const id = await endedJob(scene, createGridClient({ url: scene.grid.url, key }));
     await decide([], { tenant, finishedBefore: ((await scene.admin.job(id)).finishedAt ?? 0) + 1 });
     return isGone(`/api/jobs/${id}`);
+  },
+  async 'POST /api/tenants/:name/hand-over'(scene, decide) {
+    const { key, tenant, name: from } = await newKey(scene);
+    const { name: to } = await newKey(scene, tenant);
+    const leaver = createGridClient({ url: scene.grid.url, key });
+    const job = await newJob(scene, {}, leaver);
+    await leaver.put('/api/schedules/nightly', scheduleOf(scene));
+    await leaver.put('/api/deployments/shop', versionOf(scene));
+    await leaver.put('/api/secrets/TOKEN', { value: 'a secret value' });
+    await decide([tenant], { from, to });
+    return [
+      shows(`/api/jobs/${job}`, { submittedBy: to }),
+      shows(`/api/schedules/nightly?tenant=${tenant}`, { key: { name: to } }),
+      shows(`/api/deployments/shop?tenant=${tenant}`, { owner: to }),
+      shows(`/api/secrets?tenant=${tenant}`, [{ owner: to }]),
+    ];
   },
   // No connected device is a builder, so no build starts.
   async 'POST /api/environments'({ name }, decide) {

@@ -42,7 +42,6 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
     'POST /api/models/:name/unload',
   ],
   'Responses are kept only in memory, so a restart cannot bring one back.': ['DELETE /v1/responses/:id'],
-  'A code works once, so it cannot be checked again. `POST /api/sign-in` checks that a used one stays used.': ['POST /api/sign-in/links'],
   'It needs an OpenID provider, and stores its code or key as `POST /api/sign-in` does.': [
     'POST /api/sign-in/oidc',
     'POST /api/sign-in/oidc/cli',
