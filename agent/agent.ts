@@ -52,6 +52,7 @@ import type { AgentOptions } from './agent-options.ts';
 import { LayerCache } from './bundle/layer-cache.ts';
 import { readCapabilities } from './capabilities.ts';
 import { type Compute, openEngines, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
+import type { SelectedDrivers } from './driver-registry.ts';
 import { followUpstream } from './follow-upstream.ts';
 import { gridConnection } from './grid-connection.ts';
 import { join, saveAddress } from './grid-membership.ts';
@@ -104,13 +105,11 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const runner = await openRunner(options, compute, { ...runnerFolders, host, isOverDiskLimit: control.isOverDiskLimit, listSoftware });
     const stages = await openStages(options, compute, modelFolder);
     const capabilities = readCapabilities({
-      ...offerOf(options, compute),
+      ...offerOf(options, compute, runner),
       models,
       cachedModels: cached,
       runsStages: stages !== undefined,
       sequences,
-      kinds: runner.kinds,
-      driverFeatures: runner.features,
       access: access.offer,
     });
     printGpus(capabilities.gpus, foundGpus.problems, log);
@@ -221,11 +220,13 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   }
 }
 
-type Offer = Omit<Parameters<typeof readCapabilities>[0], 'models' | 'runsStages' | 'sequences' | 'kinds' | 'driverFeatures' | 'access'>;
+type Offer = Omit<Parameters<typeof readCapabilities>[0], 'models' | 'runsStages' | 'sequences' | 'access'>;
 
 /** The capabilities that follow from the options and the machine. */
-function offerOf(options: AgentOptions, compute: Compute): Offer {
+function offerOf(options: AgentOptions, compute: Compute, runner: SelectedDrivers): Offer {
   return {
+    kinds: runner.kinds,
+    driverFeatures: runner.features,
     version: options.version,
     slots: options.slots,
     takesModels: options.modelsDiskBytes > 0,
