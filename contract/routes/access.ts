@@ -262,7 +262,7 @@ export const ACCESS_ROUTES = {
     roles: ROLES,
     body: z.strictObject({ key: z.string().max(100) }),
     status: 201,
-    response: json<{ id: string; tenant: string; code: string; expiresAt: number }>(),
+    response: json<{ id: string; code: string; expiresAt: number }>(),
     audit: ['access', 'create/created a login code for the key {key}'],
   },
   'POST /api/sign-in': {

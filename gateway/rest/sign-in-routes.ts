@@ -97,7 +97,7 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
     const expiresAt = host.clock.wall() + LOGIN_CODE_DAYS * 86_400_000;
     await services.store.createSignInCode({ hash, tenant, name, role, expiresAt, issuedBy: keyId, encryptedKey: encryptKey(key, code) });
     void reply.header('cache-control', 'no-store');
-    return { id: keyId, tenant, code, expiresAt };
+    return { id: keyId, code, expiresAt };
   });
 
   serve('POST /api/sign-in', async ({ body: { code }, request, reply }) => {

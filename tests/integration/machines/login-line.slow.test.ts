@@ -90,7 +90,7 @@ describe('the login line', () => {
     const service = machine.start(/^ExecStart=(.+)/m.exec(readFileSync(unit, 'utf8'))[1]);
     await expect.poll(() => service.output(), { timeout: 30_000 }).toContain('serving the models');
     const [url] = /http:\/\/127\S+/.exec(service.output());
-    expect(await (await fetch(`${url}/api/tags`)).json()).toEqual({ models: [] });
+    expect((await machine.run(`curl -s ${url}/api/tags`)).output).toBe('{"models":[]}');
     expect(await service.stop()).toBe(0);
     expect((await machine.run(`${CORPGRID} uninstall`)).code).toBe(0);
     expect(machine.files().filter((file) => file.includes('proxy'))).toEqual([]);
@@ -109,7 +109,7 @@ describe('the login line', () => {
     expect((await machine.run(`${CORPGRID} service install proxy --print`)).output).toContain('/cli/start.mjs" "proxy"');
     const proxy = machine.start(`${CORPGRID} proxy --port 0 --json`);
     await expect.poll(() => proxy.output(), { timeout: 30_000 }).toContain('}');
-    expect(await (await fetch(`${JSON.parse(proxy.output()).url}/api/tags`)).json()).toEqual({ models: [] });
+    expect((await machine.run(`curl -s ${JSON.parse(proxy.output()).url}/api/tags`)).output).toBe('{"models":[]}');
     expect(await proxy.stop()).toBe(0);
     for (const command of ['up --port 1', 'db export file', 'db compact', 'release key --key-dir keys', 'keys recover']) {
       const output = expect.stringMatching(/does not include this command\n  fix: .*a clone .* the npm package/) as unknown;

@@ -47,14 +47,14 @@
 {#if identity.current && source.value}
   {@const isSession = identity.current.session === true}
   {@const sso = isSession && source.value.hasSso}
+  {#snippet about()}
+    <p class="quiet">
+      This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. {sso ? 'Run it within 20 minutes.' : `It works once, within ${LOGIN_CODE_DAYS} days. Do not share it.`}
+      {#if isSession && !sso}That key ends with this session; for lasting access, create an API key.{/if}
+    </p>
+  {/snippet}
   <div class="cli">
     <Section title="Command line">
-      {#snippet about()}
-        <p class="quiet">
-          This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. {sso ? 'Run it within 20 minutes.' : `It works once, within ${LOGIN_CODE_DAYS} days. Do not share it.`}
-          {#if isSession && !sso}That key ends with this session; for lasting access, create an API key.{/if}
-        </p>
-      {/snippet}
       {#if sso || code !== undefined}
         {@render about()}
         <LoginLines source={source.value} key={session.key} {code} />
