@@ -167,8 +167,8 @@ describe('the failure summary', () => {
       'local/shard-000001.failed/1.log': 'row 1\n',
     });
     const retry = exited(1, await corpgrid(...hint(run, 'retry')));
-    exited(0, await corpgrid(...hint(retry, 'results')));
-    const { inherited } = JSON.parse((await corpgrid('jobs', hint(retry, 'results')[1] ?? '', '--json')).stdout) as JobSummary;
+    expect(retry.stderr).toContain('a table of 23 rows');
+    const { inherited } = JSON.parse((await corpgrid('jobs', hint(retry, 'retry')[1] ?? '', '--json')).stdout) as JobSummary;
     expect(inherited).toEqual({ job: idOf(run), shards: 1 });
   });
 });
