@@ -136,7 +136,8 @@ export class DeploymentService {
     await checkPools(services.store, tenant, spec.constraints?.pools);
     await checkAccess(services, { tenant, name: owner }, spec);
     checkParts(spec);
-    await requireObjects(services, claimingOf(by, tenant), objectsOfSpec(spec), this.#clock.wall());
+    // The objects of an earlier version may be those of an admin or a former owner.
+    await requireObjects(services, copyOf === undefined ? claimingOf(by, tenant) : { tenant }, objectsOfSpec(spec), this.#clock.wall());
     if (spec.builtEnvironment !== undefined) {
       // Imported on demand: that module needs zstd, which Node 20 lacks, and `corpgrid/testing` loads this file under Node 20.
       const { checkEnvironment } = await import('#actors/services/environments/check-environment.ts');

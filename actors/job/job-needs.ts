@@ -1,5 +1,4 @@
 import { findRevokedBuilder } from '#actors/services/environments/revoked-builder.ts';
-import { isSamePerson, ownerOf } from '#contract/api/person.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
@@ -24,8 +23,7 @@ export type Needs =
   | { readonly type: 'skipped' }
   | { readonly type: 'waiting' | 'broken'; readonly reason: string; readonly failure?: JobFailure };
 
-export async function checkNeeds(store: NeedsStore, waiter: Pick<JobRow, 'spec' | 'tenant' | 'submittedBy'>): Promise<Needs> {
-  const { spec, tenant } = waiter;
+export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>): Promise<Needs> {
   const waiting: JobRow[] = [];
   const failed: string[] = [];
   let needsSkippedJob = false;
@@ -36,8 +34,7 @@ export async function checkNeeds(store: NeedsStore, waiter: Pick<JobRow, 'spec' 
       if (job.state !== 'done') waiting.push(job);
     } else if (job.reason === SKIPPED) needsSkippedJob ||= !outlivesFailure(spec, id);
     else if (outlivesFailure(spec, id)) failed.push(job.spec.name);
-    // The reason quotes the job's output.
-    else return brokenBy(isSamePerson(ownerOf(job), ownerOf(waiter)) ? job : { ...job, reason: null });
+    else return brokenBy(job);
   }
   // The job is skipped only when the other jobs that it needs have ended, because it may be the step that reports their failure.
   const isSkipped = needsSkippedJob || (spec.when === 'failed' && failed.length === 0);

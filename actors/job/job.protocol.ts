@@ -53,7 +53,7 @@ export interface AppendOrder {
 }
 
 export interface UploadOrder extends UploadReport {
-  readonly by: Caller & { readonly tenant: string };
+  readonly by: Caller;
 }
 
 export interface CloseOrder {

@@ -71,7 +71,6 @@ export type JobRoutes = Omit<JobsRef, keyof ActorRef | 'reload' | 'gained' | 're
 
 /** The identity behind a submission. */
 export interface Submitter extends Caller {
-  readonly tenant: string;
   /** The API key, on whose behalf the job may call models. */
   readonly keyId?: string;
   /** The coordinator acts for this person, with objects that it has stored itself or checked before. */

@@ -99,8 +99,7 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
     const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
     if (job === null || !isVisibleTo(tenant, job.id, job.tenant))
       throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
-    const isRead = spec.from?.includes(id) === true || ('outputsOf' in spec.shards && spec.shards.outputsOf === id);
-    if (isRead) requireOwner(by, job.submittedBy, `${path(id)}: job ${id}`);
+    requireOwner(by, job.submittedBy, `${path(id)}: job ${id}`);
     // A schedule's run gets all its steps, also if an early one has failed before the others are submitted.
     const toleratesFailure = outlivesFailure(spec, id) || job.reason === SKIPPED || spec.schedule !== undefined;
     if ((job.state === 'failed' || job.state === 'cancelled') && !toleratesFailure) {

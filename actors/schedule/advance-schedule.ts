@@ -108,13 +108,14 @@ async function save({ store, now }: ScheduleContext, row: ScheduleRow, change: P
 async function startRun(parts: ScheduleContext, row: ScheduleRow, dueAt: number, key: ApiKeyRow): Promise<ScheduleRow | null> {
   const steps = await parts.store.scheduleSteps(row);
   const idOf = (step: string): string => jobIdOf(row, dueAt, steps?.findIndex(({ id }) => id === step) ?? 0);
+  const by = { ...key, role: row.key.isBySubmitter ? 'submitter' : key.role, keyId: key.id, isGrid: true } as const;
   const jobs: string[] = [];
   try {
     // Runs may follow each other without a break in which to trim.
     if (row.needsTrim === true && steps !== null) await trimRuns(parts, row);
     for (const { id, spec, targets } of steps ?? []) {
       const submission = { id: idOf(id), spec: specOfRun(spec, row, dueAt, idOf), targets };
-      if ((await parts.store.findJob(submission.id)) === null) await parts.jobs.submit(submission, { ...key, keyId: key.id, isGrid: true });
+      if ((await parts.store.findJob(submission.id)) === null) await parts.jobs.submit(submission, by);
       jobs.push(submission.id);
     }
   } catch (error) {

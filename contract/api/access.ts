@@ -120,6 +120,6 @@ export interface KeyWork {
 /** The response of `POST /api/tenants/NAME/hand-over`: how much of each kind has a new owner. */
 export interface HandedOver
   extends Record<'tenant' | 'from' | 'to', string>, Record<'jobs' | 'schedules' | 'deployments' | 'batches' | 'files' | 'secrets', number> {
-  /** The secrets that stay with `from`, because `to` has one of the same name. */
+  /** The secrets that stay with `from`, because they would replace another in the jobs of `to`. */
   readonly keptSecrets: readonly string[];
 }

@@ -9,6 +9,7 @@ import { personName } from './person.ts';
  */
 
 export interface Caller {
+  readonly tenant: string;
   readonly name: string;
   readonly role: Role;
   /** The caller's tenant has `--share-work on`. */
@@ -29,17 +30,12 @@ export function mayRead(by: Caller, owner: string): boolean {
   return by.role === 'viewer' || mayChange(by, owner);
 }
 
-/** Users put passwords into variables. */
-export function maySeeVariables(by: Caller, owner: string): boolean {
-  return by.role !== 'viewer' && mayChange(by, owner);
-}
-
 /**
  * @param what names the work, as in `the schedule nightly`
  * @throws GridError FORBIDDEN unless the caller passes the check
  */
 export function requireOwner(by: Caller, owner: string, what: string, check = mayChange): void {
   if (check(by, owner)) return;
-  const sharing = check === isOwnerOrAdmin ? '' : ', or ask an admin to run `corpgrid tenants set TENANT --share-work on`';
+  const sharing = check === isOwnerOrAdmin ? '' : `, or ask an admin to run \`corpgrid tenants set ${by.tenant} --share-work on\``;
   throw new GridError('FORBIDDEN', `${what} belongs to ${personName(owner)}`, { fix: `ask its owner${sharing}` });
 }

@@ -103,7 +103,7 @@ const Fields = z.strictObject({
   /** The number of failed attempts at which a shard fails. */
   maxFailures: z.number().int().min(1).max(100).default(5),
   onFailure: OnFailure.optional(),
-  /** Shards that equal an accepted shard of an earlier job of the tenant take its result. */
+  /** Shards that equal an accepted shard of an earlier job of the same person take its result. */
   cache: z.boolean().optional(),
   /** Attempts of this job that may run at the same time. */
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),

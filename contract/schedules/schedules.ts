@@ -45,7 +45,13 @@ export type ScheduleChange = z.output<typeof ScheduleChange>;
 export interface ScheduleSummary extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'overlap' | 'keep'> {
   readonly missed: NonNullable<NewSchedule['missed']>;
   /** The API key that it acts for. Its name is that of the schedule's owner. */
-  readonly key: { readonly id: string; readonly name: string; readonly expiresAt: number | null };
+  readonly key: {
+    readonly id: string;
+    readonly name: string;
+    readonly expiresAt: number | null;
+    /** A submitter wrote the schedule before it was handed over, so its jobs never count as an admin's. */
+    readonly isBySubmitter?: boolean;
+  };
   /** A `waiting` schedule is due, but its last run is still going. One whose key has ended is `stopped`. */
   readonly state: 'active' | 'waiting' | 'starting' | 'stopped' | 'paused';
   /** How its runs may differ from what its author expects. */

@@ -2,11 +2,13 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { HandedOver } from '#contract/api/access.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { personName } from '#contract/api/person.ts';
+import { isBucketSecret } from '#contract/data/bucket-secret.ts';
 import { SUBMITTERS } from '#contract/routes/route.ts';
 import { GridError } from '#runtime/errors.ts';
 import { deploymentOwner } from '#store/deployments.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
+import type { SecretRow } from '#store/secrets.ts';
 import type { Store } from '#store/store.ts';
 import type { HandOverOrder } from '#store/tenant-policy.ts';
 
@@ -22,7 +24,7 @@ export async function handOver(args: GatewayArgs, order: Order): Promise<HandedO
   const key = await recipientKey(store, order, host.clock.wall());
   const secrets = await store.listSecrets(tenant);
   const own = secrets.filter(({ owner }) => owner === from);
-  const kept = own.filter(({ name, ciphertext }) => secrets.some((s) => s.owner === to && s.name === name && s.ciphertext !== ciphertext));
+  const kept = own.filter((secret) => secrets.some((other) => wouldOverride(secret, other, to)));
   const moved = own.filter((secret) => !kept.includes(secret));
   // Both have the secrets until all work has its new owner, so that no attempt starts without them.
   for (const secret of moved) await store.saveSecret({ ...secret, owner: to }, true);
@@ -31,8 +33,18 @@ export async function handOver(args: GatewayArgs, order: Order): Promise<HandedO
   for (const { id } of deployed) await deployments.routes(id).handOver({ owner: to, keyId: key.id }, ASK);
   const counts = await jobs.handOver({ ...order, keyId: key.id });
   jobOwners.forgetAll();
-  for (const secret of moved) await store.deleteSecret(secret);
+  // A model server goes on with the secrets of the admin who registered it.
+  const ofServers = (await store.listModelServers()).flatMap(({ spec }) => spec.secrets ?? []);
+  for (const secret of moved) if (secret.shared || !ofServers.includes(secret.name)) await store.deleteSecret(secret);
   return { ...order, ...counts, schedules, deployments: deployed.length, secrets: moved.length, keptSecrets: kept.map(({ name }) => name) };
+}
+
+/** Whether the recipient's jobs would get the secret in place of another that they get now. */
+function wouldOverride({ name, shared, ciphertext }: SecretRow, other: SecretRow, recipient: string): boolean {
+  if (other.ciphertext === ciphertext) return false;
+  if (shared) return other.name === name && other.owner === recipient;
+  const isForSameBucket = isBucketSecret(name) && isBucketSecret(other.name) && [name, other.name].includes('s3:*');
+  return (other.name === name || isForSameBucket) && (other.shared || other.owner === recipient);
 }
 
 /** The recipient's key that lasts longest. */
@@ -55,7 +67,8 @@ async function handOverSchedules(store: Store, order: Order, key: ScheduleRow['k
   let saved = 0;
   for (const row of rows) {
     const resumed = row.state === 'stopped' && { state: 'active' as const, reason: null };
-    if (await store.saveSchedule({ ...row, ...resumed, key, revision: row.revision + 1 }, {})) saved += 1;
+    const isBySubmitter = row.key.isBySubmitter ?? (await store.findApiKey(row.key.id))?.role !== 'admin';
+    if (await store.saveSchedule({ ...row, ...resumed, key: { ...key, isBySubmitter }, revision: row.revision + 1 }, {})) saved += 1;
   }
   // The others have changed since they were read.
   return saved === rows.length ? saved : saved + (await handOverSchedules(store, order, key));

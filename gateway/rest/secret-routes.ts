@@ -1,5 +1,5 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { requireOwner } from '#contract/api/owner-check.ts';
+import { mayChange, requireOwner } from '#contract/api/owner-check.ts';
 import { personName } from '#contract/api/person.ts';
 import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -32,14 +32,19 @@ export function secretRoutes(serve: Serve, { services: { secrets, store }, host 
     if (typeof parsed === 'string') throw new GridError('BAD_REQUEST', `value: ${parsed}`, { path: 'value' });
     const person = personName(body.owner ?? by.name);
     requireOwner(by, person, `the secret ${name}`);
-    const named = (await store.listSecrets(tenant)).filter((row) => row.name === name);
-    const own = named.find((row) => row.owner === person);
+    const all = await store.listSecrets(tenant);
+    const own = all.find((row) => row.name === name && row.owner === person);
+    const common = all.find((row) => row.name === name && row.shared);
     // A secret that an admin sets for another tenant is meant for its members.
-    const isForAll = body.owner === undefined && (by.sharesWork === true || tenant !== by.tenant);
+    const isForAll = body.owner === undefined && (by.sharesWork === true || tenant !== by.tenant || common !== undefined);
     const shared = body.shared ?? own?.shared ?? isForAll;
-    // A name has one shared secret, which keeps its owner.
-    const owner = named.find((row) => shared && row.shared)?.owner ?? person;
-    requireOwner(by, owner, `the shared secret ${name}`);
+    // A name has one shared secret, which keeps its owner. One for a bucket overrides the shared `s3:*`.
+    const overridden = shared ? (common ?? all.find((row) => parsed && row.name === 's3:*' && row.shared)) : undefined;
+    if (overridden !== undefined && !mayChange(by, overridden.owner))
+      throw new GridError('FORBIDDEN', `the shared secret ${overridden.name} belongs to ${overridden.owner}`, {
+        fix: 'ask its owner or an admin to set it for everyone, or set one for your own jobs. Add --no-shared',
+      });
+    const owner = (shared ? common?.owner : undefined) ?? person;
     const saved = await secrets.set({ tenant, name, owner, shared, updatedAt: host.clock.wall(), updatedBy: by.name }, body.value);
     // The person's jobs would otherwise keep the old value.
     if (own !== undefined && owner !== person) await store.deleteSecret(own);

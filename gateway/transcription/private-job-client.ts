@@ -36,7 +36,7 @@ export class PrivateJobClient {
     this.#by = { ...by, isGrid: true };
     this.#signal = signal;
     this.#client = new OpenJobClient({
-      append: (append) => args.jobs.append(id, append, by),
+      append: (append) => args.jobs.append(id, append, this.#by),
       results: (query) => args.jobs.results(id, query, null),
       store: (bytes) => this.store(bytes),
       repeat: (request) => this.#withRetries(request),

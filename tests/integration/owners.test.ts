@@ -62,9 +62,9 @@ async function batch(member: Member): Promise<{ file: string; id: string }> {
   return { file, id: (await member.post<{ id: string }>('/v1/batches', order)).id };
 }
 
-async function deploy(member: Member) {
+async function deploy(member: Member, comment = '') {
   const module = `import { ask, defineActor, protocol } from 'corpgrid/actors';
-    export const echo = defineActor({ protocol: protocol('echo', { token: ask() }), start: () => ({ token: () => process.env.TOKEN }) });`;
+    export const echo = defineActor({ protocol: protocol('echo', { token: ask() }), start: () => ({ token: () => process.env.TOKEN }) }); // ${comment}`;
   await writeFile(path.join(grid.folder, 'echo.js'), module);
   const options = { module: 'echo.js', cwd: grid.folder, environment: false, limits: { memoryMiB: 256 } } as const;
   return member.sdk.deploy({ ...options, name: 'app', secrets: ['TOKEN'] });
@@ -84,7 +84,12 @@ it('gives each person their own secret before a shared one, which only its owner
   expect(await tokenOf(bob)).toBe('rotated');
   await expect(bob.setSecret('TOKEN', 'of bob', undefined, { shared: true })).rejects.toMatchObject(FORBIDDEN);
   await expect(bob.deleteSecret('TOKEN')).rejects.toMatchObject(FORBIDDEN);
-  await bob.setSecret('TOKEN', 'of bob');
+  await expect(bob.setSecret('TOKEN', 'rotated by bob')).rejects.toMatchObject({ fix: expect.stringMatching(/Add --no-shared$/) });
+  await bob.setSecret('TOKEN', 'of bob', undefined, { shared: false });
+  const bucket = 'AWS_ENDPOINT_URL=https://s3.example\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b';
+  await admin.setSecret('s3:*', bucket, undefined, { shared: true });
+  await expect(bob.setSecret('s3:results', bucket, undefined, { shared: true })).rejects.toMatchObject(FORBIDDEN);
+  await admin.deleteSecret('s3:*');
   expect(await grid.client.setSecret('TOKEN', 'by an admin', 'secrets')).toMatchObject({ owner: 'ann', shared: true });
   expect(await Promise.all([tokenOf(ann), tokenOf(bob)])).toEqual(['by an admin', 'of bob']);
   await admin.deleteSecret('TOKEN', undefined, 'bob');
@@ -132,8 +137,10 @@ it('lets colleagues only call a deployment, and an admin hand over all work of s
   const { ann, bob, viewer, admin } = await team('leavers');
   await ann.setSecret('TOKEN', 'of ann');
   for (const member of [ann, bob]) await member.setSecret('BOTH', 'a value');
+  await admin.setSecret('TEAM', 'shared', undefined, { shared: true });
+  await ann.setSecret('TEAM', 'of ann', undefined, { shared: false });
   await deploy(ann);
-  await deploy(admin);
+  await deploy(admin, 'bytes that only the admin has uploaded');
   const app = bob.sdk.deployments.get('app');
   expect(await app.call('echo', 'x', 'token')).toBe('of ann');
   expect(await app.status()).toMatchObject({ owner: 'ann', version: 2 });
@@ -155,7 +162,14 @@ it('lets colleagues only call a deployment, and an admin hand over all work of s
   await expect(bob.handOver('leavers', { from: 'ann', to: 'bob' })).rejects.toMatchObject(FORBIDDEN);
   await expect(admin.handOver('leavers', { from: 'ann', to: 'vera' })).rejects.toThrow('no valid submitter or admin key');
   const { stdout } = await grid.corpgrid('keys', 'hand-over', 'ann', '--to', 'bob', '--tenant', 'leavers', '--json');
-  expect(JSON.parse(stdout)).toMatchObject({ schedules: 1, deployments: 1, batches: 1, files: 1, secrets: 1, keptSecrets: ['BOTH'] });
+  expect(JSON.parse(stdout)).toMatchObject({
+    schedules: 1,
+    deployments: 1,
+    batches: 1,
+    files: 1,
+    secrets: 1,
+    keptSecrets: ['BOTH', 'TEAM'],
+  });
   expect(JSON.stringify(await admin.events({ tenant: 'leavers' }))).toMatch(/hand-over.*"to":"bob"/);
 
   await bob.control(blocker, 'cancel');
@@ -164,4 +178,5 @@ it('lets colleagues only call a deployment, and an admin hand over all work of s
   expect(await (await bob.send('GET', `/v1/files/${file}/content`)).text()).toBe(MARKER);
   expect(await app.rollback()).toMatchObject({ owner: 'bob', version: 3 });
   expect(await app.call('echo', 'x', 'token')).toBe('of ann');
+  expect(await bob.post('/api/deployments/app/rollback', { version: 2 })).toMatchObject({ owner: 'bob' });
 });

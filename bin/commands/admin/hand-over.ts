@@ -18,5 +18,5 @@ export async function handOver(from: string, options: HandOverOptions): Promise<
   const counts = (['jobs', 'schedules', 'deployments', 'batches', 'files', 'secrets'] as const).map((kind) => `${kind}: ${done[kind]}`);
   printResult(options, done, onOneLine(`handed the work of ${from} to ${done.to} (${counts.join(', ')})`));
   for (const name of done.keptSecrets)
-    note(onOneLine(`note: the secret ${name} stays with ${from}, because ${done.to} has one of that name`));
+    note(onOneLine(`note: the secret ${name} stays with ${from}, because the jobs of ${done.to} get another in its place`));
 }

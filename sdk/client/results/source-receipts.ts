@@ -37,6 +37,7 @@ export async function saveSourceReceipts(client: GridClient, job: JobSummary, fo
   for (const id of sources) {
     async function save(): Promise<void> {
       const source = await client.job(id);
+      if (source.isRestricted === true) return;
       await saveAs(fileOf(id), () => client.openReceipts(id));
       await saveImported(source);
       for (const earlier of source.from ?? []) sources.add(earlier);

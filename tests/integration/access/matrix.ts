@@ -25,7 +25,7 @@ export const ACCESS = {
   namedWork: { ...NO_KEY, outsider: 403, colleague: 403 },
   ownerOnly: { ...NO_KEY, outsider: 404, admin: 404, colleague: 404 },
   /** The request names a job and the objects of the owner. */
-  ownerNeeds: { ...NO_KEY, outsider: 404, admin: 404, colleague: 422 },
+  ownerNeeds: { ...NO_KEY, outsider: 404, admin: 404, colleague: 403 },
   /** The request names the owner's objects. */
   objectOwner: { ...NO_KEY, outsider: 422, admin: 422, colleague: 422 },
   /** No key replaces the enrolment token. */

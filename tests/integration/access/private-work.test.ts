@@ -91,7 +91,7 @@ describe.runIf(hasFullSandbox)('the work of a colleague', () => {
     await socket.emitWithAck('watch', { job: waiting.id });
     await ann.client.setPriority(waiting.id, -1);
     await expect.poll(() => events.map((event) => (event as string[])[0])).toContain('job');
-    const after = await bob.submit({ needs: [waiting.id] });
+    const after = await bob.submit({ constraints: { sites: ['nowhere'] } });
 
     const names = [id, waiting.id, after.id, 'nightly', grid.agents[0]?.device ?? ''];
     const hashes = objectsOfSpec((await ann.client.get(`/api/jobs/${id}/spec`)) as never).map(({ ref }) => ref.sha256);
@@ -131,7 +131,7 @@ describe.runIf(hasFullSandbox)('the work of a colleague', () => {
       expect(await bob.client.post('/api/objects/missing', { objects: [stdin] })).toEqual({ missing: [stdin.sha256] });
       expect(await ann.submit({ stdin })).toMatchObject({ submittedBy: 'ann' });
     }
-    for (const source of [{ from: [job.id] }, { shards: { outputsOf: job.id } }])
+    for (const source of [{ from: [job.id] }, { needs: [job.id] }, { shards: { outputsOf: job.id } }])
       await expect(bob.submit(source)).rejects.toMatchObject({ code: 'FORBIDDEN' });
 
     const early = await bob.submit({ shards: { inputs: [input] } }, { upload: { seconds: 0, continues: true } });
@@ -140,11 +140,9 @@ describe.runIf(hasFullSandbox)('the work of a colleague', () => {
     expect(shardInputsOf((await bob.client.get(`/api/jobs/${early.id}/spec`)) as never)).toHaveLength(1);
     await expect(bob.client.post(`/api/jobs/${early.id}/retry`, {})).rejects.toMatchObject({ code: 'OBJECT_MISSING' });
 
-    const failing = await ann.submit({ constraints: { sites: ['nowhere'] } });
-    const after = await bob.submit({ needs: [failing.id] });
-    await ann.client.control(failing.id, 'cancel');
-    expect((await followJob(bob.client, after.id)).reasons).toMatchObject([{ reason: expect.stringMatching(/which is cancelled$/) }]);
-    expect(await grid.client.post(`/api/jobs/${failing.id}/retry`, {})).toMatchObject({ submittedBy: 'ann' });
+    const cancelled = await ann.submit({ constraints: { sites: ['nowhere'] } });
+    await ann.client.control(cancelled.id, 'cancel');
+    expect(await grid.client.post(`/api/jobs/${cancelled.id}/retry`, {})).toMatchObject({ submittedBy: 'ann' });
 
     expect([await reused(ann), await reused(bob)]).toEqual([1, 0]);
     await upload(bob.client, Buffer.from(MARKER.repeat(1_000)));

@@ -296,7 +296,7 @@ describe('a transcription', () => {
     await grid.client.setKeyLimits(id, { requestsPerMinute: 1, tokensPerMinute: null, monthlyTokens: null });
     await expect(transcribe(short.file, { language: 'xx' }, client)).rejects.toMatchObject({ status: 400 });
     await expect(transcribe(short.file, {}, client)).rejects.toMatchObject({ status: 429 });
-    await transcribe(short.file, {}, clientOf(await keyOf('counted', 'inference')));
+    await transcribe(short.file, {}, clientOf(await keyOf('counted', 'submitter')));
     const counted = (await grid.client.keys()).find(({ name }) => name === 'counted');
     const usage = async () => (await grid.client.usage()).filter(({ apiKey }) => apiKey === counted.id);
     await expect
