@@ -7,9 +7,9 @@ import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { WorkspaceUpload } from '#agent/sessions/workspace/workspace-upload.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { type ResourceSample, RESULT_LOG_BYTES, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
-import { storedObjectsOf } from '#contract/agent/vote-objects.ts';
+import { storedObjectsOf, type VoteObjects } from '#contract/agent/vote-objects.ts';
 import { fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
-import { voteBytes } from '#contract/receipts/receipt.ts';
+import { voteBytes, type VoteStatement } from '#contract/receipts/receipt.ts';
 import { type Context, defineActor, type Timer } from '#runtime/actor/actor.ts';
 import { messageOf } from '#runtime/errors.ts';
 
@@ -50,6 +50,10 @@ function refuseCheckpoint({ command, owner, log }: AttemptArgs, { sha256, size }
   log.warn({ job, shard, sha256 }, 'checkpoint refused');
   const checkpoint = { sha256, size };
   owner.checkpoint({ type: 'checkpoint', fence, event: 'refused', checkpoint, steps: 1, reason: reason.slice(0, REASON_LIMIT) });
+}
+
+function claimOf({ job, shard, fence, module, inputDigest }: AttemptArgs['command'], made: VoteObjects): VoteStatement {
+  return { job, shard, fence, module: module.sha256, inputDigest, ...made };
 }
 
 function afterEndConfirmed<T>(outcome: Promise<T>, { confirmEnd }: AttemptArgs): Promise<T> {
@@ -197,9 +201,8 @@ export const attemptActor = defineActor({
       const made = await files.describe(result, outgoing);
       isHashing = false;
       if (command.process?.build !== undefined) await buildCache?.keep(made.output.sha256, files.outputPath, made.output.sha256);
-      const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, ...made };
       const needsUpload = storedObjectsOf(made).length > 0;
-      const signed = await args.signer.sign(job, voteBytes(claim), needsUpload ? result.seconds : 0);
+      const signed = await args.signer.sign(job, voteBytes(claimOf(command, made)), needsUpload ? result.seconds : 0);
       const vote: VoteMessage = { type: 'vote', fence, job, shard, ...made, seconds: result.seconds, ...signed };
       return needsUpload ? { vote, report, output: files.outputPath } : { vote, report };
     }

@@ -88,9 +88,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     return journal.filesOf(fence)[stored.get(fenceText(fence)) ?? 0];
   }
 
-  function needsUpload(fence: Fence): boolean {
-    return nextUpload(fence) !== undefined;
-  }
+  const needsUpload = (fence: Fence): boolean => nextUpload(fence) !== undefined;
 
   function isDue({ fence }: VoteMessage): boolean {
     const at = sentAt.get(fenceText(fence));

@@ -41,8 +41,16 @@ describe('a job file', () => {
       quorum: 1,
       autoMemory: true,
       maxFailures: 1,
+      changes: true,
     });
     expect(JobsFile.parse({ version: 1, jobs: { a: { run: ['true'], trust: { maxError: 0.01 } } } }).jobs['a']?.kind).toBe('process');
+  });
+
+  it('returns no changes with `outputs` or a worker, and no files with `none` alone', () => {
+    for (const fields of [{ outputs: '*.png' }, { outputs: 'none' }, { worker: {} }])
+      expect(JobFile.parse({ ...COMMAND, ...fields }).changes).toBeUndefined();
+    expect(JobFile.parse({ ...COMMAND, outputs: 'none' }).outputs).toBeUndefined();
+    expect(() => JobFile.parse({ ...COMMAND, outputs: ['a', 'none'] })).toThrow('cannot be combined with patterns');
   });
 
   it('takes one item for a list, and numbers for text', () => {
