@@ -31,7 +31,7 @@ const SHARED_BY_ACTORS = '^actors/[^/]+$';
 const BROWSER_PACKING = [
   '^sdk/client/(file-rules/|pack/|run-flags/|(job-facts|pack-job|submit-job|upload-(all|batch|object))\\.ts$)',
   '^runtime/chunks/',
-  '^runtime/files/(executable|file-platform|file-set|file-set-disk|file-set-parts|glob|relative-path|scan-cache|small-files|spool)\\.ts$',
+  '^runtime/files/(executable|file-entry|file-platform|file-set|file-set-disk|file-set-parts|glob|relative-path|scan-cache|small-files|spool)\\.ts$',
 ];
 
 const layers = Object.entries(MAY_IMPORT).map(([name, allowed]) => ({
@@ -89,10 +89,11 @@ const rules = [
   {
     name: 'contract-is-browser-safe',
     // Browsers verify receipts too, and a second implementation of canonical JSON could produce different bytes.
-    comment: 'contract/ may import only zod, two formatters and three pure files of runtime/, and no Node module.',
+    comment: 'contract/ may import only zod, two formatters and four pure files of runtime/, and no Node module.',
     from: { path: '^contract/' },
     to: {
-      pathNot: '^contract/|^runtime/(identity/canonical|files/(glob|relative-path))\\.ts$|(^|/)node_modules/(zod|pretty-bytes|pretty-ms)/',
+      pathNot:
+        '^contract/|^runtime/(identity/canonical|files/(file-entry|glob|relative-path))\\.ts$|(^|/)node_modules/(zod|pretty-bytes|pretty-ms)/',
     },
   },
   {

@@ -1,8 +1,6 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import type { MikroORM } from '@mikro-orm/postgresql';
-
 import { GridError } from '#runtime/errors.ts';
 import { readLastStart } from '#store/dump/last-start.ts';
 import { countPlainDevices } from '#store/postgres/devices/plain-devices.ts';
@@ -10,7 +8,7 @@ import { countPlainDevices } from '#store/postgres/devices/plain-devices.ts';
 import type { CoordinatorOptions } from './startup.ts';
 
 /** Keeps the default from turning TLS on where that would cut machines off. @throws GridError BAD_CONFIGURATION */
-export async function requireTlsChoice(options: CoordinatorOptions, orm: MikroORM): Promise<void> {
+export async function requireTlsChoice(options: CoordinatorOptions, orm: Parameters<typeof countPlainDevices>[0]): Promise<void> {
   if (options.tls === undefined || options.isTlsDefault !== true) return;
   const refusal = (reason: string): GridError =>
     new GridError('BAD_CONFIGURATION', `TLS is the default beyond loopback, but ${reason}`, {

@@ -5,8 +5,9 @@ import { provideEnvironment } from '#actors/services/environments/provide-enviro
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { claimingOf, type ClaimingTenant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
+import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { isOwnerOrAdmin, mayChange, requireOwner } from '#contract/api/owner-check.ts';
+import { isOwnerOrAdmin, mayChange } from '#contract/api/owner-check.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';

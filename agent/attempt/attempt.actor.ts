@@ -81,6 +81,12 @@ function transfersOf(
   return { transfer, outgoing: { ...transfer, pace } };
 }
 
+/** How much of stdout is logged if it is the output too, and whether the log may differ from that. */
+function resultLogOf({ kind, process }: AttemptArgs['command']): { resultLogBytes: number | undefined; isMasked: boolean } {
+  const isOutput = (process?.outputs ?? process?.worker) === undefined;
+  return { resultLogBytes: isOutput ? RESULT_LOG_BYTES[kind] : undefined, isMasked: process?.access !== undefined };
+}
+
 /**
  * fetching ──▶ (queued) ──▶ running ──▶ signing ──▶ voted | failed
  *
@@ -110,8 +116,7 @@ export const attemptActor = defineActor({
       fence,
       after: (ms, run) => context.after(ms, run),
       send: (message, taken) => owner.report(message, taken),
-      resultLogBytes: (command.process?.outputs ?? command.process?.worker) === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
-      isMasked: command.process?.access !== undefined,
+      ...resultLogOf(command),
     });
     const suspension: AttemptSuspension = new AttemptSuspension(context, args, () => uploader.isIdle());
     let finished = false;

@@ -3,7 +3,7 @@ import type { Stats } from 'node:fs';
 import type { Layer } from '#agent/drivers/driver.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
-import { type Entry, type FileEntry, modeOf } from '#runtime/files/file-set.ts';
+import { type Entry, type FileEntry, modeOf } from '#runtime/files/file-entry.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { isOnTmpfs } from '#runtime/files/mapped-writes.ts';
 

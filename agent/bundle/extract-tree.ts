@@ -7,7 +7,8 @@ import { throttledDiskWork, withPageEviction } from '#agent/bulk/paced.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { keyOfPart, placeEntries, refOfParts } from '#runtime/files/file-set-parts.ts';
-import { encodeListing, type Entry, FileSetError, readFileSet } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing, FileSetError, readFileSet } from '#runtime/files/file-set.ts';
 import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { rename } from '#runtime/os/rename.ts';
 

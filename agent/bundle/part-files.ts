@@ -1,7 +1,8 @@
 import { lstatSync, readdirSync, rmdirSync, unlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { type Entry, FileSetError, foldersOf } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { FileSetError, foldersOf } from '#runtime/files/file-set.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 

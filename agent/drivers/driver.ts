@@ -17,7 +17,7 @@ import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { Description } from '#runtime/environments/manifest.ts';
-import type { Entry } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
 
 /**
  * Runs the attempts of one kind of job. A driver is one folder beside this file and one line in `registry.ts`.

@@ -6,7 +6,7 @@ import { type ArchiveHead, openManifest, packStartsOf } from '#runtime/environme
 import { contentsOf, type Description, entryError, type Manifest, totalSize } from '#runtime/environments/manifest.ts';
 import { sha256Of } from '#runtime/environments/read-file.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import type { Entry } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 

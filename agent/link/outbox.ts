@@ -84,10 +84,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   let batchTimer: Timer | null = null;
   let recalling: Promise<unknown> | null = null;
 
-  function nextUpload(fence: Fence): WaitingOutput | undefined {
-    return journal.filesOf(fence)[stored.get(fenceText(fence)) ?? 0];
-  }
-
+  const nextUpload = (fence: Fence): WaitingOutput | undefined => journal.filesOf(fence)[stored.get(fenceText(fence)) ?? 0];
   const needsUpload = (fence: Fence): boolean => nextUpload(fence) !== undefined;
 
   function isDue({ fence }: VoteMessage): boolean {

@@ -1,5 +1,3 @@
-import { GridError } from '#runtime/errors.ts';
-
 import type { Role } from './access.ts';
 import { personName } from './person.ts';
 
@@ -28,14 +26,4 @@ export function mayChange(by: Caller, owner: string): boolean {
 /** Whether the caller may read commands, files, logs and results. */
 export function mayRead(by: Caller, owner: string): boolean {
   return by.role === 'viewer' || mayChange(by, owner);
-}
-
-/**
- * @param what names the work, as in `the schedule nightly`
- * @throws GridError FORBIDDEN unless the caller passes the check
- */
-export function requireOwner(by: Caller, owner: string, what: string, check = mayChange): void {
-  if (check(by, owner)) return;
-  const sharing = check === isOwnerOrAdmin ? '' : `, or ask an admin to run \`corpgrid tenants set ${by.tenant} --share-work on\``;
-  throw new GridError('FORBIDDEN', `${what} belongs to ${personName(owner)}`, { fix: `ask its owner${sharing}` });
 }

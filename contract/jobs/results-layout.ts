@@ -1,4 +1,4 @@
-import type { Entry, FileEntry } from '#runtime/files/file-set.ts';
+import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
 import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 

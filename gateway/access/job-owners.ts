@@ -1,7 +1,8 @@
 import { requireJob } from '#actors/job/require-job.ts';
+import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { mayChange, mayRead, requireOwner } from '#contract/api/owner-check.ts';
+import { mayChange, mayRead } from '#contract/api/owner-check.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import type { JobUse } from '#contract/routes/route.ts';

@@ -3,7 +3,7 @@ import { ResultsFolder } from '#actors/services/results/results-folder.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import * as layout from '#contract/jobs/results-layout.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
-import { modeOf } from '#runtime/files/file-set.ts';
+import { modeOf } from '#runtime/files/file-entry.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 

@@ -3,9 +3,10 @@ import { z } from 'zod';
 
 import { ASK, deploymentId, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
+import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
 import { type CallOutcomes, type DeploymentDetail, IdempotencyKey } from '#contract/api/deployments.ts';
-import { type Caller, mayChange, mayRead, requireOwner } from '#contract/api/owner-check.ts';
+import { type Caller, mayChange, mayRead } from '#contract/api/owner-check.ts';
 import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
 import { deploymentOwner } from '#store/deployments.ts';
 

@@ -1,6 +1,7 @@
 import { requireJob } from '#actors/job/require-job.ts';
+import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { isOwnerOrAdmin, requireOwner } from '#contract/api/owner-check.ts';
+import { isOwnerOrAdmin } from '#contract/api/owner-check.ts';
 import { isVerified } from '#contract/jobs/spec/trust.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { ExecRefusal, ExecRequest, ExecStarted } from '#contract/exec/exec.ts';

@@ -1,5 +1,6 @@
+import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { mayChange, requireOwner } from '#contract/api/owner-check.ts';
+import { mayChange } from '#contract/api/owner-check.ts';
 import { personName } from '#contract/api/person.ts';
 import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';

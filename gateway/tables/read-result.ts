@@ -3,7 +3,8 @@ import { buffer } from 'node:stream/consumers';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
-import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import type { FileEntry } from '#runtime/files/file-entry.ts';
+import { FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ByteRange } from '#runtime/objects/objects.ts';
 

@@ -1,4 +1,4 @@
-import type { Entry, FileEntry } from '../files/file-set.ts';
+import type { Entry, FileEntry } from '../files/file-entry.ts';
 import { pathProblem } from '../files/relative-path.ts';
 import { checkDecoded, entryError, EnvironmentError, MAX_ENTRIES } from './manifest.ts';
 

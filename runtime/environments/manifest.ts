@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 
 import { z } from 'zod';
 
-import { Entry, type FileEntry } from '../files/file-set.ts';
+import { Entry, type FileEntry } from '../files/file-entry.ts';
 import { comparePaths, pathProblem } from '../files/relative-path.ts';
 import { canonicalJson } from '../identity/canonical.ts';
 import { sha256Hex } from '../identity/digest.ts';

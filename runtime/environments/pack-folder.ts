@@ -1,7 +1,8 @@
 import { lstatSync, readdirSync, readlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { type Entry, type FileEntry, sortEntries } from '../files/file-set.ts';
+import type { Entry, FileEntry } from '../files/file-entry.ts';
+import { sortEntries } from '../files/file-set.ts';
 import { pathProblem } from '../files/relative-path.ts';
 import { checkDecoded, checkTotals, type Description, entryError } from './manifest.ts';
 import { CHUNK_BYTES, chunksOf, sha256Of } from './read-file.ts';

@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { crc32 } from 'node:zlib';
 
-import type { FileEntry } from '../files/file-set.ts';
+import type { FileEntry } from '../files/file-entry.ts';
 import { type ArchiveSource, FORMATS, INDEX_FIELDS, PACK_BYTES, readHead, readRange } from './archive.ts';
 
 /** In format 2, a pack depends only on the files near it, so a builder copies most packs from its earlier archives. */

@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import { crc32, zstdCompress } from 'node:zlib';
 import { Readable } from 'node:stream';
 
-import type { FileEntry } from '../files/file-set.ts';
+import type { FileEntry } from '../files/file-entry.ts';
 import { sha256Hex } from '../identity/digest.ts';
 import {
   type ArchiveFormat,

@@ -1,7 +1,8 @@
 import { mkdir, symlink } from 'node:fs/promises';
 import path from 'node:path';
 
-import { type Entry, FileSetError, readFileSet } from './file-set.ts';
+import type { Entry } from './file-entry.ts';
+import { FileSetError, readFileSet } from './file-set.ts';
 import { windowsNamesProblem } from './windows-names.ts';
 import { writeNewFile } from './write-chunks.ts';
 

@@ -1,6 +1,7 @@
 import { isExecutable } from './executable.ts';
 import { checkReadable, createSha256, lstatSync, open } from './file-platform.ts';
-import { encodeListing, type FileEntry, FileSetError, type ResultEntry } from './file-set.ts';
+import type { FileEntry, ResultEntry } from './file-entry.ts';
+import { encodeListing, FileSetError } from './file-set.ts';
 import { MEDIUM_FILE_BYTES, readSmallFile, shareEventLoop } from './small-files.ts';
 
 /** Makes file sets from files on disk. Memory use does not depend on the size of the files. */

@@ -1,6 +1,7 @@
 import type { ObjectRef } from '../objects/objects.ts';
 import { sha256Of } from './file-platform.ts';
-import { encodeListing, type Entry, FileSetError, MAX_FILE_SET_ENTRIES, MAX_LISTING_BYTES, readFileSet } from './file-set.ts';
+import type { Entry } from './file-entry.ts';
+import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, MAX_LISTING_BYTES, readFileSet } from './file-set.ts';
 
 /** A large tree is stored as parts: file sets with consecutive ranges of its sorted entries (decision 0079). */
 

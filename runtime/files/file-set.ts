@@ -1,5 +1,4 @@
-import { z } from 'zod';
-
+import { Entry, type FileEntry, ResultEntry } from './file-entry.ts';
 import { createSha256 } from './file-platform.ts';
 import { comparePaths, linkProblem, outputPathProblem, parentsOf, pathProblem } from './relative-path.ts';
 
@@ -17,44 +16,6 @@ import { comparePaths, linkProblem, outputPathProblem, parentsOf, pathProblem } 
 const MAGIC = 'corpgrid.files.v1\n';
 export const MAX_FILE_SET_ENTRIES = 100_000;
 export const MAX_LISTING_BYTES = 32 * 1024 * 1024;
-
-/** The permission bits without setuid and setgid. */
-const PERMISSIONS = 0o1777;
-/** Only results have modes, and only those that differ from the usual one (`modeOf`). */
-const Mode = z.int().min(0).max(PERMISSIONS).optional();
-
-const FileEntry = z.strictObject({
-  type: z.literal('file'),
-  path: z.string(),
-  size: z.number().int().nonnegative(),
-  sha256: z.string().regex(/^[0-9a-f]{64}$/),
-  executable: z.boolean(),
-  mode: Mode,
-});
-export type FileEntry = z.infer<typeof FileEntry>;
-
-/** A folder needs an entry only if it is empty, has a mode, or has replaced a file or a link. */
-export const Entry = z.discriminatedUnion('type', [
-  FileEntry,
-  z.strictObject({ type: z.literal('folder'), path: z.string(), mode: Mode }),
-  z.strictObject({ type: z.literal('link'), path: z.string(), target: z.string() }),
-]);
-export type Entry = z.infer<typeof Entry>;
-
-/** A result also lists each input that its shard deleted, as a session's changes do: a folder, and every path that was in it. */
-const ResultEntry = z.discriminatedUnion('type', [...Entry.options, z.strictObject({ type: z.literal('deleted'), path: z.string() })]);
-export type ResultEntry = z.infer<typeof ResultEntry>;
-
-/** The permission bits of a file or folder. The usual ones are 644 for a file that is not executable, and otherwise 755. */
-export function modeOf(entry: { readonly executable?: boolean; readonly mode?: number | undefined }): number {
-  return entry.mode ?? (entry.executable === false ? 0o644 : 0o755);
-}
-
-/** The entry of a file or folder that has this `Stats.mode`. */
-export function withMode<E extends Exclude<Entry, { type: 'link' }>>(entry: E, mode: number): E {
-  const usual = entry.type === 'file' ? { ...entry, executable: (mode & 0o100) !== 0 } : entry;
-  return (mode & PERMISSIONS) === modeOf(usual) ? usual : { ...usual, mode: mode & PERMISSIONS };
-}
 
 /** The bytes are not a valid file set, or the entries cannot form one. */
 export class FileSetError extends Error {

@@ -3,7 +3,8 @@ import { constants } from 'node:fs';
 import { chmod, copyFile, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { type FileEntry, mismatchError } from './file-set.ts';
+import type { FileEntry } from './file-entry.ts';
+import { mismatchError } from './file-set.ts';
 import { writeNewFile } from './write-chunks.ts';
 
 /** A file whose contents are a range of a larger object. */

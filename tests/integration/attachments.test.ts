@@ -89,7 +89,7 @@ it.each([
   writeFileSync(path.join(folder, 'archive'), await response.bytes());
   execFileSync(program, [flag, 'archive'], { cwd: folder });
   const results = path.join(folder, 'job-results');
-  expect(readdirSync(results, { recursive: true }).sort().join(' ')).toBe(
+  expect(readdirSync(results, { recursive: true, encoding: 'utf8' }).sort().join(' ')).toBe(
     'empty link receipts.json same shard-000000 shard-000000.files shard-000000.files/own ' +
       'shard-000001 shard-000001.files shard-000001.files/own shards.json',
   );

@@ -1,7 +1,8 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { encodeListing, type FileEntry, sortEntries } from '#runtime/files/file-set.ts';
+import type { FileEntry } from '#runtime/files/file-entry.ts';
+import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 /** Contents by relative path. */

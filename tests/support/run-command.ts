@@ -3,7 +3,8 @@ import path from 'node:path';
 
 import type { Driver, PreparedAttempt, DriverResult, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
-import { type Entry, sortEntries } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 const LIMITS = { memoryMiB: 256, timeoutSeconds: 50, outputMiB: 1 };

@@ -1,5 +1,6 @@
+import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { isOwnerOrAdmin, requireOwner } from '#contract/api/owner-check.ts';
+import { isOwnerOrAdmin } from '#contract/api/owner-check.ts';
 import { captureIn } from '#contract/environments/capture.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -4,7 +4,8 @@ import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
-import { encodeListing, type Entry } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing } from '#runtime/files/file-set.ts';
 import { fixedParts } from '#runtime/chunks/fixed-parts.ts';
 import type { ByteRange, Objects } from '#runtime/objects/objects.ts';
 

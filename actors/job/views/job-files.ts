@@ -3,7 +3,8 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { type Bundle, fileSetsOf } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listingLimit, placeEntries } from '#runtime/files/file-set-parts.ts';
-import { type Entry, FileSetError, readFileSet } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { FileSetError, readFileSet } from '#runtime/files/file-set.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';
 

@@ -6,15 +6,8 @@ import { MAX_SHARD_REPORTS, type ResultPart, resultPart, type ShardAttachment, t
 import * as layout from '#contract/jobs/results-layout.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
-import {
-  type Entry,
-  type FileEntry,
-  FileSetError,
-  type FileSetReader,
-  mismatchError,
-  outputsProblem,
-  readFileSet,
-} from '#runtime/files/file-set.ts';
+import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
+import { FileSetError, type FileSetReader, mismatchError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { foldedName } from '#runtime/files/relative-path.ts';
 import { Spool } from '#runtime/files/spool.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';

@@ -9,7 +9,8 @@ import { type Limits, maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
-import { encodeListing, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
+import type { FileEntry } from '#runtime/files/file-entry.ts';
+import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
 
 import { parseLine } from '../child-verdict.ts';
 import { type CheckpointStore, type DriverCheckpoints } from '../driver.ts';

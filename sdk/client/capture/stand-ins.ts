@@ -4,7 +4,8 @@ import { CAPTURE_INDEX, type CaptureIndex, STAND_INS } from '#contract/environme
 import { pathIn } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
-import { encodeListing, type Entry, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { SystemTree } from '../installed/system-tree.ts';

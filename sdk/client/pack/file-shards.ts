@@ -5,7 +5,8 @@ import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import type { ChunkCutter } from '#runtime/chunks/cut-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
 import { createSha256, type Hash, sha256Of } from '#runtime/files/file-platform.ts';
-import { encodeListing, type Entry, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { counted, sizeText } from './amounts.ts';

@@ -4,15 +4,8 @@ import { type Bundle, MAX_BUNDLE_PARTS } from '#contract/jobs/process-fields.ts'
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { refOfParts } from '#runtime/files/file-set-parts.ts';
-import {
-  encodeListing,
-  type Entry,
-  FileSetError,
-  foldersOf,
-  MAX_FILE_SET_ENTRIES,
-  MAX_LISTING_BYTES,
-  sortEntries,
-} from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing, FileSetError, foldersOf, MAX_FILE_SET_ENTRIES, MAX_LISTING_BYTES, sortEntries } from '#runtime/files/file-set.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { counted } from './amounts.ts';

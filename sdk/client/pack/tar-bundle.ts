@@ -11,7 +11,8 @@ import { cutEntries } from '#contract/data/cut-tree.ts';
 import { type ByteFile, bytesFile, concatFiles, sliceFile } from '#contract/gguf/gguf-writer.ts';
 import { MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { encodeListing, type Entry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import type { Spool } from '#runtime/files/spool.ts';
 

@@ -12,7 +12,8 @@ import {
   realpathSync,
   statSync,
 } from '#runtime/files/file-platform.ts';
-import { type Entry, type FileEntry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
+import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
+import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
 import { counted, sizeText } from './amounts.ts';

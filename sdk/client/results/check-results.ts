@@ -7,7 +7,8 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import { deliveredAttachment, Receipt } from '#contract/receipts/receipt.ts';
 import type { ReceiptCheck } from '#contract/receipts/verify-receipt.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
-import { FileSetError, type ResultEntry, sortEntries } from '#runtime/files/file-set.ts';
+import type { ResultEntry } from '#runtime/files/file-entry.ts';
+import { FileSetError, sortEntries } from '#runtime/files/file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { storedPaths } from '#runtime/files/windows-names.ts';
 

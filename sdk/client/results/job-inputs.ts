@@ -1,7 +1,8 @@
 import { ABSENT, FOLDER, versionOf } from '#contract/exec/workspace.ts';
 import { type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import { nullIfNotFound } from '#runtime/errors.ts';
-import { type Entry, foldersOf, readFileSet } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { foldersOf, readFileSet } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { bytesOf, type GridClient } from '../grid-client.ts';

@@ -6,7 +6,8 @@ import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { undeclaredOutput } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type Entry, type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
+import { FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 
 /** Opens the output of a shard that is too large to be in its report. `earlier` are local bytes that may have many of its chunks. */

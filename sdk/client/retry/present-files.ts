@@ -9,7 +9,7 @@ import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import type { Entry } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';

@@ -3,7 +3,8 @@ import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, sha256Of } from '#runtime/files/file-platform.ts';
-import { encodeListing, type FileEntry, sortEntries } from '#runtime/files/file-set.ts';
+import type { FileEntry } from '#runtime/files/file-entry.ts';
+import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';
 
 import { counted } from '../amounts.ts';
 import { pathBelow } from '../find-inputs.ts';

@@ -6,7 +6,8 @@ import { expect, it, vi } from 'vitest';
 
 import { collectOutputs } from '#agent/attempt/collect-outputs.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
-import { type ResultEntry, readFileSet } from '#runtime/files/file-set.ts';
+import type { ResultEntry } from '#runtime/files/file-entry.ts';
+import { readFileSet } from '#runtime/files/file-set.ts';
 import { entriesOf, type Files, fileSetOf, writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -13,7 +13,7 @@ import { createWorkspace, type WorkspaceParts } from '#agent/sessions/workspace/
 import { ChangeList } from '#contract/exec/workspace.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
-import type { Entry } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
 import { supersededIn } from '#sdk/client/sessions/applied-record.ts';
 import { applyChanges, type ApplyOptions } from '#sdk/client/sessions/apply-changes.ts';
 import { describeTree, type TreeFiles, writeTree } from '#tests/support/environments.ts';

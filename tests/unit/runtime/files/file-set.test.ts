@@ -6,7 +6,8 @@ import { buffer } from 'node:stream/consumers';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { encodeListing, FileSetError, outputsProblem, readFileSet, sortEntries, withMode } from '#runtime/files/file-set.ts';
+import { withMode } from '#runtime/files/file-entry.ts';
+import { encodeListing, FileSetError, outputsProblem, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';

@@ -1,7 +1,8 @@
 import type { ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
-import { encodeListing, type Entry, readFileSet } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { encodeListing, readFileSet } from '#runtime/files/file-set.ts';
 import { objectIn, type PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { Packing } from '#sdk/client/pack/packing.ts';
 import { readLines } from '#sdk/client/pack/read-lines.ts';

@@ -9,7 +9,7 @@ import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path as paths, sha256Of } from '#runtime/files/file-platform.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
-import type { Entry, FileEntry } from '#runtime/files/file-set.ts';
+import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { warnOfSecrets } from '#sdk/client/file-rules/secret-warning.ts';

@@ -3,7 +3,8 @@ import type { JobFiles } from '#contract/api/retry.ts';
 import type { OuterInput } from '#contract/data/outer-inputs.ts';
 import { type Bundle, fileSetsOf } from '#contract/jobs/process-fields.ts';
 import { refOfParts } from '#runtime/files/file-set-parts.ts';
-import { type Entry, foldersOf, sortEntries } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { foldersOf, sortEntries } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { FileContents } from './file-contents.ts';

@@ -6,7 +6,6 @@ import { describe, expect, it, vi } from 'vitest';
 
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { downloadFiles } from '#tests/support/downloaded-results.ts';
-import { writeFiles } from '#tests/support/file-sets.ts';
 import { bundlesOf, folderWith, packIn, refusalOf } from '#tests/support/packed-jobs.ts';
 
 const RUN = { run: 'ls' };

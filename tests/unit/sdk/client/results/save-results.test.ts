@@ -5,7 +5,8 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { type ResultEntry, sortEntries } from '#runtime/files/file-set.ts';
+import type { ResultEntry } from '#runtime/files/file-entry.ts';
+import { sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { downloadedIn } from '#sdk/client/results/downloaded-paths.ts';
 import { jsonArrayLines, readJsonArray } from '#sdk/client/results/json-array-file.ts';

@@ -1,0 +1,44 @@
+import { z } from 'zod';
+
+/** The entries in the listing of a file set (file-set.ts). */
+
+/** The permission bits without setuid and setgid. */
+const PERMISSIONS = 0o1777;
+/** Only results have modes, and only those that differ from the usual one (`modeOf`). */
+const Mode = z.int().min(0).max(PERMISSIONS).optional();
+
+const FileEntry = z.strictObject({
+  type: z.literal('file'),
+  path: z.string(),
+  size: z.number().int().nonnegative(),
+  sha256: z.string().regex(/^[0-9a-f]{64}$/),
+  executable: z.boolean(),
+  mode: Mode,
+});
+export type FileEntry = z.infer<typeof FileEntry>;
+
+/** A folder needs an entry only if it is empty, has a mode, or has replaced a file or a link. */
+export const Entry = z.discriminatedUnion('type', [
+  FileEntry,
+  z.strictObject({ type: z.literal('folder'), path: z.string(), mode: Mode }),
+  z.strictObject({ type: z.literal('link'), path: z.string(), target: z.string() }),
+]);
+export type Entry = z.infer<typeof Entry>;
+
+/** A result also lists each input that its shard deleted, as a session's changes do: a folder, and every path that was in it. */
+export const ResultEntry = z.discriminatedUnion('type', [
+  ...Entry.options,
+  z.strictObject({ type: z.literal('deleted'), path: z.string() }),
+]);
+export type ResultEntry = z.infer<typeof ResultEntry>;
+
+/** The permission bits of a file or folder. The usual ones are 644 for a file that is not executable, and otherwise 755. */
+export function modeOf(entry: { readonly executable?: boolean; readonly mode?: number | undefined }): number {
+  return entry.mode ?? (entry.executable === false ? 0o644 : 0o755);
+}
+
+/** The entry of a file or folder that has this `Stats.mode`. */
+export function withMode<E extends Exclude<Entry, { type: 'link' }>>(entry: E, mode: number): E {
+  const usual = entry.type === 'file' ? { ...entry, executable: (mode & 0o100) !== 0 } : entry;
+  return (mode & PERMISSIONS) === modeOf(usual) ? usual : { ...usual, mode: mode & PERMISSIONS };
+}
