@@ -33,12 +33,18 @@ export function secretRoutes(serve: Serve, { services: { secrets, store }, host 
     if (typeof parsed === 'string') throw new GridError('BAD_REQUEST', `value: ${parsed}`, { path: 'value' });
     const person = personName(body.owner ?? by.name);
     requireOwner(by, person, `the secret ${name}`);
+    const isOpen = (await store.tenantPolicies()).get(tenant)?.shareWork === true;
+    if (body.shared === false && isOpen)
+      throw new GridError('CONFLICT', `the tenant ${tenant} shares its work, so its submitters can use all its secrets`, {
+        path: 'shared',
+        fix: `share the secret, or ask an admin to run \`corpgrid tenants set ${tenant} --share-work off\``,
+      });
     const all = await store.listSecrets(tenant);
     const own = all.find((row) => row.name === name && row.owner === person);
     const common = all.find((row) => row.name === name && row.shared);
     // A secret that an admin sets for another tenant is meant for its members.
-    const isForAll = body.owner === undefined && (by.sharesWork === true || tenant !== by.tenant || common !== undefined);
-    const shared = body.shared ?? own?.shared ?? isForAll;
+    const isForAll = body.owner === undefined && (tenant !== by.tenant || common !== undefined);
+    const shared = body.shared ?? (isOpen || (own?.shared ?? isForAll));
     // A name has one shared secret, which keeps its owner. One for a bucket overrides the shared `s3:*`.
     const overridden = shared ? (common ?? all.find((row) => parsed && row.name === 's3:*' && row.shared)) : undefined;
     if (overridden !== undefined && !mayChange(by, overridden.owner))

@@ -31,7 +31,7 @@ const FLAG = /(?<![\w-])--[a-z][a-z-]*/g;
 
 /** What does not exist in a command line that starts with `corpgrid`. */
 function unknownWords(line: string): string[] {
-  const [, first = '', second = ''] = /^corpgrid ([a-z]+)(?: ([a-z]+)(?=$| [A-Z$<-]| hf:))?/.exec(line) ?? [];
+  const [, first = '', second = ''] = /^corpgrid ([a-z]+)(?: ([a-z][a-z-]*)(?=$| [A-Z$<-]| hf:))?/.exec(line) ?? [];
   const parent = nodes.get(`corpgrid ${first}`);
   if (parent === undefined) return OF_MACHINES.includes(first) ? [] : [first];
   const node = second === '' || parent.subcommands.length === 0 ? parent : nodes.get(`corpgrid ${first} ${second}`);

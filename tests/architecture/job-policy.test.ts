@@ -30,6 +30,7 @@ const READERS = [
   'actors/job/attempts/checkpoints.ts',
   'actors/job/attempts/process-spec.ts',
   // They read which model a server serves, and for whom.
+  'actors/job/grant-access.ts',
   'actors/placement/demand.ts',
   'actors/placement/fleet-node.ts',
   'actors/placement/hard-filters.ts',

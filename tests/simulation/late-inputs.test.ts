@@ -27,7 +27,7 @@ async function sceneOf(stage: Stage) {
   const settled = async <T>(work: Promise<T>): Promise<T> => (await Promise.allSettled([work, host.advance(1_000)]), work);
   async function store(files: readonly Buffer[], tenant: string): Promise<void> {
     for (const bytes of files) await objects.put(bytes, refOf(bytes));
-    await grid.store.grantObjects(tenant, files.map(refOf), host.clock.wall());
+    await grid.store.grantObjects([tenant, `${tenant}/ann`], files.map(refOf), host.clock.wall());
   }
   const report = (count: number, id = JOB) => settled(jobs.reportUpload(id, { objects: count }, ANN));
   return {

@@ -45,7 +45,7 @@ async function sceneOf(stage: Stage) {
       controlSchedule({ store, jobs, now: host.clock.wall() }, (await shown()) ?? expect.fail(), action),
     change: async (settings: ScheduleChange) =>
       changeSchedule(services, (await shown()) ?? expect.fail(), ScheduleChange.parse(settings), host.clock.wall()),
-    create: (settings: Partial<ScheduleOptions> = {}, steps: object[] = [{ deadlineSeconds: 1 }], keyId = 'ann') => {
+    create: (settings: Partial<ScheduleOptions> = {}, steps: object[] = [{ deadlineSeconds: 1 }], keyId = 'ann', name = keyId) => {
       const specs = steps.map((step) => ({ version: 1, name: 'work', run: 'true', shards: { count: 1 }, ...step }));
       const given = specs.map((spec, n) => ({ id: jobId(n), spec, notify: [{ to: HOOK, on: 'when' in spec ? 'failure' : 'end' }] }));
       const order = {
@@ -54,7 +54,7 @@ async function sceneOf(stage: Stage) {
         tenant: 'acme',
         name: 'often',
       };
-      return saveSchedule(services, order, { keyId, tenant: 'acme', name: keyId, role: 'submitter' }, host.clock.wall());
+      return saveSchedule(services, order, { keyId, tenant: 'acme', name, role: 'submitter' }, host.clock.wall());
     },
     until: (minute: number) => host.advance(start + minute * MINUTE - host.clock.wall()),
     /** No coordinator runs until then. */
@@ -211,7 +211,8 @@ describe('a schedule', () => {
       await until(2.5);
       expect(await shown()).toMatchObject({ state: 'stopped' });
       expect(await notices()).toEqual([expect.stringContaining(`schedule.stopped: its key bob ${end}`)]);
-      await create({ cron: '3 * * * *', replace: true });
+      await addKey('renewed', { name: 'bob' });
+      await create({ cron: '3 * * * *', replace: true }, undefined, 'renewed', 'bob');
       await until(3.5);
       expect(await runs()).toEqual(['2 failed', '3 failed']);
       expect(JSON.stringify(await store.listSchedules({}))).not.toContain('very-secret');

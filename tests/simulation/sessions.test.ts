@@ -124,7 +124,7 @@ describe('a changed time limit', () => {
     await setIdle(grid, running, true);
     await grid.pass(9 * HOUR);
     expect([await grid.ends(running), programOf(grid, waiting)?.command.limits.timeoutSeconds]).toEqual([{ leased: 1 }, 36_000]);
-    expect((await grid.jobService.spec(running, null)).limits.timeoutSeconds).toBe(36_000);
+    expect((await grid.jobService.spec(running, { tenant: 'default', name: 'root', role: 'admin' })).limits.timeoutSeconds).toBe(36_000);
     expect(await change(grid, running, 7_200)).toContain('has already run for 9');
   });
 

@@ -65,7 +65,7 @@ export function secretCommands(program: Command): void {
       .option(...OWNER),
   ).action(async (name: string, options: Options) => {
     const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant, options.owner);
-    printResult(options, deleted, `deleted ${name} of the tenant ${deleted.tenant}`);
+    printResult(options, deleted, `deleted the secret ${name} in the tenant ${deleted.tenant}`);
   });
 }
 

@@ -108,8 +108,8 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         tx.put(tables.objects, sha256, { ...known, size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
         for (const owner of owners ?? []) {
           if (!tables.objectOwners.get(sha256)?.has(owner)) tx.put(tables.ownedSizes, `${owner} ${sha256}`, size);
-          tx.put(tables.objectOwners, sha256, new Set(tables.objectOwners.get(sha256)).add(owner));
         }
+        if (owners !== undefined) tx.put(tables.objectOwners, sha256, new Set([...(tables.objectOwners.get(sha256) ?? []), ...owners]));
       }
     });
   }
