@@ -130,7 +130,7 @@ it('shows a colleague only the timing of a schedule, and nothing of a batch, unt
   await ann.deleteSchedule('nightly');
   expect(await bob.setSecret('OTHER', 'first')).toMatchObject({ shared: true });
   await ann.setSecret('OTHER', 'second');
-  await expect(ann.setSecret('PRIVATE', 'x', undefined, { shared: false })).rejects.toMatchObject({ code: 'CONFLICT' });
+  await expect(ann.setSecret('PRIVATE', 'of ann', undefined, { shared: false })).rejects.toMatchObject({ code: 'CONFLICT' });
   expect((await bob.secrets()).filter(({ name }) => name === 'OTHER')).toMatchObject([{ updatedBy: 'ann' }]);
 });
 
