@@ -3,7 +3,7 @@ import type { Scheduler } from '#runtime/actor/host.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
 import { repeat, type Repeating } from './repeat.ts';
-import { writesFingerprint } from './sessions/file-writes.ts';
+import { writesFingerprint } from './file-writes.ts';
 
 /**
  * Decides how long the processes that outlive a command's main process may run. They keep running while they compute or write, and through

@@ -29,7 +29,7 @@ import { createProgramOutput, type ProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
 import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
-import { writesFingerprint } from './sessions/file-writes.ts';
+import { writesFingerprint } from './file-writes.ts';
 import { watchInstalls } from './sessions/install-hints.ts';
 import { watchIdle } from './sessions/watch-idle.ts';
 import { createSuspension } from './suspension.ts';
@@ -240,7 +240,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
         ranSeconds: () => time.seconds(),
         cpuSeconds: async () => (await tree.sample(true)).cpuSeconds ?? 0,
         isGpuBusy: needs.isGpuBusy,
-        writes: () => writesFingerprint(tree.files().changes ?? tree.files().workdir),
+        // Servers keep their own state in hidden files, and rewrite them whenever an open browser tab polls.
+        writes: () => writesFingerprint(tree.files().changes ?? tree.files().workdir, { skipsHidden: true }),
         note,
         end: finish,
       });

@@ -4,7 +4,7 @@ import { setImmediate as settled } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 
 import { isAnyGpuBusy } from '#agent/drivers/process/sessions/gpu-work.ts';
-import { writesFingerprint } from '#agent/drivers/process/sessions/file-writes.ts';
+import { writesFingerprint } from '#agent/drivers/process/file-writes.ts';
 import { UserInput } from '#agent/sessions/user-input.ts';
 import { type WatchedSession, watchIdle } from '#agent/drivers/process/sessions/watch-idle.ts';
 import { manualTiming } from '#tests/support/manual-timing.ts';
@@ -79,14 +79,14 @@ it('a session that writes files is not idle, even if it writes just before its e
 
 it('writes and deletions count, except in hidden files', async () => {
   const folder = await temporaryFolder('writes');
-  const seen = [await writesFingerprint(folder)];
+  const seen = [await writesFingerprint(folder, { skipsHidden: true })];
   mkdirSync(`${folder}/notes/.jupyter`, { recursive: true });
   for (const name of ['notes/.jupyter/workspace', '.state', 'notes/a', 'notes/a']) {
     writeFileSync(`${folder}/${name}`, 'x', { flag: 'a' });
-    seen.push(await writesFingerprint(folder));
+    seen.push(await writesFingerprint(folder, { skipsHidden: true }));
   }
   rmSync(`${folder}/notes/a`);
-  seen.push(await writesFingerprint(folder));
+  seen.push(await writesFingerprint(folder, { skipsHidden: true }));
   expect(seen.map((each) => seen.indexOf(each))).toEqual([0, 0, 0, 3, 4, 0]);
 });
 

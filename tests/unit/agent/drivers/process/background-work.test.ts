@@ -1,12 +1,19 @@
+import { appendFileSync } from 'node:fs';
+
 import { describe, expect, it } from 'vitest';
 
 import { type BackgroundState, createBackgroundWait } from '#agent/drivers/process/background-work.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import type { Activity } from '#agent/sandbox/process-tree.ts';
 import { commandDriver, processesWith, sandbox as usual, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** Watches processes whose activity and output are functions of the time. Resolves to the verdict and its second. */
-async function verdictOn(activity: (now: number) => Partial<Activity>, printed = (_now: number) => 0): Promise<[BackgroundState, number]> {
+async function verdictOn(
+  activity: (now: number) => Partial<Activity>,
+  printed = (_now: number) => 0,
+  workdir = '/missing',
+): Promise<[BackgroundState, number]> {
   let now = 0;
   function after(ms: number, run: () => void): { cancel(): void } {
     const timer = setImmediate(() => {
@@ -19,7 +26,7 @@ async function verdictOn(activity: (now: number) => Partial<Activity>, printed =
     { after },
     {},
     {
-      tree: { activity: async () => ({ isRunning: false, waits: [], ...activity(now) }), files: () => ({ workdir: '/missing', tmp: '' }) },
+      tree: { activity: async () => ({ isRunning: false, waits: [], ...activity(now) }), files: () => ({ workdir, tmp: '' }) },
       time: { seconds: () => now },
       suspension: { isPaused: () => false },
       output: { printedBytes: () => printed(now) },
@@ -48,6 +55,12 @@ describe('the wait for processes that outlive the main one', () => {
 
   it('finds a writer that sleeps between its lines', async () => {
     expect(await verdictOn(waiting(10, true), (now) => Math.floor(now / 10))).toEqual(['writing', 60]);
+  });
+
+  it('finds a writer of a hidden file', async () => {
+    const workdir = await temporaryFolder('hidden');
+    const write = (): Partial<Activity> => (appendFileSync(`${workdir}/.state`, 'x'), {});
+    expect(await verdictOn(write, undefined, workdir)).toEqual(['writing', 60]);
   });
 });
 
