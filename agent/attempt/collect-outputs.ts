@@ -39,11 +39,11 @@ class BadOutput extends Error {}
 
 const MAX_NOTES = 10;
 const MAX_NAMED = 3;
-/** An upper bound for what an entry adds to the listing, apart from its path and its target. */
-const LISTING_BYTES_PER_ENTRY = 256;
+/** A listing without its entries, less the comma that the last one lacks. */
+const LISTING_BYTES = encodeListing([]).length - 1;
 const NARROW = 'name the files that you need with --output, or take none with --output none';
 
-const sizeOf = (entry: Found): number => (entry.type === 'file' ? entry.stats.size : 0);
+const sizeOf = (entry: OutputEntry): number => (entry.type === 'file' ? entry.size : 0);
 
 /**
  * Writes what a program has created, changed or deleted as a file set. A pattern without wildcards must match. Returns null, or the reason
@@ -57,8 +57,8 @@ export async function collectOutputs(collection: Collection): Promise<string | n
     if ((leftOut += 1) <= MAX_NOTES) note?.(`warning: the output ${quoted(name)} is left out: it ${problem}`);
   };
   try {
-    const found = await findAll(collection, refuse);
-    const entries = await describe(isPartial === true ? fitting(found, collection, refuse) : found, collection, refuse);
+    const described = await describe(await findAll(collection, refuse), collection, refuse);
+    const entries = sortEntries(withinLimits(described, collection, refuse));
     if (leftOut > MAX_NOTES) note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
     if (entries.length > 0 || collection.skipsEmpty !== true) await writeFileSet(collection.outputPath, entries, collection.outgoing);
     return null;
@@ -97,21 +97,24 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
   return all;
 }
 
+/** What an entry adds to a file set. */
+function bytesOf(entry: OutputEntry): number {
+  const listed = entry.type === 'file' ? { ...entry, location: undefined, moveFrom: undefined } : entry;
+  return sizeOf(entry) + Buffer.byteLength(`${JSON.stringify(listed)},`);
+}
+
 /** Files near the top come first, so that an unpacked data set does not use up the limits before a notebook. */
-function fitting(found: readonly Found[], { maxBytes }: Collection, refuse: Refuse): Found[] {
+function withinLimits(entries: readonly OutputEntry[], collection: Collection, refuse: Refuse): OutputEntry[] {
   const paths = new Set<string>();
-  let bytes = LISTING_BYTES_PER_ENTRY;
-  const ranked = found.map((entry) => ({ entry, names: parentsOf(`${entry.path}/`) })).sort((a, b) => a.names.length - b.names.length);
+  let bytes = LISTING_BYTES;
+  const ranked = entries.map((entry) => ({ entry, names: parentsOf(`${entry.path}/`) })).sort((a, b) => a.names.length - b.names.length);
   return ranked.flatMap(({ entry, names }) => {
-    const texts = JSON.stringify([entry.path, entry.type === 'link' && entry.target]);
-    const size = sizeOf(entry) + LISTING_BYTES_PER_ENTRY + Buffer.byteLength(texts);
+    const size = bytesOf(entry);
     const isTooMany = paths.size + names.filter((name) => !paths.has(name)).length > MAX_FILE_SET_ENTRIES;
-    if (isTooMany || bytes + size > maxBytes) {
-      refuse(
-        entry.path,
-        `would exceed the limit of ${isTooMany ? `${MAX_FILE_SET_ENTRIES} files and folders` : 'the outputs (--max-output)'}`,
-        '',
-      );
+    if (isTooMany || bytes + size > collection.maxBytes) {
+      if (collection.isPartial !== true) throw isTooMany ? tooMany(entries) : tooLarge(entries, collection);
+      const limit = isTooMany ? `${MAX_FILE_SET_ENTRIES} files and folders` : 'the outputs (--max-output)';
+      refuse(entry.path, `would exceed the limit of ${limit}`, '');
       return [];
     }
     bytes += size;
@@ -120,31 +123,26 @@ function fitting(found: readonly Found[], { maxBytes }: Collection, refuse: Refu
   });
 }
 
-function checkCount(found: readonly Found[], { tooLarge }: Collection): void {
-  if (new Set(found.flatMap((entry) => parentsOf(`${entry.path}/`))).size <= MAX_FILE_SET_ENTRIES) return;
-  const groups = Map.groupBy(found, (entry) => parentsOf(entry.path)[0] ?? '.');
+function tooMany(entries: readonly OutputEntry[]): BadOutput {
+  const groups = Map.groupBy(entries, (entry) => parentsOf(entry.path)[0] ?? '.');
   const fullest = [...groups].sort(([, a], [, b]) => b.length - a.length).slice(0, MAX_NAMED);
   const names = fullest.map(([name, { length }]) => `${quoted(name)} (${length})`).join(', ');
-  tooLarge?.('count');
-  throw new BadOutput(
+  return new BadOutput(
     `there are more than ${MAX_FILE_SET_ENTRIES} output files, most of them in ${names}: pack them with tar; or ${NARROW}`,
   );
 }
 
-function checkSize(found: readonly Found[], listingBytes: number, { maxBytes, tooLarge }: Collection): void {
-  const total = found.reduce((sum, entry) => sum + sizeOf(entry), listingBytes);
-  if (total <= maxBytes) return;
-  const largest = found.toSorted((a, b) => sizeOf(b) - sizeOf(a)).slice(0, MAX_NAMED);
+function tooLarge(entries: readonly OutputEntry[], collection: Collection): BadOutput {
+  const limitMiB = collection.maxBytes / MIB;
+  const largest = entries.toSorted((a, b) => sizeOf(b) - sizeOf(a)).slice(0, MAX_NAMED);
   const names = largest.map((entry) => `${quoted(entry.path)} (${sizeText(sizeOf(entry))})`).join(', ');
-  const advice = raiseAdvice('outputMiB', Math.floor(maxBytes / MIB));
-  tooLarge?.('size');
-  throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${advice}; or ${NARROW}. The largest are ${names}`);
+  const advice = raiseAdvice('outputMiB', Math.floor(limitMiB));
+  collection.tooLarge?.(entries.reduce((sum, entry) => sum + bytesOf(entry), LISTING_BYTES));
+  return new BadOutput(`the outputs exceed their limit of ${limitMiB} MiB: ${advice}; or ${NARROW}. The largest are ${names}`);
 }
 
-/** The sorted entries. Their files are not read yet, because a sparse file can claim any size. */
-async function describe(found: readonly Found[], collection: Collection, refuse: Refuse): Promise<OutputEntry[]> {
-  const { workdir, movable, warn } = collection;
-  checkCount(found, collection);
+/** The files are not read yet, because a sparse file can claim any size. */
+async function describe(found: readonly Found[], { workdir, movable, warn }: Collection, refuse: Refuse): Promise<OutputEntry[]> {
   const files = found.filter((entry) => entry.type === 'file');
   const byLocation = Map.groupBy(files, ({ location }) => location);
   async function describeOne({ path: name, location, stats, input }: FoundFile): Promise<OutputEntry> {
@@ -169,7 +167,5 @@ async function describe(found: readonly Found[], collection: Collection, refuse:
     const text = `the uploaded ${unchanged.join(', ')} came back unchanged, because the command did not write to it. Only the first such shard is named`;
     warn?.({ code: 'unchanged', text });
   }
-  const sorted = sortEntries(entries);
-  checkSize(found, encodeListing(sorted).length, collection);
-  return sorted;
+  return entries;
 }

@@ -162,7 +162,7 @@ export interface PreparedProcess {
   readonly collectChanges?: PreparedProcess['collect'];
   /** Like `collect`, after a failure of the program or of its collection. Its outcome does not change that of the attempt. */
   readonly collectFailed?: ((files: TreeFiles, note: (text: string) => void) => Promise<void>) | undefined;
-  /** Where `collectFailed` writes. If the files exceed a limit, the driver puts stdout there instead (`ShardFailure.keptStdout`). */
+  /** Where `collectFailed` writes. If the files cannot be returned, the driver puts stdout there instead (`ShardFailure.keptStdout`). */
   readonly failedPath?: string | undefined;
   /** The patterns that `collect` takes. */
   readonly outputs?: readonly string[] | undefined;
@@ -190,8 +190,8 @@ export interface PreparedProcess {
 export interface Collecting {
   /** Adds a line to the attempt's stderr. */
   readonly note: (text: string) => void;
-  /** The reason for the failure is this limit. */
-  readonly tooLarge: (limit: 'size' | 'count') => void;
+  /** The files exceed the output limit, and need this many bytes. */
+  readonly tooLarge: (bytes: number) => void;
   readonly warn: (warning: ShardWarning) => void;
 }
 

@@ -19,8 +19,8 @@ export function raiseAdvice(limit: keyof Limits, value: number): string {
     : `${instead} (this limit is the maximum)`;
 }
 
-export function exceeded(name: LimitName, value: number): Pick<ShardFailure, 'cause' | 'limit'> {
-  return { cause: 'limit', limit: { name, value } };
+export function exceeded(name: LimitName, value: number, needed?: number): Pick<ShardFailure, 'cause' | 'limit'> {
+  return { cause: 'limit', limit: { name, value, ...(needed !== undefined && { needed }) } };
 }
 
 export function memoryReason({ memoryMiB }: Limits): string {

@@ -31,14 +31,15 @@ const RAISABLE: Readonly<Record<LimitName, readonly [flag: string, unit: string,
   outputMiB: ['--max-output', 'M', 1024 * 1024],
 };
 
-/** The flags of `retry` that double each limit that these failures have exceeded. Without them the retry would fail in the same way. */
+/** The flags of `retry` that at least double each limit that these failures have exceeded. Without them the retry would fail in the same way. */
 function raisedLimits(failures: readonly ShardFailure[]): string {
   const raised = new Map<string, string>();
-  for (const { name, value } of failures.flatMap(({ limit }) => limit ?? [])) {
+  const limits = failures.flatMap(({ limit }) => limit ?? []);
+  for (const { name, value, needed = 0 } of limits.sort((a, b) => (a.needed ?? 0) - (b.needed ?? 0))) {
     // A later coordinator may know other limits.
     if (!Object.hasOwn(RAISABLE, name)) continue;
     const [flag, unit, max] = RAISABLE[name];
-    if (value < max) raised.set(flag, ` ${flag} ${Math.min(2 * value, max)}${unit}`);
+    if (value < max) raised.set(flag, ` ${flag} ${Math.min(Math.max(2 * value, needed), max)}${unit}`);
   }
   return [...raised.values()].join('');
 }

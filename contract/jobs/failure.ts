@@ -42,8 +42,11 @@ export const ShardFailure = z.object({
    * its files, and the shard's report has that as its attachment.
    */
   keptStdout: z.literal(true).optional(),
-  /** The limit that was exceeded. With another cause than `limit`, the program's output suggests that it was reached. */
-  limit: z.object({ name: LimitName, value: z.number() }).optional(),
+  /**
+   * The limit that was exceeded, and the value that is `needed`, if it is known. With another cause than `limit`, the program's output
+   * suggests that it was reached.
+   */
+  limit: z.object({ name: LimitName, value: z.number(), needed: z.number().optional() }).optional(),
   /** The program's last lines, joined into one. Its log has them with their line breaks. */
   quote: z.object({ stream: z.enum(['stdout', 'stderr']), text: Text }).optional(),
 });

@@ -1,4 +1,4 @@
-import { existsSync, lstatSync, renameSync, unlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, lstatSync, unlinkSync, writeFileSync } from 'node:fs';
 import { devNull } from 'node:os';
 
 import { createProxy } from '#agent/network/proxy.ts';
@@ -8,6 +8,7 @@ import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { isEmptyFileSet } from '#runtime/files/file-set.ts';
+import { rename } from '#runtime/os/rename.ts';
 
 import type { UncheckedResult } from '../complete-output.ts';
 import { type CheckpointStore, type DriverAttachment, type DriverHost, type PreparedAttempt } from '../driver.ts';
@@ -143,8 +144,8 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
   const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
   if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collect(ran, borrowed, request);
-  if (problem !== null) return failed(problem);
+  const problem = await collect(borrowed, request);
+  if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });
   const attachment = changes ? { size: changes.size } : ran.attachment;
@@ -352,13 +353,10 @@ async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect(ran: FinishedRun, { tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
+async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
   if (process?.collect !== undefined) unlinkSync(outputPath);
-  function tooLarge(limit: 'size' | 'count'): void {
-    if (limit === 'size') explain?.(exceeded('outputMiB', limits.outputMiB));
-    keepStdout(ran, request);
-  }
+  const tooLarge = (bytes: number): void => explain?.(exceeded('outputMiB', limits.outputMiB, Math.ceil(bytes / MIB)));
   try {
     const collecting = { note: noteWriterFor(request), tooLarge, warn: (warning: ShardWarning) => warn(request, warning) };
     return (await (process?.collect ?? process?.collectChanges)?.(tree.files(), collecting)) ?? null;
@@ -369,11 +367,15 @@ async function collect(ran: FinishedRun, { tree }: BorrowedSandbox, request: Pre
   }
 }
 
-/** A failed attempt stores one object. Files beyond a limit would be incomplete, so a stdout that is not empty takes their place. */
-function keepStdout({ stdout, bytes, attachment }: FinishedRun, { process, outputPath, attachmentPath, explain }: PreparedAttempt): void {
+/** A failed attempt stores one object. Its files would be incomplete, so a stdout that is not empty takes their place. */
+async function keepStdout(
+  { stdout, bytes, attachment }: FinishedRun,
+  { process, outputPath, attachmentPath, explain }: PreparedAttempt,
+): Promise<void> {
   const [kept, file] = process?.collect === undefined ? [bytes, outputPath] : [attachment?.bytes, attachment && attachmentPath];
-  if (process?.failedPath === undefined || stdout === '' || file === undefined) return;
-  if (kept === undefined) renameSync(file, process.failedPath);
+  // A session continues from the files of its failed attempt.
+  if (process?.failedPath === undefined || process.session !== undefined || stdout === '' || file === undefined) return;
+  if (kept === undefined) await rename(file, process.failedPath);
   else writeFileSync(process.failedPath, kept, { mode: 0o600 });
   explain?.({ keptStdout: true });
 }

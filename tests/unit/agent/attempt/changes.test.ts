@@ -110,10 +110,22 @@ describe.each([
     expect(bytes && (await readChanges(bytes))).toEqual({ model: '1' });
   });
 
+  it.runIf(runs).each(['ln -s /etc/passwd bad', ': > "bad\\\\name"', ': > "$(printf "bad\\\\377")"'])(
+    'keep stdout after `%s`, and come back as the reason advises',
+    async (mistake) => {
+      const script = `echo answer; printf 1 > model; ${mistake}`;
+      for (const outputs of [undefined, ['*']]) {
+        const { result, facts, bytes } = await attempt(script, outputs);
+        expect([result.ok, facts, bytes?.toString()]).toMatchObject([false, { keptStdout: true }, 'answer\n']);
+      }
+      expect(await changesOf(script, ['model'])).toEqual({ model: '1' });
+    },
+  );
+
   it.runIf(runs).each([undefined, ['*']])('fail beyond the limit, which keeps stdout (outputs: %s)', async (outputs) => {
     const { result, facts, bytes } = await attempt('echo answer; truncate -s 2M big; : > small', outputs);
     const reason = expect.stringMatching(/limit of 1 MiB.*--output.*largest are "big" \(2/) as string;
-    expect({ ...result, ...facts }).toMatchObject({ reason, keptStdout: true, limit: { name: 'outputMiB' } });
+    expect({ ...result, ...facts }).toMatchObject({ reason, keptStdout: true, limit: { name: 'outputMiB', value: 1, needed: 3 } });
     expect(bytes?.toString()).toBe('answer\n');
   });
 });

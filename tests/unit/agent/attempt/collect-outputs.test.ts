@@ -36,6 +36,13 @@ it('collects matching files and whole folders under their names', async () => {
   expect(await collect(['*.csv', 'plots/', '*.none'], { ...wanted, 'scratch.txt': '4', 'sub/b.csv': '5' })).toEqual(fileSetOf(wanted));
 });
 
+it('takes a file set of exactly the limit, and not one byte more', async () => {
+  const filesOf = (size: number): Files => ({ 'd/é': 'x'.repeat(size), other: '' });
+  const size = 1_000_000 + 1024 * 1024 - fileSetOf(filesOf(1_000_000)).length;
+  expect((await collect(undefined, filesOf(size))).length).toBe(1024 * 1024);
+  expect(await collect(undefined, filesOf(size + 1))).toContain('exceed their limit of 1 MiB');
+});
+
 it('takes an input when the program wrote it, even with the same bytes, or when a pattern names it', async () => {
   const given = { 'same.csv': 'abc', 'edited.csv': 'abc', 'rewritten.csv': 'abc', 'named.txt': 'abc' };
   const prepare = (workdir: string) =>
