@@ -111,7 +111,20 @@ it('retries with the first run’s --apply, stdout and table, and keeps a file t
   expect(retried.stdout, retried.stderr).toContain('b.txt\n');
   const files = await readFiles(folder);
   expect(files, retried.stderr).toMatchObject({ 'b.txt': 'b2', 't.csv': expect.stringContaining('b.txt') });
-  expect(files['a.txt']).toMatch(/^mine/);
+  expect([retried.code, files['a.txt']]).toEqual([0, 'mine']);
+});
+
+it('applies no change twice, when a retry takes the present files', async () => {
+  const step = 'grep -q bad $1 && exit 1; printf + >> $1; printf %s $1 >> log; case $1 in c*) rm $1; esac';
+  const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'bad', 'c.txt': 'bad', log: '' });
+  await corpgrid('run', '--name', 'twice', '--each', '*.txt', '--apply', '--', 'sh', '-c', step, 'sh', '{file}');
+  expect(await corpgrid('retry', 'twice', '--update')).toMatchObject({ stderr: expect.stringContaining('run on their own output') });
+  await writeFiles(folder, { 'c.txt': 'c' });
+  expect((await corpgrid('retry', 'twice', '--failed', '--update')).code).toBe(1);
+  await writeFiles(folder, { 'b.txt': 'b' });
+  const last = await corpgrid('retry', 'twice', '--failed', '--update');
+  const files = await readFiles(folder);
+  expect([last.code, files], last.stderr).toEqual([0, { 'a.txt': 'a+', 'b.txt': 'b+', log: 'a.txtc.txtb.txt' }]);
 });
 
 it('runs one command with few modules and requests, and without `fetch`', async () => {

@@ -187,7 +187,12 @@ async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, group
 }
 
 /** One shard for each item. With `placeFiles` it is in the shard's working directory; otherwise it is standard input. */
-export async function packFileTable(packing: Packing, items: readonly ShardItem[], placeFiles: boolean): Promise<ShardTable> {
+export async function packFileTable(
+  packing: Packing,
+  items: readonly ShardItem[],
+  placeFiles: boolean,
+  table = new TableWriter(packing, LABEL),
+): Promise<ShardTable> {
   if (items.length > MAX_SHARDS) {
     const message = `${counted(items.length, 'file')} match; the limit of one job is ${counted(MAX_SHARDS, 'shard')}`;
     throw new GridError('TOO_LARGE', message, { fix: 'split them into several jobs' });
@@ -213,7 +218,6 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
     };
   });
   const packByFirstFile = new Map(packs.map((pack) => [pack.members[0], pack]));
-  const table = new TableWriter(packing, LABEL);
 
   /** Adds the file to the hash and the chunk list of its pack, and returns its own hash. */
   async function hashInto(pack: Pack, file: FoundFile): Promise<string> {

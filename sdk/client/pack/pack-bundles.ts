@@ -38,7 +38,7 @@ interface Input extends Placed {
 export async function packBundles(
   packing: Packing,
   job: FileWork,
-  shardFiles: readonly FoundFile[],
+  shardFiles: readonly (Placed | FoundFile)[],
   withholds?: (location: string) => boolean,
 ): Promise<Bundle[]> {
   const inputs = inputsOf(packing, job.inputs ?? []);

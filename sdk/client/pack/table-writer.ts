@@ -1,5 +1,5 @@
 import { MAX_ROW_BYTES, MAX_TABLE_BYTES, MAX_VALUE_BYTES, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
-import { MAX_SHARDS } from '#contract/primitives.ts';
+import { MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Spool } from '#runtime/files/spool.ts';
 
@@ -60,11 +60,19 @@ export class TableWriter {
     return number;
   }
 
-  /** Adds the table and its packs to the job. `noun` is what a row stands for. */
-  async finish(noun: 'row' | 'file' | 'folder', columns: readonly string[], given: readonly PackedObject[]): Promise<ShardTable> {
+  /** Adds the table and its packs to the job. `noun` is what a row stands for. The grid already has a pack that is only a reference. */
+  async finish(
+    noun: 'row' | 'file' | 'folder',
+    columns: readonly string[],
+    given: readonly (PackedObject | ObjectRef)[],
+  ): Promise<ShardTable> {
     const packs = [...this.#packNumbers.keys()].flatMap((index) => given[index] ?? []);
     const object = await this.#packing.hash(this.#spool);
-    this.#packing.parts.push({ label: this.#name, contents: counted(this.count, noun), objects: [object, ...packs] });
-    return { object: object.ref, count: this.count, columns: [...columns], packs: packs.map(({ ref }) => ref) };
+    this.#packing.parts.push({
+      label: this.#name,
+      contents: counted(this.count, noun),
+      objects: [object, ...packs.filter((pack) => 'ref' in pack)],
+    });
+    return { object: object.ref, count: this.count, columns: [...columns], packs: packs.map((pack) => ('ref' in pack ? pack.ref : pack)) };
   }
 }

@@ -12,7 +12,9 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { listed } from '../pack/amounts.ts';
+import { appliedOf, rememberAppliedJob } from '../sessions/applied-record.ts';
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, modeAfter } from '../sessions/apply-changes.ts';
+import { ProjectFiles } from '../sessions/project-files.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
 import { inputsOf, type ShardInputs } from './job-inputs.ts';
 import { Staging } from './staging.ts';
@@ -41,6 +43,9 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const refused: Refusal[] = [];
   const stagedFiles: string[] = [];
   const modes = new Map<Item, number>();
+  const local = new ProjectFiles(folder);
+  const earlier = appliedOf(job.id);
+  const done = new Set(earlier?.folder === folder ? earlier.paths : []);
   try {
     for await (const page of shardReportsOf(client, job, signal)) {
       const { files } = await staging.add(page, outputOpener(client, job.id, signal), { signal });
@@ -54,7 +59,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const versionAt = await inputsOfShard(shard);
         const deletedByHash = new Map(deleted.map((path) => [versionAt(path).split(' ').at(-1), path]));
         const moves = new Map<string, string>();
+        const inherited = inheritedFrom === undefined ? [] : [...entries.map(({ path }) => path), ...deleted];
+        await local.read(inherited.filter((path) => done.has(path)));
+        // The user or a shard of the retry may have built on an applied change. It is made again only if it was undone.
+        const present = new Set(inherited.filter((path) => done.has(path) && local.versionAt(path) !== versionAt(path)));
         const add = (path: string, after?: Item): void => {
+          if (present.has(path)) return;
           if (attachment?.kind === 'files' && attachment.unverified) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (job.isCaptured && path.startsWith(`${OUTER_OUTPUTS}/`)) refused.push({ path, reason: 'it is outside the project' });
           else all.push({ path, before: [versionAt(path)], after, report: { shard, input }, movedTo: moves.get(path) });
@@ -75,7 +85,11 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     }
     const { changes, conflicts } = combine(all, modes);
     const stage = async (merged: readonly Change[]) => new Map(filesOf(merged).map(({ path, part }) => [path, stagedFiles[part] ?? '']));
-    const applied = await applyFrom({ side: 'job', changes, modes, stage }, folder, options);
+    let written: readonly Change[] = [];
+    const applied = await applyFrom({ side: 'job', changes, modes, stage, onApplied: (each) => (written = each) }, folder, options);
+    const beside = new Set(applied.conflicts.map(({ path }) => path));
+    for (const { path } of written) if (!parentsOf(`${path}/`).some((name) => beside.has(name))) done.add(path);
+    rememberAppliedJob(job.id, { folder, paths: [...done] });
     return { ...applied, refused: [...applied.refused, ...refused, ...conflicts] };
   } finally {
     await staging.removeLarge();

@@ -16,16 +16,26 @@ function versionsOf(entries: readonly Entry[]): Map<string, string> {
   return new Map([...folders, ...entries.map((entry) => [entry.path, versionOf(entry)] as const)]);
 }
 
+/** The rows of a table whose shards have input files. Empty for any other. */
+export async function fileRowsOf(
+  client: GridClient,
+  job: string,
+  table: ShardTable | undefined,
+  signal?: AbortSignal,
+): Promise<TableRow[]> {
+  const rows: TableRow[] = [];
+  if (table?.placeFiles !== true) return rows;
+  const bytes = bytesOf(await client.jobInput(job, table.object.sha256), signal);
+  for await (const lines of readLines({ name: 'the shard table', bytes, warn() {} }))
+    for (const line of lines) rows.push(TableRow.parse(JSON.parse(line)));
+  return rows;
+}
+
 /** The files that a job was submitted with. A job that was deleted has none. */
 export async function inputsOf(client: GridClient, job: string, signal?: AbortSignal): Promise<ShardInputs> {
   const { bundles = [], table } = (await client.jobFiles(job).catch(nullIfNotFound)) ?? {};
   const shared = versionsOf(bundles.flatMap(({ entries }) => entries));
-  const rows: TableRow[] = [];
-  if (table?.placeFiles === true) {
-    const bytes = bytesOf(await client.jobInput(job, table.object.sha256), signal);
-    for await (const lines of readLines({ name: 'the shard table', bytes, warn() {} }))
-      for (const line of lines) rows.push(TableRow.parse(JSON.parse(line)));
-  }
+  const rows = await fileRowsOf(client, job, table, signal);
 
   async function entriesOf({ path, data, extract, executable = false }: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {
     if (extract !== true || data === undefined)

@@ -23,7 +23,9 @@ import { Packing, type PackOptions } from '../pack/packing.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { findWritten } from '../pack/written-paths.ts';
-import { shardReportsOf } from '../results/fetch-results.ts';
+import { fileRowsOf } from '../results/job-inputs.ts';
+import { appliedOf } from '../sessions/applied-record.ts';
+import { RetryTable } from './retry-table.ts';
 
 /**
  * Packs the files of an earlier job again, as they are now. The grid knows the path of each file in a shard's working directory, and that
@@ -74,7 +76,12 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   const presentInputs = [...inputs].filter(
     ([bundle, name]) => name !== '' && isHere(name) && !workdirPaths.has(name) && hasMost(filesOf(bundle), isHere),
   );
-  const shardFiles = files.table?.placeFiles === true ? await shardFilesOf(client, job) : [];
+  const rows = await fileRowsOf(client, job.id, files.table);
+  // An input that `--apply` has changed is the output of its shard, which must not run on it again.
+  const applied = pathsOf(appliedOf(job.id)?.paths ?? []);
+  const keptRows = new Set(rows.filter((row) => applied.has(row.path ?? '')));
+  const keptFiles = Array.from(keptRows, (row) => row.path ?? '');
+  const shardFiles = rows.flatMap((row) => (keptRows.has(row) ? [] : (row.path ?? [])));
   const presentShards = shardFiles
     .filter((name) => isHere(name) && !workdirPaths.has(name))
     .map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
@@ -89,11 +96,13 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const work = { workdir: place.workdir ?? defaultWorkdir(workdir, place), inputs: presentInputs.map(([, name]) => name) };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
     const items = await listShardFolders(packing, matches);
+    const keptItems = keptFiles.map((name) => ({ place: name, location: path.join(folder, name) }));
     const packed: ListedBundle[] = [];
-    for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, items))
+    for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, [...items, ...keptItems]))
       packed.push(await withEntries(bundle, packing));
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
-    const table = hasAllShards ? await packFileTable(packing, items, true) : undefined;
+    const writer = new RetryTable(packing, { rows, kept: keptRows, packs: files.table?.packs ?? [] });
+    const table = hasAllShards ? await packFileTable(packing, items, true, writer) : undefined;
 
     const packedInputs = packed.filter(({ readOnly }) => readOnly === true);
     const replaced = new Map(presentInputs.map(([bundle], n) => [bundle, packedInputs[n]]));
@@ -103,10 +112,10 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
       files.bundles.find(({ readOnly, entries }) => !readOnly === !bundle.readOnly && isDeepStrictEqual(entries, bundle.entries)) ?? bundle;
     const bundles = [...packed.filter(({ readOnly }) => readOnly !== true), ...others].map(asSubmitted);
     const entries = bundles.map((bundle) => bundle.entries);
-    const hasOtherTable = table !== undefined && table.object.sha256 !== files.table?.object.sha256;
+    const hasOtherTable = writer.isChanged;
     const changed = presentInputs.filter(([bundle]) => !isDeepStrictEqual(replaced.get(bundle)?.entries, bundle.entries));
     warnOfReplaced(packing, [...changed.map(([, name]) => `the input ${name}`), ...(hasOtherTable ? [SHARD_FILES] : [])]);
-    warnOfUnsent(packing, work.inputs, pathsOf([...entries.flat().map((entry) => entry.path), ...shardFiles]));
+    warnOfUnsent(packing, work.inputs, pathsOf([...entries.flat().map((entry) => entry.path), ...shardFiles, ...keptFiles]));
     const why = (names: readonly string[]): string =>
       names.every(isHere) ? 'this folder has other files under that name' : 'not in this folder';
     return {
@@ -124,6 +133,7 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
       kept: [
         ...[...inputs].flatMap(([bundle, name]) => (replaced.has(bundle) ? [] : `the input ${name} (${why([name])})`)),
         ...(shardFiles.length > 0 && !hasAllShards ? [`${SHARD_FILES} (${why(shardFiles)})`] : []),
+        ...(keptFiles.length > 0 ? [`${listed(keptFiles)} (changed by --apply)`] : []),
       ],
       times: replaced.size === inputs.size && (hasAllShards || shardFiles.length === 0) ? packTimes(packing) : undefined,
       packing,
@@ -192,12 +202,6 @@ function rootOf({ entries }: ListedBundle): string {
   const first = entries[0]?.path ?? '';
   const holdsAll = (root: string): boolean => entries.every((entry) => `${entry.path}/`.startsWith(`${root}/`));
   return [...parentsOf(first), first].findLast(holdsAll) ?? '';
-}
-
-async function shardFilesOf(client: GridClient, job: JobSummary): Promise<string[]> {
-  const names: string[] = [];
-  for await (const page of shardReportsOf(client, job)) for (const { input } of page) if (input.file !== undefined) names.push(input.file);
-  return names;
 }
 
 /** The subfolders that hold downloaded results. Any of them may have this job's outputs. */

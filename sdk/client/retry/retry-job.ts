@@ -9,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
 import { leftOutLines } from '../pack/packing.ts';
-import { supersededIn } from '../sessions/applied-record.ts';
+import { appliedOf, rememberAppliedJob, supersededIn } from '../sessions/applied-record.ts';
 import type { SubmitListener } from '../submit-job.ts';
 import { uploadAll } from '../upload-all.ts';
 import { packPresentFiles, type Place } from './present-files.ts';
@@ -37,6 +37,8 @@ const isCaptured = ({ bundles }: JobFiles): boolean => bundles.some(({ entries }
 /** Runs a failed or cancelled job again, with its own files or the present ones. @throws GridError CONFLICT, BAD_REQUEST, BAD_SPEC */
 export async function retryJob(client: GridClient, id: string, order: RetryOrder): Promise<Retried> {
   const { limits, resources, out } = order;
+  const applied = appliedOf(id);
+  if (order.failed) rememberAppliedJob(order.id, applied);
   const retry = (changes?: RetryChanges): Promise<JobSummary> =>
     client.retry(id, order.id, order.failed, { limits, resources, out, ...changes });
   const job = await client.job(id);
@@ -47,6 +49,11 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   rememberOrigin(order.id, origin && { ...origin, packedAt: Date.now() });
   if (!order.update) return { notes: await staleFilesNotes(client, job, order), job: await retry() };
 
+  if (applied !== undefined && !order.failed) {
+    throw new GridError('BAD_REQUEST', `the changes of job ${id} were applied, so its shards would run on their own output`, {
+      fix: 'add --failed to run only the shards without a result, or submit a new job',
+    });
+  }
   const files = await client.jobFiles(id);
   if (isCaptured(files))
     throw new GridError('BAD_REQUEST', `job ${id} was captured, so its files cannot be replaced`, { fix: CAPTURE_AGAIN });

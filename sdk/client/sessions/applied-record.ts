@@ -10,7 +10,7 @@ import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { ProjectFiles } from './project-files.ts';
 
-/** Remembers what was last applied to a folder. Without the record, a later local edit of those files counts as a conflict. */
+/** Remembers what was applied to a folder. Without a record, a later local edit of those files counts as a conflict. */
 
 const Applied = z.object({ workspace: z.string(), versions: z.array(z.tuple([z.string(), z.string()])) });
 
@@ -36,4 +36,16 @@ export async function supersededIn(folder: string): Promise<Project['superseded'
     if (!parentsOf(path).some((parent) => paths.has(parent))) paths.add(path);
   }
   return { workspace: applied.workspace, paths: [...paths].slice(0, MAX_SUPERSEDED_PATHS) };
+}
+
+const AppliedJob = z.object({ folder: z.string(), paths: z.array(z.string()) });
+type AppliedJob = z.infer<typeof AppliedJob>;
+
+/** The changes of a job, or of the one whose results it has inherited, that were applied on this machine. */
+export function appliedOf(job: string): AppliedJob | undefined {
+  return ifPossible(() => AppliedJob.parse(JSON.parse(readScan(`applied-job-${job}`) ?? '')));
+}
+
+export function rememberAppliedJob(job: string, applied: AppliedJob | undefined): void {
+  if (applied !== undefined && applied.paths.length > 0) writeScan(`applied-job-${job}`, JSON.stringify(applied));
 }
