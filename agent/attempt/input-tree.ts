@@ -1,4 +1,4 @@
-import type { Stats } from 'node:fs';
+import { closeSync, fstatSync, openSync, readSync, type Stats } from 'node:fs';
 
 import type { Layer } from '#agent/drivers/driver.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
@@ -105,27 +105,43 @@ export class InputFolder {
   }
 }
 
+/** Whether reading the file sets its access time, which a file system may be told not to do. */
+function recordsAccess(location: string, { atimeMs }: Stats): boolean {
+  const file = openSync(location, 'r');
+  try {
+    readSync(file, Buffer.alloc(1));
+    return fstatSync(file).atimeMs > atimeMs;
+  } finally {
+    closeSync(file);
+  }
+}
+
 /**
- * Returns a test of whether a program has left an input file alone. No program can set a change time, so a file is read only if that time
- * does not prove it.
+ * Returns a test of whether a program has left an input file alone. A file is read only if its attributes do not prove that.
  *
  * @param readyMs see `TreeFiles.readyMs`
  * @param disk a folder on the file system that the program wrote to
  */
 export function untouchedTest(layers: readonly Layer[], readyMs: number | undefined, disk: string) {
-  let isInMemory: boolean | undefined;
-  function isProved(input: FileEntry, time: number | undefined, { ctimeMs }: Stats): boolean {
-    if (readyMs === undefined || ctimeMs + (ctimeMs % 1_000 === 0 ? COARSE_TIME_MS : 0) >= readyMs) return false;
-    // On these systems, a write through a memory map may keep all times.
-    if (process.platform === 'win32' || (process.platform === 'darwin' && input.size <= MAX_READ_CLONE_BYTES)) return false;
-    if ((isInMemory ??= isOnTmpfs(disk))) return false;
+  let hidesMappedWrites: boolean | undefined;
+  let hasAccessTimes: boolean | undefined;
+  const isBeforeStart = (ms: number): boolean => readyMs !== undefined && ms + (ms % 1_000 === 0 ? COARSE_TIME_MS : 0) < readyMs;
+  /** A write through a memory map may keep the change time (mapped-writes.ts). It needs the permission to write, and is an access. */
+  function mayHideWrite(location: string, stats: Stats): boolean {
+    hidesMappedWrites ??= process.platform !== 'linux' || isOnTmpfs(disk);
+    if (!hidesMappedWrites || stats.size === 0 || (stats.mode & 0o200) === 0) return false;
+    if (process.platform === 'darwin' && stats.size > MAX_READ_CLONE_BYTES) return false;
+    return !isBeforeStart(stats.atimeMs) || !(hasAccessTimes ??= recordsAccess(location, stats));
+  }
+  function isProved(input: Extract<InputLeaf, FileEntry>, location: string, stats: Stats): boolean {
+    if (!isBeforeStart(stats.ctimeMs) || mayHideWrite(location, stats)) return false;
     // The program may have exchanged two folders.
-    const looks = looksOf(input, time);
+    const looks = looksOf(input, input.time);
     return layers.every((layer) => (indexOf(layer).hashes.get(looks) ?? input.sha256) === input.sha256);
   }
   return async (input: Extract<InputLeaf, FileEntry>, location: string, stats: Stats): Promise<boolean> => {
     const hasMode = process.platform === 'win32' || (stats.mode & 0o777) === modeOf({ executable: input.executable });
     if (!hasMode || stats.size !== input.size || !hasTime(stats.mtimeMs, input.time)) return false;
-    return isProved(input, input.time, stats) || (await describeFile(location, input.path)).sha256 === input.sha256;
+    return isProved(input, location, stats) || (await describeFile(location, input.path)).sha256 === input.sha256;
   };
 }

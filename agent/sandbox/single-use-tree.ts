@@ -1,5 +1,5 @@
 import type { ChildProcess } from 'node:child_process';
-import { existsSync, lstatSync } from 'node:fs';
+import { existsSync, lstatSync, utimesSync } from 'node:fs';
 import { chmod, lutimes, mkdir, mkdtemp, realpath, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
 import type { Duplex, Readable } from 'node:stream';
@@ -57,6 +57,8 @@ export interface Grants {
   readonly writes: readonly string[];
   /** The port of its proxy on 127.0.0.1. */
   readonly port?: number | undefined;
+  /** To be called before the command starts, by a sandbox that has changed the attributes of its inputs. */
+  readonly markReady: () => void;
 }
 
 export interface TreeSystem {
@@ -97,6 +99,12 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   let readyMs: number | undefined;
   const provide = fileProvider(given, system.provideFile);
 
+  function markReady(): void {
+    const { atime, mtime } = lstatSync(root);
+    utimesSync(root, atime, mtime);
+    readyMs = lstatSync(root).ctimeMs;
+  }
+
   async function run(command: TreeCommand): Promise<CommandEnd> {
     // A command's own entry replaces a shared one at the same path.
     const entries = new Map([...options.entries, ...command.entries].map((entry) => [entry.path, entry]));
@@ -108,19 +116,22 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       if (isKilled) return CLOSED;
       await create(path.join(folders.work, name), entry);
     }
-    // Creating an entry changes the time of its folder.
-    for (const [name, entry] of entries)
-      await (entry.kind === 'link' ? lutimes : utimes)(path.join(folders.work, name), secondsOf(entry.time), secondsOf(entry.time));
+    // Creating an entry changes the time of its folder. APFS records an access only if the last one was before the modification.
+    for (const [name, { kind, time }] of entries)
+      await (kind === 'link' ? lutimes : utimes)(path.join(folders.work, name), Math.max(0, secondsOf(time) - 1), secondsOf(time));
     const isLarge = (name: string): boolean => lstatSync(path.join(folders.work, name)).size > MIB;
     // The agent reads the files of the last tick again, to see whether the command has changed them.
     if ([...entries.keys()].some(isLarge)) await new Promise<void>((resolve) => options.scheduler.after(CLOCK_TICK_MS, resolve));
-    await chmod(root, 0o700);
-    readyMs = lstatSync(root).ctimeMs;
+    markReady();
     // The system libraries of macOS exist only in dyld's cache.
     const reads = [...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
     const proxy = command.proxy && (await openLoopbackProxy(command.proxy, command.env));
     try {
-      running = await system.start(folders, { ...command, env: proxy?.env ?? command.env }, { reads, writes, port: proxy?.port });
+      running = await system.start(
+        folders,
+        { ...command, env: proxy?.env ?? command.env },
+        { reads, writes, port: proxy?.port, markReady },
+      );
       if (isKilled) running.kill();
       return await running.ended;
     } finally {

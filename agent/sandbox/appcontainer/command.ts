@@ -81,7 +81,7 @@ export async function startCommand(
   { memoryBytes, tasks, hasChannel = false, environment }: TreeOptions,
   { work, tmp, checkpoint }: TreeFolders,
   command: TreeCommand,
-  { reads }: Grants,
+  { reads, markReady }: Grants,
 ): Promise<RunningCommand> {
   let usage: JobUsage = { peakBytes: 0, exceeded: null };
   let resume: (() => void) | undefined;
@@ -119,7 +119,9 @@ export async function startCommand(
         reads,
         writes: [work, tmp, ...(checkpoint === undefined ? [] : [checkpoint])],
         shared: environment?.store ?? environment?.folder,
+        workdir: work,
       },
+      granted: markReady,
       stdin: stdin.fd,
       receive(report) {
         if (report.type === 'started') command.started();

@@ -20,6 +20,8 @@ export interface Grants {
    * once, and the container gets that capability.
    */
   readonly shared?: string | undefined;
+  /** One of `writes` that is deleted afterwards. Its access is not revoked, which would overwrite the change times of its files. */
+  readonly workdir?: string;
 }
 
 export interface Container {
@@ -110,7 +112,7 @@ export function openContainers(win32: Win32): Containers {
     return sid.toString('hex');
   }
 
-  async function create({ reads, writes, shared }: Grants): Promise<Container> {
+  async function create({ reads, writes, shared, workdir }: Grants): Promise<Container> {
     const capability = shared === undefined ? undefined : await share(shared);
     const name = `corpgrid.job.${process.pid}.${randomBytes(8).toString('hex')}`;
     const sid: [Pointer] = [null];
@@ -128,7 +130,7 @@ export function openContainers(win32: Win32): Containers {
         const entries = entriesFor(isWritable, (await stat(file)).isDirectory());
         try {
           await changeAccess(file, sid[0], WIN.GRANT_ACCESS, entries);
-          granted.push(file);
+          if (file !== workdir) granted.push(file);
         } catch (error) {
           // Only an administrator may change the lists of installed software, which containers can usually read anyway.
           if (isWritable || !(error instanceof Win32Error && error.code === WIN.ERROR_ACCESS_DENIED)) throw error;

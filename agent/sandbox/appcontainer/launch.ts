@@ -3,6 +3,8 @@ import { createInterface } from 'node:readline';
 import type { Duplex } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 
+import { ifPossible } from '#runtime/errors.ts';
+
 import type { Containers, Grants } from './containers.ts';
 import type { JobPlan } from './job-process.ts';
 import { type LaunchOrder, type LaunchReport, LINK } from './serve-launch.ts';
@@ -18,6 +20,8 @@ export interface LaunchTools {
 export interface Launch {
   readonly plan: JobPlan;
   readonly grants: Grants;
+  /** Called when the container has its access, before the program starts. */
+  readonly granted?: () => void;
   /** A pipe, or an open file. */
   readonly stdin: 'pipe' | number;
   readonly receive: (report: LaunchReport) => void;
@@ -31,7 +35,7 @@ export interface Launched {
 }
 
 /** Starts the launcher at once, and prepares the container while Node boots. */
-export function launch({ containers, launcher }: LaunchTools, { plan, grants, stdin, receive }: Launch): Launched {
+export function launch({ containers, launcher }: LaunchTools, { plan, grants, granted, stdin, receive }: Launch): Launched {
   const child = spawn(process.execPath, ['--no-warnings', launcher], {
     env: {},
     stdio: [stdin, 'pipe', 'pipe', 'pipe', ...(plan.descriptors ?? []).map(() => 'pipe' as const)],
@@ -47,6 +51,7 @@ export function launch({ containers, launcher }: LaunchTools, { plan, grants, st
   const send = (order: LaunchOrder): void => void link.write(`${JSON.stringify(order)}\n`);
   const closed = containers.create(grants).then(
     async (container) => {
+      ifPossible(() => granted?.());
       send({ container: container.name, capability: container.capability, plan });
       await ended;
       await container.remove();
