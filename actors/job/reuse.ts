@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
-import { ownerOf } from '#contract/api/person.ts';
+import { isSamePerson, ownerOf } from '#contract/api/person.ts';
 import { inputOf, type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { isPlainCount, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
@@ -48,7 +48,7 @@ export async function findReusable(
   const reused: ReusedShard[] = [];
   for (const id of ids) {
     const earlier = pendingByKey.size === 0 ? null : await store.findJob(id);
-    if (earlier === null || (await unusableBecause(earlier, job.spec, objects)) !== null) continue;
+    if (earlier === null || (await unusableBecause(earlier, job, objects)) !== null) continue;
     const keyOfEarlier = inputKeys(earlier.spec, objects);
     const needsPosition = seesPosition(earlier.spec) || seesPosition(job.spec);
     for await (const results of inheritableResults(source, earlier)) {
@@ -81,8 +81,11 @@ export async function findReusable(
 }
 
 /** Null if an earlier job with the same command ran on such machines, and was verified as well, as the new one demands. */
-export async function unusableBecause(earlierJob: JobRow, spec: JobSpec, objects: Services['objects']): Promise<string | null> {
+export async function unusableBecause(earlierJob: JobRow, job: JobRow, objects: Services['objects']): Promise<string | null> {
   if (earlierJob.isUnreliable === true) return UNRELIABLE;
+  const { spec } = job;
+  // Two people can have different secrets of one name.
+  if (spec.secrets !== undefined && !isSamePerson(ownerOf(earlierJob), ownerOf(job))) return 'it ran with the secrets of another person';
   const earlier = earlierJob.spec;
   const isVerified =
     isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);

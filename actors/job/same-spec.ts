@@ -25,6 +25,7 @@ function withoutAddedFields(spec: JobSpec): unknown {
     environmentForms: undefined,
     reusedShards: undefined,
     regularInputs: undefined,
+    fromSecrets: undefined,
     exactCores: undefined,
     byAdmin: undefined,
     workspace: undefined,

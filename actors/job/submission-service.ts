@@ -127,7 +127,8 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
     }
     shards = { outputsOf: id, count };
   }
-  return withPoolsOf(sources, shards === spec.shards ? spec : { ...spec, shards });
+  const fromSecrets = sources.some((source) => source.secrets !== undefined || source.fromSecrets === true);
+  return withPoolsOf(sources, { ...spec, shards, ...(fromSecrets && { fromSecrets }) });
 }
 
 /** The checks of a spec that do not depend on other jobs. It claims the `needed` objects, and returns the spec with its modules checked. */

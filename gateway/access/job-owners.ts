@@ -20,6 +20,7 @@ interface KnownJob {
   readonly owner: string;
   readonly isBuild: boolean;
   readonly hasSecrets: boolean;
+  readonly fromSecrets: boolean;
   readonly until: number;
 }
 
@@ -44,6 +45,14 @@ export class JobOwners {
       throw new GridError('FORBIDDEN', `job ${shortId(id)} has secrets, so viewers cannot read its results`, { fix: 'ask its owner' });
   }
 
+  /** A log masks only the job's own secrets, and not those of its sources. @throws GridError FORBIDDEN */
+  async requireLogs(by: Principal, id: string): Promise<void> {
+    if (by.role === 'viewer' && (await this.#find(by, id)).fromSecrets)
+      throw new GridError('FORBIDDEN', `job ${shortId(id)} uses results of a job with secrets, so viewers cannot read its logs`, {
+        fix: 'ask its owner',
+      });
+  }
+
   /** Removes the inline results from the reports of a job whose results the caller may not read. */
   async reportsFor(by: Principal, id: string, reports: readonly ShardReport[]): Promise<readonly ShardReport[]> {
     if (by.role !== 'viewer' || !(await this.#find(by, id)).hasSecrets) return reports;
@@ -63,7 +72,9 @@ export class JobOwners {
     const known = this.#known.get(key);
     if (known !== undefined && known.until > this.#clock.now() && mayRead(by, known.owner)) return known;
     const { submittedBy: owner, spec } = await requireJob(this.#store, id, by.tenant);
-    const job = { owner, isBuild: spec.build !== undefined, hasSecrets: spec.secrets !== undefined, until: this.#clock.now() + KNOWN_MS };
+    const fromSecrets = spec.fromSecrets === true;
+    const hasSecrets = fromSecrets || spec.secrets !== undefined;
+    const job = { owner, isBuild: spec.build !== undefined, hasSecrets, fromSecrets, until: this.#clock.now() + KNOWN_MS };
     evictOldest(this.#known.set(key, job), MAX_KNOWN_JOBS);
     return job;
   }

@@ -63,6 +63,7 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
 
   serve('GET /api/jobs/:id/updates', async ({ params, query, scope, reply, by }) => {
     if ((query.from ?? query.logs) !== undefined) await jobOwners.require(by, params.id, 'read');
+    if (query.logs !== undefined) await jobOwners.requireLogs(by, params.id);
     const update = await updates.next(params.id, scope, query, untilClosed(reply));
     if (update.logs !== undefined) checkSessionLogs(by, update.job);
     return { ...update, job: summaryFor(by, update.job), reports: await jobOwners.reportsFor(by, params.id, update.reports) };
@@ -136,6 +137,7 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
 
   serve('GET /api/jobs/:id/logs', async ({ params, query: { shard = null, stream, ...page }, scope, by }) => {
     checkSessionLogs(by, await jobs.summary(params.id, scope));
+    await jobOwners.requireLogs(by, params.id);
     const streams = stream === undefined ? LogStream.options : [stream];
     return jobs.logs(params.id, { index: shard, streams, ...page }, scope);
   });

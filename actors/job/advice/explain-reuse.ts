@@ -57,7 +57,7 @@ export async function whyNotReused({ store, objects }: Source, job: JobRow, at: 
 
 async function obstacle(earlier: JobRow, job: JobRow, objects: Source['objects']): Promise<string> {
   if (earlier.finishedAt === null || earlier.finishedAt > job.submittedAt) return 'it had not finished';
-  return (await unusableBecause(earlier, job.spec, objects)) ?? 'it has no usable result for the inputs of these shards';
+  return (await unusableBecause(earlier, job, objects)) ?? 'it has no usable result for the inputs of these shards';
 }
 
 async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['objects']): Promise<string[]> {

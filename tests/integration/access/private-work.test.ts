@@ -117,6 +117,23 @@ describe.runIf(hasFullSandbox)('the work of a colleague', () => {
     expect(await asBob('jobs', id)).toMatchObject({ code: 0, stdout: expect.stringContaining('submitted: by ann'), stderr: '' });
   });
 
+  it('is not reused by `cache` if it ran with secrets, and a viewer cannot read its result through later steps', async () => {
+    const [ann, bob, viewer] = [await person('ann', 'pair'), await person('bob', 'pair'), await person('wall', 'pair', 'viewer')];
+    await ann.client.setSecret('TOKEN', SECRET);
+    await bob.client.setSecret('TOKEN', 'of bob');
+    await grid.client.setTenant('pair', { shareWork: true });
+    const run = async ({ client, submit }: typeof ann, spec: object) => followJob(client, (await submit(spec)).id);
+    const cached = { run: 'echo $TOKEN', secrets: ['TOKEN'], cache: true };
+    const [first, ofBob, again] = [await run(ann, cached), await run(bob, cached), await run(ann, cached)];
+    expect([ofBob.reused, again.reused]).toEqual([0, 1]);
+
+    const second = await run(ann, { run: 'cat shard-000000', from: [first.id] });
+    const { id } = await run(ann, { run: 'cat shard-000000; cat shard-000000 >&2', from: [second.id] });
+    for (const source of [second, first]) await ann.client.deleteJob(source.id);
+    expect(showing(await readEverything(ann.key, [id], []), SECRET)).toContain(`/api/jobs/${id}/shards/0/output?`);
+    expect(showing(await readEverything(viewer.key, [id], []), SECRET)).toEqual([]);
+  });
+
   it('cannot be reached through a hash, `from`, `needs` or `cache`, unless the tenant shares its work', async () => {
     const [ann, bob] = [await person('ann', 'lab'), await person('bob', 'lab')];
     const input = await upload(ann.client, Buffer.from(MARKER.repeat(1_000)));
