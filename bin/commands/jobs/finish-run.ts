@@ -10,7 +10,7 @@ import { showCompared } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
-import { stderrLines } from '#bin/terminal/stderr-lines.ts';
+import { earlierShards, stderrLines } from '#bin/terminal/stderr-lines.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
@@ -130,7 +130,7 @@ async function deliverOne(
       await printer?.print(held);
       const [compared, errors] = await Promise.all([
         missedBy(client, job, undefined, repairer?.known),
-        isSingle(submitted) ? [] : stderrLines(client, job),
+        isSingle(submitted) && earlierShards(job) === 0 ? [] : stderrLines(client, job),
       ]);
       if (errors.length > 0 && printer?.isMidLine === true) note('');
       for (const line of errors) note(line);
