@@ -95,8 +95,9 @@ export function createJobStart({
       if (!(await job.move(['queued'], 'queued', 'reads its inputs from a bucket'))) return;
     }
     const onProgress = (text: string): void => job.showProgress('queued', text);
+    const warn = (texts: readonly string[]): void => job.warn('unverified', ...texts);
     try {
-      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress });
+      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress, warn });
       if (reception.type === 'broken') return void (await job.move(['queued'], 'failed', reception.reason));
       if (!(await replaceSpec(reception.spec))) return await reload();
     } finally {

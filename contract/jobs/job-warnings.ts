@@ -18,7 +18,8 @@ export type WarningCode =
   | 'system'
   | 'times'
   | 'unchecked'
-  | 'unreliable';
+  | 'unreliable'
+  | 'unverified';
 
 /** Something that a job's submitter should know, whatever the job's state. */
 export interface JobWarning {

@@ -121,7 +121,7 @@ export async function packJobs(
   const idOf = (other: string, at: string): string => ids.get(other) ?? jobIdAt(other, at);
   const packed: PackedJob[] = [];
   const keys = inDependencyOrder(parsed);
-  const optionsOf = await optionsOfSteps(file, parsed, warnings);
+  const optionsOf = await optionsOfSteps(file, parsed);
   const used = new Set(Object.values(parsed.jobs).flatMap((work) => dependenciesOf(work).filter((key) => !outlivesFailure(work, key))));
   const last = keys.flatMap((key) => (used.has(key) ? [] : { id: key, name: parsed.jobs[key]?.name ?? key }));
   const folders = lastStepFolders(last);

@@ -52,3 +52,60 @@ it('prints the streams of a pipeline, without the stdout that a step reads, and 
   expect(stderr.match(/^\[make: /gm)).toHaveLength(50);
   expect(stderr).toMatch(/\] 500\nthe rest of stderr: corpgrid logs \w+ --stderr\n/);
 });
+
+it('shows the stderr of the shards that `--cache` or a retry did not run again', async () => {
+  const { corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b' });
+  const stderrOf = async (...args: string[]) => (await corpgrid(...args)).stderr.match(/^\[.*/gm);
+  const run = (each: string) =>
+    stderrOf(
+      'run',
+      '--name',
+      'tool',
+      '--cache',
+      '--no-workdir',
+      '--each',
+      each,
+      '--',
+      'sh',
+      '-c',
+      'echo no tool for {file} >&2; test {stem} = b',
+    );
+  await run('b.txt');
+  expect(await run('b.txt')).toEqual(['[b.txt] no tool for b.txt']);
+  expect(await run('*.txt')).toEqual(['[b.txt] no tool for b.txt']);
+
+  await corpgrid('run', '--name', 'half', '--array', '0-1', '--', 'sh', '-c', 'echo odd input >&2; exit {index}');
+  expect(await stderrOf('retry', 'half', '--failed')).toEqual(['[index=0] odd input']);
+});
+
+it('passes the files of a step without `outputs` on, and says how to fetch those that no step takes', async () => {
+  const jobs = {
+    one: { run: 'tr a-z A-Z < {file} > {stem}.up', shards: { each: '*.txt' } },
+    aside: { run: 'touch report', workdir: false },
+    two: { run: 'cat *.up | tee all', from: ['one'], needs: ['aside'] },
+  };
+  const { corpgrid } = await userFolder(grid, { 'a.txt': 'a\n', 'b.txt': 'b\n', 'jobs.json': JSON.stringify({ version: 1, jobs }) });
+  const { stdout, stderr } = await corpgrid('submit', 'jobs.json', '--out', 'results');
+  expect([stdout, stderr.includes('warning')], stderr).toEqual(['A\nB\n', false]);
+  expect(stderr.match(/^files of .*/gm)).toEqual([
+    expect.stringMatching(/^files of aside: corpgrid results \w+ --wait --out results\/aside$/),
+  ]);
+  expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
+});
+
+it('gives `run --from` large changes, also those whose paths are taken', async () => {
+  const { corpgrid } = await userFolder(grid);
+  const writes = 'head -c 17000000 /dev/zero > big$(({index} / 2)); echo {index} >> big$(({index} / 2))';
+  await corpgrid('run', '--name', 'large', '--no-workdir', '--array', '0-2', '--', 'sh', '-c', writes);
+  const { stdout, stderr } = await corpgrid(
+    'run',
+    '--from',
+    'large',
+    '--no-workdir',
+    '--',
+    'sh',
+    '-c',
+    'tail -qc 2 shard-*.files/big0 big*',
+  );
+  expect(stdout, stderr).toBe('0\n1\n2\n');
+});

@@ -2,15 +2,17 @@ import { buffer } from 'node:stream/consumers';
 
 import { describe, expect, it } from 'vitest';
 
-import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Body } from '#contract/primitives.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { type Files, fileSetOf } from '#tests/support/file-sets.ts';
+import type { Answer } from '#tests/support/simulated-device.ts';
 import { type SimulatedGrid, simulatedGrid } from '#tests/support/simulated-grid.ts';
 
-/** Jobs with `from`. A job's command is the JSON of what each of its shards writes. */
+/** Jobs with `from`. A job's command is the JSON of what each of its shards writes. A change named `noise` differs in each attempt. */
 
 const idOf = (n: number): string => `0000000${n}-3b7a-4c55-8a44-5d1f0c9b7e21`;
 const [A, B, C, D] = [idOf(1), idOf(2), idOf(3), idOf(4)];
@@ -35,15 +37,21 @@ function withScene(work: (scene: Scene) => Promise<void>): Promise<void> {
         sandbox: 'isolated' as const,
         memoryBytes: 2 ** 34,
       };
-      await grid.addDevice(
-        'only',
-        (command) => {
-          commands.push(command);
-          const writes = (JSON.parse(command.process?.argv?.[1] ?? '') as (Files | string)[])[command.shard] ?? {};
-          return writes === 'fails' ? writes : { output: typeof writes === 'string' ? Buffer.from(writes) : fileSetOf(writes) };
-        },
-        own,
-      );
+      const answer: Answer = (command, device) => {
+        commands.push(command);
+        const writes = (JSON.parse(command.process?.argv?.[1] ?? '') as (Files | string)[])[command.shard] ?? {};
+        if (typeof writes === 'string') return writes === 'fails' ? writes : { output: Buffer.from(writes) };
+        if (command.process?.changes !== true) return { output: fileSetOf(writes) };
+        const attachmentBytes = fileSetOf('noise' in writes ? { ...writes, noise: String(commands.length) } : writes);
+        const attachment = { sha256: sha256Hex(attachmentBytes), size: attachmentBytes.length };
+        const signatureOf = ({ output }: VoteMessage) =>
+          Buffer.from(device.key.sign(voteBytes({ ...command, module: command.module.sha256, output, attachment }))).toString('hex');
+        return {
+          output: Buffer.from('printed'),
+          spoil: (vote) => ({ ...vote, attachment, attachmentBytes, signature: signatureOf(vote) }),
+        };
+      };
+      for (const name of ['one', 'two']) await grid.addDevice(name, answer, own);
       await work({
         grid,
         async finish(pending) {
@@ -199,5 +207,58 @@ describe('a job with sources', () => {
       await submit(B, [], { from: [A], ...each('*') });
       await finish();
       expect([(await grid.store.findJob(B))?.state, commandsOf(B).length]).toEqual(['done', 3]);
+    }));
+});
+
+describe('a source without `outputs`', () => {
+  const CHANGES = { outputs: undefined, changes: true };
+  const PRINTED = { 'shard-000000': 'printed', 'shard-000001': 'printed' };
+  const sharedOf = ({ read, commandsOf }: Scene, id: string) => read(commandsOf(id)[0]?.process?.bundles[0]?.body).then(String);
+
+  it('passes on its changes beside its stdout, and those with a taken path below their shard’s folder', () =>
+    withScene(async (scene) => {
+      await scene.submit(
+        A,
+        [
+          { a: '1', log: 'a', same: 'x' },
+          { b: '2', log: 'b', same: 'x', declared: 'other' },
+        ],
+        CHANGES,
+      );
+      await scene.submit(B, [{ declared: 'kept' }]);
+      await scene.submit(C, [{}], { from: [A, B] });
+      await scene.finish();
+      const moved = { 'shard-000000.files/log': 'a', 'shard-000001.files/log': 'b', 'shard-000001.files/declared': 'other' };
+      expect(await sharedOf(scene, C)).toBe(String(fileSetOf({ a: '1', b: '2', same: 'x', declared: 'kept', ...PRINTED, ...moved })));
+    }));
+
+  it('keeps its changes apart from those of another such source', () =>
+    withScene(async (scene) => {
+      await scene.submit(A, [{ log: 'a' }], CHANGES);
+      await scene.submit(B, [{ log: 'b' }], CHANGES);
+      await scene.submit(C, [{}], { from: [A, B] });
+      await scene.finish();
+      const moved = { 'shard-000000.files/step1/log': 'a', 'shard-000000.files/step2/log': 'b' };
+      expect(await sharedOf(scene, C)).toBe(String(fileSetOf({ 'shard-000000': 'printed', ...moved })));
+    }));
+
+  it('gives shards only to its stdout if a pattern matches that, and otherwise to its changes', () =>
+    withScene(async ({ submit, finish, commandsOf }) => {
+      await submit(A, [{ 'a.up': '1' }, { 'b.up': '2' }], CHANGES);
+      await submit(B, [], { from: [A], ...each('*') });
+      await submit(C, [], { from: [A], ...each('*.up') });
+      await finish();
+      const files = [B, C].map((id) => commandsOf(id).map(({ process }) => process?.file?.path));
+      expect(files).toEqual([Object.keys(PRINTED), ['a.up', 'b.up']]);
+    }));
+
+  it('passes on no files that differ between the votes of a quorum, and the later job says so', () =>
+    withScene(async (scene) => {
+      await scene.submit(A, [{ a: '1' }, { b: '2', noise: '' }], { ...CHANGES, trust: { quorum: 2 } });
+      await scene.submit(B, [{ c: '3' }], { from: [A] });
+      await scene.finish();
+      expect(await sharedOf(scene, B)).toBe(String(fileSetOf({ a: '1', ...PRINTED })));
+      const warnings = [{ code: 'unverified', text: expect.stringContaining('did not get the files of shard 1 of job step1') }];
+      expect(await scene.grid.store.findJob(B)).toMatchObject({ state: 'done', warnings });
     }));
 });

@@ -36,7 +36,7 @@ const MAX_BUNDLE_BYTES = SINGLE_UPLOAD_LIMIT - LISTING_BYTES;
 export async function receiveSources(
   services: JobServices,
   { id: jobId, spec, tenant, submittedBy }: JobRow,
-  options: Pick<Import, 'at' | 'signal' | 'onProgress'>,
+  { warn, ...options }: Pick<Import, 'at' | 'signal' | 'onProgress'> & { readonly warn: (texts: readonly string[]) => void },
 ): Promise<Reception> {
   const { store, objects } = services;
   const { at } = options;
@@ -55,7 +55,8 @@ export async function receiveSources(
   await admitBytes({ store }, tenant, 0, at);
   const bytes = new SourceBytes(objects, (source, size) => keepListed(services, tenant, source, at, size));
   try {
-    const files = await listSourceFiles(store, bytes, jobs);
+    const { files, warnings } = await listSourceFiles(services, bytes, jobs);
+    warn(warnings);
     const read = hasUrls
       ? await importObjects({ ...options, services, tenant, submittedBy, id: jobId, bytes }, spec.buckets ?? {})
       : undefined;
@@ -87,7 +88,8 @@ export async function receiveSources(
 async function bundlesFrom(bytes: SourceBytes, files: readonly SourceFile[], room: number): Promise<Bundle[]> {
   const total = files.reduce((sum, file) => sum + bytesOf(file), 0);
   const whole = [...Map.groupBy(files, ({ output }) => output)]
-    .flatMap(([output, shared]) => (output.ref.size >= LARGE_OUTPUT_BYTES && shared.length === output.entries ? output : []))
+    .filter(([output, shared]) => shared.length === output.entries && !shared.some(({ isMoved }) => isMoved))
+    .flatMap(([output]) => (output.ref.size >= LARGE_OUTPUT_BYTES ? output : []))
     .sort((a, b) => b.ref.size - a.ref.size)
     .slice(0, Math.floor(room / 2));
   const rest = files.filter(({ output }) => !whole.includes(output));

@@ -1,27 +1,33 @@
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
-import { stdoutName } from '#contract/jobs/results-layout.ts';
+import { entryCollisions, lastStepFolders, shardFolder, stdoutName } from '#contract/jobs/results-layout.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { FileSetError, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
+import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import { provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
+import { attachmentsIn } from '../evidence/attachments.ts';
+import { provingVotes } from '../evidence/proving-votes.ts';
+import { type EvidenceSource, groupsByComparator } from '../evidence/read-evidence.ts';
 import { outputsIn } from '../small-outputs.ts';
 import { LostOutput, type SourceBytes, type StoredEntry, UnusableSources } from './source-bytes.ts';
 
 /** Lists the output files of a job's sources (the jobs in `from`), and finds the paths that clash. */
 
-/** The accepted output of one shard of a source. */
+/** An object of the accepted result of one shard of a source. */
 export interface SourceOutput {
   readonly job: JobRow;
   readonly shard: number;
   readonly ref: ObjectRef;
+  /** A job without `outputs` has its stdout, and may have the file set of its changes. */
+  readonly kind: 'outputs' | 'stdout' | 'changes';
   /** The number of its entries; 0 for standard output, which is no file set. */
   readonly entries: number;
 }
+
+type ResultObject = Pick<SourceOutput, 'shard' | 'ref' | 'kind'> & { readonly inVote: Uint8Array | undefined };
 
 export interface PlacedFile extends StoredEntry {
   readonly path: string;
@@ -31,6 +37,8 @@ export interface PlacedFile extends StoredEntry {
 
 export interface SourceFile extends PlacedFile {
   readonly output: SourceOutput;
+  /** It has another path in its output. */
+  readonly isMoved?: true;
 }
 
 /** Smaller outputs are joined into one object per window. Many exist only in their votes, and an object for each would be slow. */
@@ -39,20 +47,39 @@ const SMALL_OUTPUT_BYTES = 32 * 1024;
 const WINDOW = (16 * MIB) / SMALL_OUTPUT_BYTES;
 const CONCURRENT_READS = 16;
 
-/** In path order, each path once. @throws UnusableSources */
-export async function listSourceFiles(store: VoteSource, bytes: SourceBytes, sources: readonly JobRow[]): Promise<SourceFile[]> {
+export interface SourceListing {
+  /** In path order, each path once. */
+  readonly files: readonly SourceFile[];
+  /** One for each source whose unverified changes are left out. */
+  readonly warnings: readonly string[];
+}
+
+/** @throws UnusableSources */
+export async function listSourceFiles(source: EvidenceSource, bytes: SourceBytes, sources: readonly JobRow[]): Promise<SourceListing> {
   const byPath = new Map<string, SourceFile>();
+  const add = (file: SourceFile): void => {
+    const other = byPath.get(file.path);
+    if (other === undefined) byPath.set(file.path, file);
+    else if (file.output.kind === 'changes' && file.entry.type === 'folder' && other.entry.type === 'folder') return;
+    else if (JSON.stringify(other.entry) !== JSON.stringify(file.entry)) throw clash(other, file);
+  };
+  const changes: SourceFile[] = [];
+  const warnings: string[] = [];
   for (const job of sources) {
+    const unverified: number[] = [];
     for (let from = job.spec.merge ? mapShardCount(job.spec) : 0; from < shardCount(job.spec); from += WINDOW) {
-      for await (const file of filesIn(store, bytes, job, { from, to: from + WINDOW })) {
-        const other = byPath.get(file.path);
-        if (other === undefined) byPath.set(file.path, file);
-        else if (JSON.stringify(other.entry) !== JSON.stringify(file.entry)) throw clash(other, file);
-        if (byPath.size <= MAX_SOURCE_FILES) continue;
-        throw new UnusableSources(`its sources have more than ${MAX_SOURCE_FILES} files: let them write fewer, or archives`);
+      for await (const file of filesIn(source, bytes, job, { from, to: from + WINDOW }, unverified)) {
+        if (file.output.kind === 'changes') changes.push(file);
+        else add(file);
+        if (byPath.size + changes.length <= MAX_SOURCE_FILES) continue;
+        throw new UnusableSources(
+          `its sources have more than ${MAX_SOURCE_FILES} files: let them write fewer, or archives, or narrow their \`outputs\``,
+        );
       }
     }
+    if (unverified.length > 0) warnings.push(unverifiedWarning(job, unverified));
   }
+  for (const file of placeChanges(changes, [...byPath.values()])) add(file);
   for (const file of byPath.values()) {
     for (const parent of parentsOf(file.path)) {
       const other = byPath.get(parent);
@@ -60,14 +87,30 @@ export async function listSourceFiles(store: VoteSource, bytes: SourceBytes, sou
       throw new UnusableSources(`${writerOf(other)} wrote the file ${parent}, and ${writerOf(file)} a folder of that name: rename one`);
     }
   }
-  return sortEntries(Array.from(byPath.values(), ({ entry }) => entry)).flatMap(({ path }) => byPath.get(path) ?? []);
+  return { files: sortEntries(Array.from(byPath.values(), ({ entry }) => entry)).flatMap(({ path }) => byPath.get(path) ?? []), warnings };
 }
 
+/** As in a download, a change whose path is taken goes below its shard's folder. With several sources, that has a folder for each. */
+function placeChanges(changes: readonly SourceFile[], others: readonly SourceFile[]): SourceFile[] {
+  if (changes.length === 0) return [];
+  const entries = [...others, ...changes].map(({ entry }) => entry);
+  const collides = entryCollisions(entries, foldedName, true);
+  const jobs = new Set(changes.map(({ output }) => output.job));
+  const folders = lastStepFolders(Array.from(jobs, ({ id, spec }) => ({ id, name: spec.name })));
+  return changes.map((file) => {
+    if (!collides(file.entry)) return file;
+    const path = [shardFolder(file.output.shard, true), folders.get(file.output.job.id), file.path].filter(Boolean).join('/');
+    return { ...file, path, entry: { ...file.entry, path }, isMoved: true };
+  });
+}
+
+/** Adds the shards whose changes differ between their votes to `unverified`, and leaves those files out. */
 async function* filesIn(
-  store: VoteSource,
+  { store, objects }: EvidenceSource,
   bytes: SourceBytes,
   job: JobRow,
   range: { readonly from: number; readonly to: number },
+  unverified: number[],
 ): AsyncGenerator<SourceFile> {
   const [shards, votes] = await Promise.all([store.shardsOf(job.id, range), provingVotes(store, job, range)]);
   const inline = outputsIn(votes);
@@ -77,36 +120,52 @@ async function* filesIn(
       if (!(error instanceof LostOutput || error instanceof FileSetError)) throw error;
       throw new UnusableSources(`the output of shard ${shard} of ${nameOf(job)} is damaged or missing in the store: run that job again`);
     });
-  const outputs = await mapBounded(shards, CONCURRENT_READS, async ({ index: shard, output: ref }) => {
+  const parts = shards.map(({ index: shard, output: ref }): ResultObject => {
     if (ref === null) throw new Error(`shard ${shard} of job ${job.id} has no output`);
-    const small = inline.get(ref.sha256) ?? (ref.size > SMALL_OUTPUT_BYTES ? null : await explained(shard, bytes.whole(ref)));
-    return { shard, ref, small };
+    return { shard, ref, kind: job.spec.outputs === undefined ? 'stdout' : 'outputs', inVote: inline.get(ref.sha256) };
+  });
+  if (job.spec.changes === true) {
+    const groups = await groupsByComparator(objects, job, votes);
+    for (const [shard, { ref, vote, isUnverified }] of attachmentsIn({ shards, votes, ...(groups && { groups }) })) {
+      if (isUnverified) unverified.push(shard);
+      else parts.push({ shard, ref, kind: 'changes', inVote: vote.attachmentBytes });
+    }
+  }
+  const outputs = await mapBounded(parts, CONCURRENT_READS, async ({ shard, ref, kind, inVote }) => {
+    const small = inVote ?? (ref.size > SMALL_OUTPUT_BYTES ? null : await explained(shard, bytes.whole(ref)));
+    return { shard, ref, kind, small };
   });
   const joined = Buffer.concat(outputs.flatMap(({ small }) => small ?? []));
   const window = joined.length === 0 ? { sha256: sha256Hex(joined), size: 0 } : await bytes.put([joined]);
   let next = 0;
-  for (const { shard, ref, small } of outputs) {
+  for (const { shard, ref, kind, small } of outputs) {
     const [object, start] = small === null ? [ref, 0] : [window, next];
     next += small?.length ?? 0;
     // Outputs have no times, because votes compare their bytes. A reused result counts as written when its job was submitted.
     const modifiedAt = Math.max(job.submittedAt, ...(votesOf.get(shard) ?? []).flatMap(({ at, refusal }) => (refusal === null ? at : [])));
-    if (job.spec.outputs === undefined) {
+    if (kind === 'stdout') {
       const path = stdoutName(shard, job.spec.merge !== undefined);
       const entry = { type: 'file', path, size: ref.size, sha256: ref.sha256, executable: false } as const;
-      yield { path, entry, object, offset: start, modifiedAt, output: { job, shard, ref, entries: 0 } };
+      yield { path, entry, object, offset: start, modifiedAt, output: { job, shard, ref, kind, entries: 0 } };
       continue;
     }
     const { entries, deleted, listingBytes } = await explained(
       shard,
       readFileSet(small === null ? bytes.stream(ref) : [small], (listing) => listing),
     );
-    const output = { job, shard, ref, entries: entries.length + deleted.length };
+    const output = { job, shard, ref, kind, entries: entries.length + deleted.length };
     let offset = start + listingBytes;
     for (const entry of entries) {
       yield { path: entry.path, entry, object, offset, modifiedAt, output };
       if (entry.type === 'file') offset += entry.size;
     }
   }
+}
+
+function unverifiedWarning(job: JobRow, [first, ...others]: readonly number[]): string {
+  const shards = `shard ${first}${others.length === 0 ? '' : ` and ${others.length} more`} of ${nameOf(job)}`;
+  const fix = 'name the files that it needs in that job’s `outputs`, or set `outputs: none`';
+  return `it did not get the files of ${shards}, because they differ between the votes: ${fix}`;
 }
 
 function nameOf({ spec, id }: JobRow): string {
@@ -127,7 +186,7 @@ function clash(first: SourceFile, second: SourceFile): UnusableSources {
     return new UnusableSources(`${writers} ${what}: give each shard's file its own name, for example with ${own}`);
   }
   const fix =
-    first.output.entries === 0 || second.output.entries === 0
+    first.output.kind === 'stdout' || second.output.kind === 'stdout'
       ? 'that is the name of standard output, so let each job write files and declare them in `outputs`'
       : 'let each job write to a folder of its own';
   return new UnusableSources(`${nameOf(job)} and ${nameOf(second.output.job)} ${what}: ${fix}`);

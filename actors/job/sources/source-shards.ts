@@ -31,8 +31,11 @@ export function matchSources(files: readonly (PlacedFile & Partial<SourceFile>)[
   for (const pattern of patterns) {
     const matches = globMatcher([pattern]);
     const ofFolders = [...folders].filter(([path]) => matches(path)).map(([path, below]) => ({ path, isFolder: true, files: below }));
-    const ofFiles = files
-      .filter(({ path, entry }) => entry.type === 'file' && matches(path))
+    const matching = files.filter(({ path, entry }) => entry.type === 'file' && matches(path));
+    // A pattern such as `*` makes one shard for each stdout, whatever files those commands have also left.
+    const isForStdout = matching.some(({ output }) => output?.kind === 'stdout');
+    const ofFiles = matching
+      .filter(({ output }) => !isForStdout || output?.kind !== 'changes')
       .map((file) => ({ path: file.path, isFolder: false, files: [file] }));
     const [found, others] = pattern.endsWith('/') ? [ofFolders, ofFiles] : [ofFiles, ofFolders];
     if (found.length === 0) throw noMatch(pattern, files, others.length > 0);
@@ -41,7 +44,7 @@ export function matchSources(files: readonly (PlacedFile & Partial<SourceFile>)[
   return [...items.values()].sort((a, b) => comparePaths(a.path, b.path));
 }
 
-function noMatch(pattern: string, files: readonly Partial<SourceFile>[], matchesOtherKind: boolean): UnusableSources {
+function noMatch(pattern: string, files: readonly PlacedFile[], matchesOtherKind: boolean): UnusableSources {
   const isForFolders = pattern.endsWith('/');
   const start = `no ${isForFolders ? 'folder' : 'file'} of its sources matches ${pattern}`;
   if (files.length === 0) return new UnusableSources(`${start}: they wrote no files, so check their \`outputs\``);
@@ -50,8 +53,7 @@ function noMatch(pattern: string, files: readonly Partial<SourceFile>[], matches
   const otherKind = isForFolders
     ? '; for one shard for each file, remove the last /'
     : `; for the files in a folder, write '${pattern}/*', and for one shard for each folder, '${pattern}/'`;
-  const stdout = files.some(({ output }) => output?.entries === 0) ? '; a job without `outputs` passes only its standard output' : '';
-  return new UnusableSources(`${start}: they have ${named.join(', ')}${more}${matchesOtherKind ? otherKind : stdout}`);
+  return new UnusableSources(`${start}: they have ${named.join(', ')}${more}${matchesOtherKind ? otherKind : ''}`);
 }
 
 /**

@@ -28,6 +28,7 @@ import { rememberDelivery } from './first-delivery.ts';
 import { interruptible } from '../interruptible.ts';
 import { printStreams, type StreamOptions } from './print-streams.ts';
 import type { Repairer } from './run/repair-run.ts';
+import { stepFilesLine } from './step-files-line.ts';
 import { noteFields } from './submit-packed.ts';
 import { returnCommand } from './way-back.ts';
 
@@ -83,6 +84,8 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
         const { id } = ended[n] ?? step;
         const out = folders.get(id);
         if (hasResultsInBucket(step)) say(`results of ${onOneLine(step.name)}: ${step.buckets?.out}`);
+        const files = out === undefined ? await stepFilesLine(client, step, steps) : undefined;
+        if (files !== undefined) say(files);
         if (out === undefined || out === step.buckets?.out || step.counts.provisional + step.counts.sealed === 0) continue;
         if (options.out === undefined) {
           say(`results: ${returnCommand(step.id, { out })}`);

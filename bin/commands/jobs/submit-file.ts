@@ -25,6 +25,7 @@ import type { Repairer } from './run/repair-run.ts';
 import { standardInput } from './run/standard-input.ts';
 import { withRepairer } from './run/with-repairer.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+import { stepFilesLine } from './step-files-line.ts';
 import { noteFields, showPacking, showSubmission } from './submit-packed.ts';
 import { prefixOf } from './way-back.ts';
 
@@ -126,8 +127,13 @@ export async function followJobs(
   else {
     for (const summary of summaries) {
       // The results of a sequence of jobs are those of its last job.
-      if (summary.state === 'done' && summary !== summaries.at(-1)) for (const line of jobLines(summary)) say(line);
-      else await printOutcome(client, summary, say);
+      if (summary.state !== 'done' || summary === summaries.at(-1)) {
+        await printOutcome(client, summary, say);
+        continue;
+      }
+      for (const line of jobLines(summary)) say(line);
+      const files = await stepFilesLine(client, summary, summaries);
+      if (files !== undefined) say(`  ${files}`);
     }
   }
   noteFields(summaries.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));

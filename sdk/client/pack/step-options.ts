@@ -1,5 +1,4 @@
 import type { JobsFile } from '#contract/jobs/job-file.ts';
-import { stdoutName } from '#contract/jobs/results-layout.ts';
 import { path } from '#runtime/files/file-platform.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -7,8 +6,8 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { PackOptions } from './packing.ts';
 import { type StepFiles, stepFilesOf, usedOnlyByOthers } from './step-files.ts';
 
-/** How each job of a file with `from` is packed, by its key. Adds a warning for each source that passes no declared files. */
-export async function optionsOfSteps(file: string, { jobs }: JobsFile, warnings: string[]): Promise<ReadonlyMap<string, PackOptions>> {
+/** How each job of a file with `from` is packed, by its key. */
+export async function optionsOfSteps(file: string, { jobs }: JobsFile): Promise<ReadonlyMap<string, PackOptions>> {
   const steps = new Map(Object.entries(jobs));
   if (![...steps.values()].some(({ from }) => from !== undefined)) return new Map();
   const files = new Map<string, StepFiles>();
@@ -16,14 +15,7 @@ export async function optionsOfSteps(file: string, { jobs }: JobsFile, warnings:
   const options = new Map<string, PackOptions>();
   const name = path.basename(file);
   for (const [key, own] of files) {
-    const { from = [], shards } = steps.get(key) ?? {};
-    for (const source of from) {
-      const step = steps.get(source);
-      const stdout = stdoutName(0, step?.merge !== undefined);
-      if (step === undefined || step.outputs !== undefined || own.mayUse(stdout)) continue;
-      if (shards !== undefined && 'each' in shards && shards.each.some((pattern) => /^(shard-|\*)/.test(pattern))) continue;
-      warnings.push(`jobs.${source}.outputs is missing, so ${key} gets only the standard output of ${source}, as the file ${stdout}`);
-    }
+    const { from = [] } = steps.get(key) ?? {};
     const sources = from.map((source) => ({ source, writes: outputTest(steps.get(source)?.outputs ?? []) }));
     options.set(key, {
       pipeline: {

@@ -104,12 +104,6 @@ describe('`from` in a job file', () => {
     expect(second).toMatchObject({ spec: { from: [first?.id], shards: { each: ['p/*'] } }, warnings: [] });
   });
 
-  it('warns of a source without `outputs`, unless the step reads its standard output', async () => {
-    const warningsOf = async (run: string) => (await pack({ a: { run: 'true' }, b: { from: 'a', run } }))[1]?.warnings;
-    expect(await warningsOf('cat sums/x')).toEqual([expect.stringContaining('jobs.a.outputs is missing')]);
-    expect(await warningsOf('cat shard-*')).toEqual([]);
-  });
-
   it.each([
     ['jobs.b.from[0]', /there is no job c in this file/, { from: 'c' }],
     ['jobs.b.from[0]', /there is no job constructor/, { from: 'constructor' }],
