@@ -86,7 +86,18 @@ export async function findOutputs(search: Search, refuse: Refuse): Promise<{ rea
   // The upper folder of an overlay shows no trace of a deleted file that was copied into it.
   const hasOnlyOverlay = changes !== undefined && captured === undefined && !layers.some(({ isOwn }) => isOwn);
   if (patterns === undefined && hasOnlyOverlay && readdirSync(changes).length === 0) return { found: [], missing: [] };
-  return new OutputFinder(search, refuse).find();
+  const { found, missing } = await new OutputFinder(search, refuse).find();
+  if (!found.some(({ type }) => type === 'deleted') || !(await omitsWrites(search, found))) return { found, missing };
+  return { found: found.map((entry) => (entry.type === 'deleted' ? { ...entry, omitsWrites: true } : entry)), missing };
+}
+
+/** Whether the program wrote a file in a cache or outside the patterns. Bytecode and the installed project hold no deleted input. */
+async function omitsWrites(search: Search, found: readonly Found[]): Promise<boolean> {
+  let isRefused = false;
+  const all = await new OutputFinder({ ...search, patterns: undefined, keepsCaches: true }, () => (isRefused = true)).find();
+  const returned = new Set(found.map((entry) => entry.path));
+  const isGenerated = (name: string): boolean => /(^|\/)__pycache__\/[^/]+\.pyc$/.test(name) || name.startsWith(`${PROJECT_FOLDER}/`);
+  return isRefused || all.found.some(({ type, path: name }) => type === 'file' && !returned.has(name) && !isGenerated(name));
 }
 
 class OutputFinder {

@@ -1,4 +1,5 @@
 import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
+import type { FileSetReader } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -71,6 +72,9 @@ export function shardFolder(shard: number, hasStdout: boolean): string {
 export type SavedEntry = Entry & { readonly savedAs: string };
 export type SavedFile = FileEntry & { readonly savedAs: string };
 
+/** The inputs that a shard has deleted. */
+export type Deletions = Pick<FileSetReader, 'deleted' | 'omitsWrites'>;
+
 /** The fields of a report that shards.json has. */
 export type ShardEntry = Omit<ShardReport, 'outputBase64' | 'outputPatterns' | 'progress'>;
 
@@ -86,7 +90,7 @@ export function shardElement(
   entry: ShardEntry,
   stdout: string | undefined,
   saved: readonly SavedEntry[] | undefined,
-  deleted: readonly string[] = [],
+  { deleted = [], omitsWrites }: Partial<Deletions> = {},
 ): object {
   const files: object[] = [];
   const links: object[] = [];
@@ -98,7 +102,14 @@ export function shardElement(
     else files.push({ path, savedAs, size: each.size, sha256: each.sha256, executable: each.executable, mode: each.mode });
   }
   const others = Object.entries({ links, folders, deleted }).filter(([, list]) => list.length > 0);
-  return { ...entry, stdout, [entry.output === null ? 'failedFiles' : 'files']: saved && files, ...Object.fromEntries(others), job };
+  return {
+    ...entry,
+    stdout,
+    [entry.output === null ? 'failedFiles' : 'files']: saved && files,
+    ...Object.fromEntries(others),
+    omitsWrites,
+    job,
+  };
 }
 
 /** The contents of partial.json. `outputs` are the names of the standard outputs, and `missing` the shards without a result. */

@@ -102,6 +102,31 @@ it('applies neither a conflict between shards nor a hidden file, and fails', asy
   expect(await readFiles(path.join(folder, 'results'))).toMatchObject({ 'shard-000000/out': 'a', 'shard-000001/out': 'b' });
 });
 
+it('applies no deletion without the file that holds its contents', async () => {
+  const kept = { 'cached.txt': '1', 'hidden.txt': '2', 'packed.txt': '3' };
+  const { folder, corpgrid } = await userFolder(grid, { ...kept, 'moved.txt': '4', 'removed.txt': '5' });
+  const step = 'case $0 in c*) mkdir .cache; mv $0 .cache;; h*) mv $0 .h.txt;; p*) gzip $0;; m*) mv $0 new.txt; : > log;; r*) rm $0; esac';
+  const run = await corpgrid(
+    'run',
+    '--each',
+    '*.txt',
+    '--output',
+    '*.txt',
+    '--output',
+    '.*.txt',
+    '--apply',
+    '--',
+    'sh',
+    '-c',
+    step,
+    '{file}',
+  );
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/packed.txt was not applied.*outside --output/) });
+  const files = Object.entries(await readFiles(folder)).filter(([name]) => !name.startsWith('results/'));
+  expect(Object.fromEntries(files)).toEqual({ ...kept, 'new.txt': '4' });
+  expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
+});
+
 it('retries with the first run’s --apply, stdout and table, and keeps a file that was edited in between', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b', 'step.sh': '[ $1 = a.txt ] && printf 1 >> $1' });
   const first = await corpgrid('run', '--name', 'edit', '--each', '*.txt', '--apply', '--table', 't.csv', '--', 'sh', 'step.sh', '{file}');

@@ -159,7 +159,7 @@ export class ResultsFolder {
     if (isMissing) this.missing.push(shard);
     if (isMissing && withFailed) files = await this.#addFailed(report);
     const entry = layout.shardEntryOf(isMissing ? { ...report, output: null } : report);
-    return layout.shardElement(this.#job.id, entry, stdout, files?.saved, files?.deleted);
+    return layout.shardElement(this.#job.id, entry, stdout, files?.saved, files);
   }
 
   /** Files of a failed shard that are lost or invalid are left out, so that they do not cost the accepted results. */
@@ -206,7 +206,7 @@ export class ResultsFolder {
         const contents = file.size === 0 ? [] : await this.#open(part, { first, last: first + file.size - 1 });
         await this.#add({ ...file, path: pathOf(link) }, checkedContents(contents, file));
       }
-      return { saved, deleted: reader.deleted };
+      return { saved, deleted: reader.deleted, omitsWrites: reader.omitsWrites };
     });
   }
 
@@ -275,9 +275,8 @@ export class ResultsFolder {
   }
 }
 
-interface AddedFiles {
+interface AddedFiles extends layout.Deletions {
   readonly saved: readonly layout.SavedEntry[];
-  readonly deleted: readonly string[];
 }
 
 function isAccepted({ output }: ShardReport): boolean {

@@ -144,7 +144,8 @@ async function deliverOne(
       const applied = await applying?.applyAndReport(client, job, project ?? '', { hidden: options.hidden, signal, say: note });
       // What cannot be applied arrives as it does without --apply.
       const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
-      const saves = staging !== undefined && (hasFiles || (applied ? applied.refused.length > 0 : needsFolder && hasResults));
+      const saves =
+        staging !== undefined && (hasFiles || (applied ? applied.refused.length + applied.failed.length > 0 : needsFolder && hasResults));
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),

@@ -5,7 +5,7 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
-import { type Change, filesOf, type Item, versionOf } from '#contract/exec/workspace.ts';
+import { type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -13,7 +13,14 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { GridClient } from '../grid-client.ts';
 import { listed } from '../pack/amounts.ts';
 import { appliedOf, rememberAppliedJob } from '../sessions/applied-record.ts';
-import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, modeAfter } from '../sessions/apply-changes.ts';
+import {
+  type AppliedChanges,
+  applyChanges,
+  applyFrom,
+  type ApplyOptions,
+  type ChangeSource,
+  modeAfter,
+} from '../sessions/apply-changes.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
 import { inputsOf, type ShardInputs } from './job-inputs.ts';
@@ -23,6 +30,7 @@ interface ShardChange extends Change {
   readonly report: Pick<ShardReport, 'shard' | 'input'>;
   /** For a deleted file: the new path with its contents. */
   readonly movedTo?: string | undefined;
+  readonly omitsWrites?: true | undefined;
 }
 
 type Refusal = AppliedChanges['refused'][number];
@@ -50,7 +58,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     for await (const page of shardReportsOf(client, job, signal)) {
       const { files } = await staging.add(page, outputOpener(client, job.id, signal), { signal });
       for (const [n, { shard, input, attachment, inheritedFrom, beforeChange }] of page.entries()) {
-        const { entries = [], deleted = [] } = files[n]?.files ?? {};
+        const { entries = [], deleted = [], omitsWrites } = files[n]?.files ?? {};
         if (entries.length + deleted.length === 0) continue;
         // An inherited result must not replace a file that the user has edited since the earlier job.
         const source = (beforeChange && inheritedFrom) ?? job.id;
@@ -67,7 +75,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           if (present.has(path)) return;
           if (attachment?.kind === 'files' && attachment.unverified) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (job.isCaptured && path.startsWith(`${OUTER_OUTPUTS}/`)) refused.push({ path, reason: 'it is outside the project' });
-          else all.push({ path, before: [versionAt(path)], after, report: { shard, input }, movedTo: moves.get(path) });
+          all.push({ path, before: [versionAt(path)], after, report: { shard, input }, movedTo: moves.get(path), omitsWrites });
         };
         for (const entry of entries) {
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
@@ -83,10 +91,22 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         for (const path of deleted) add(path);
       }
     }
-    const { changes, conflicts } = combine(all, modes);
+    const { changes, conflicts } = combine(all, modes, new Set(refused.map(({ path }) => path)));
+    const combined = new Set(changes.map(({ path }) => path));
     const stage = async (merged: readonly Change[]) => new Map(filesOf(merged).map(({ path, part }) => [path, stagedFiles[part] ?? '']));
     let written: readonly Change[] = [];
-    const applied = await applyFrom({ side: 'job', changes, modes, stage, onApplied: (each) => (written = each) }, folder, options);
+    const source: ChangeSource = {
+      side: 'job',
+      changes,
+      modes,
+      stage,
+      unsafeDeletions(unapplied) {
+        for (const path of unapplied) combined.delete(path);
+        return unsafeDeletions(all, combined);
+      },
+      onApplied: (each) => (written = each),
+    };
+    const applied = await applyFrom(source, folder, options);
     const beside = new Set(applied.conflicts.map(({ path }) => path));
     for (const { path } of written) if (!parentsOf(`${path}/`).some((name) => beside.has(name))) done.add(path);
     rememberAppliedJob(job.id, { folder, paths: [...done] });
@@ -97,9 +117,27 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   }
 }
 
+/** A shard may have moved or packed a deleted file into one that does not arrive. `applied` are the paths that do. */
+function unsafeDeletions(all: readonly ShardChange[], applied: ReadonlySet<string>): Refusal[] {
+  const incomplete = new Set(all.flatMap(({ path, report }) => (applied.has(path) ? [] : report.shard)));
+  return all.flatMap(({ path, before, after, movedTo, omitsWrites, report }) => {
+    if (after !== undefined || before[0] === FOLDER || !applied.has(path) || applied.has(movedTo ?? '')) return [];
+    const deleted = `${shardLabel(report)} deleted it, but`;
+    if (omitsWrites) return { path, reason: `${deleted} wrote files in a cache or outside --output. Name those with --output too` };
+    return incomplete.has(report.shard) ? { path, reason: `${deleted} some of its other changes were not applied` } : [];
+  });
+}
+
 /** One change for each path. A loop would have let each shard see the changes of the others, so they must not meet. */
-function combine(all: readonly ShardChange[], modes: ReadonlyMap<Item, number>): { changes: Change[]; conflicts: Refusal[] } {
-  const byPath = groupBy(all, ({ path }) => path);
+function combine(
+  all: readonly ShardChange[],
+  modes: ReadonlyMap<Item, number>,
+  refused: ReadonlySet<string>,
+): { changes: Change[]; conflicts: Refusal[] } {
+  const byPath = groupBy(
+    all.filter(({ path }) => !refused.has(path)),
+    ({ path }) => path,
+  );
   const outcomeOf = ({ after, movedTo }: ShardChange): string => `${versionOf(after)} ${after ? modes.get(after) : movedTo}`;
   const disputed = new Map<string, Set<ShardChange>>();
   const dispute = (path: string, changes: readonly ShardChange[]): void => {
@@ -118,16 +156,10 @@ function combine(all: readonly ShardChange[], modes: ReadonlyMap<Item, number>):
   const shardsOf = (changes: Iterable<ShardChange>): string =>
     listed([...new Set(Array.from(changes, ({ report }) => shardLabel(report)))]);
   const conflicts = Array.from(disputed, ([path, changes]) => ({ path, reason: `it is a conflict between ${shardsOf(changes)}` }));
-  // Such a shard may have renamed a file to the disputed path, so it deletes nothing.
-  const involved = new Set([...disputed.values()].flatMap((changes) => Array.from(changes, ({ report }) => report.shard)));
   const changes: Change[] = [];
   for (const [path, [first, ...others]] of byPath) {
     if (first === undefined || parentsOf(`${path}/`).some((name) => disputed.has(name))) continue;
-    const { after, before, report } = first;
-    if (after === undefined && involved.has(report.shard)) {
-      conflicts.push({ path, reason: `${shardLabel(report)} deleted it, but has a conflict` });
-      continue;
-    }
+    const { after, before } = first;
     changes.push({ path, before, after });
     const isRewritten = after?.type === 'file' && after.size > 0 && before[0]?.endsWith(after.sha256) !== true;
     if (others.length > 0 && isRewritten) {

@@ -124,7 +124,7 @@ export class ResultsCheck {
 
   /** `base` is what comes before the paths. */
   async #files(saved: RecordedShard, signed: ObjectRef | undefined, base: string): Promise<ReceiptCheck | null> {
-    const { shard, files = [], links = [], folders = [], deleted = [] } = saved;
+    const { shard, files = [], links = [], folders = [], deleted = [], omitsWrites } = saved;
     const gone = new Set(saved.gone);
     const all = [...files, ...links, ...folders];
     const present = all.filter(({ savedAs }) => !gone.has(savedAs)).map(({ savedAs }) => savedAs);
@@ -161,7 +161,7 @@ export class ResultsCheck {
       ...files.map((file) => ({ type: 'file', ...file }) as const),
       ...links.map((link) => ({ type: 'link', ...link }) as const),
       ...folders.map((folder) => ({ type: 'folder', ...folder }) as const),
-      ...deleted.map((name) => ({ type: 'deleted', path: name }) as const),
+      ...deleted.map((name) => ({ type: 'deleted', path: name, omitsWrites }) as const),
     ]);
     let reading = 'shards.json';
     try {

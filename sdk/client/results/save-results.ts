@@ -181,7 +181,7 @@ async function download(
 }
 
 function* elementsOf(job: string, shards: readonly PlacedShard[]): Generator {
-  for (const { entry, stdout, files, placed } of shards) yield shardElement(job, entry, stdout?.name, files && placed, files?.deleted);
+  for (const { entry, stdout, files, placed } of shards) yield shardElement(job, entry, stdout?.name, files && placed, files);
 }
 
 function versionsOf(shards: readonly PlacedShard[]): Map<string, string> {

@@ -3,7 +3,7 @@ import { chmodSync } from 'node:fs';
 
 import { type ResultPart, resultPart, type ShardAttachment, type ShardReport } from '#contract/api/shard-reports.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
-import { undeclaredOutput } from '#contract/jobs/results-layout.ts';
+import { type Deletions, undeclaredOutput } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
@@ -68,10 +68,8 @@ export async function* outputBytes(
 /** `staged` is the place of a file's verified contents. */
 export type StagedEntry = Exclude<Entry, FileEntry> | (FileEntry & { readonly staged: string });
 
-export interface StagedFiles {
+export interface StagedFiles extends Deletions {
   readonly entries: readonly StagedEntry[];
-  /** The inputs that the shard has deleted. */
-  readonly deleted: readonly string[];
 }
 
 /**
@@ -95,7 +93,7 @@ export async function stageFiles(report: AcceptedShard, open: OpenOutput, stage:
         if (file.mode !== undefined) chmodSync(file.staged, file.mode);
       }
       await reader.finish();
-      return { entries, deleted: reader.deleted };
+      return { entries, deleted: reader.deleted, omitsWrites: reader.omitsWrites };
     });
   } catch (cause) {
     if (!(cause instanceof FileSetError)) throw cause;

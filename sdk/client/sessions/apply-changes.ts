@@ -41,6 +41,8 @@ export interface ChangeSource {
   readonly modes?: ReadonlyMap<Item, number>;
   /** Provides the verified contents of the changes' files, by path. `staging` is a private folder for them. */
   stage(changes: readonly Change[], staging: string): Promise<ReadonlyMap<string, string>>;
+  /** The deletions that must not be made while the changes of these paths are not. */
+  unsafeDeletions?(unapplied: readonly string[]): AppliedChanges['refused'];
   /** Gets the changes that the folder now has. */
   onApplied?(changes: readonly Change[]): void;
 }
@@ -111,7 +113,11 @@ export async function applyFrom(source: ChangeSource, folder: string, { hidden =
     await local.read([...parents].flatMap((parent) => local.childrenOf(parent)).filter((name) => name.includes(`.${side}`)));
     const asked = [...new Set(merge(safe).changes.flatMap((change) => hiddenPartOf(change.path) ?? []))];
     const isAllowed = asked.length === 0 || (typeof hidden === 'boolean' ? hidden : await hidden(asked));
-    const wanted = safe.filter((change) => isAllowed || hiddenPartOf(change.path) === undefined);
+    const allowed = new Set(safe.filter((change) => isAllowed || hiddenPartOf(change.path) === undefined));
+    const unsafe = source.unsafeDeletions?.(source.changes.flatMap((change) => (allowed.has(change) ? [] : change.path))) ?? [];
+    for (const refusal of unsafe) refused.set(refusal.path, refusal);
+    const staying = new Set(unsafe.flatMap((refusal) => parentsOf(`${refusal.path}/`)));
+    const wanted = [...allowed].filter((change) => change.after !== undefined || !staying.has(change.path));
     const { changes, conflicts } = merge(wanted);
     staging = await mkdtemp(path.join(folder, STAGING_PREFIX));
     const failed = write(folder, local, changes, await source.stage(changes, staging), modes);

@@ -29,7 +29,9 @@ const DELETED_D = { d: 'deleted', 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd
 function readChanges(bytes: Buffer): Promise<Record<string, string>> {
   return readFileSet([bytes], async (reader) => {
     expect(outputsProblem(reader, bytes.length)).toBeNull();
-    const changes = Object.fromEntries(reader.deleted.map((name) => [name, 'deleted']));
+    const changes = Object.fromEntries(
+      reader.deleted.map((name) => [name, reader.omitsWrites ? 'deleted, with omitted writes' : 'deleted']),
+    );
     for (const entry of reader.entries) {
       const mode = entry.type === 'link' ? undefined : (entry.mode ?? (entry.type === 'file' && entry.executable ? 0o755 : undefined));
       const what = entry.type === 'file' ? await text(reader.contents(entry)) : entry.type === 'link' ? `-> ${entry.target}` : 'folder';
@@ -74,6 +76,8 @@ describe.each([
     ['printf d >> a.txt; printf MINE > in/own', { 'a.txt': 'abcd', 'in/own': 'MINE' }],
     [`printf x 1<> a.txt; printf y 1<> in/own; touch -d @${FILE_TIME} a.txt in/own`, { 'a.txt': 'xbc', 'in/own': 'yine' }],
     ['mv a.txt b.txt', { 'a.txt': 'deleted', 'b.txt': 'abc' }],
+    ['mkdir .cache; mv a.txt .cache', { 'a.txt': 'deleted, with omitted writes' }],
+    ['mkdir __pycache__; : > __pycache__/m.pyc; rm a.txt', { 'a.txt': 'deleted' }],
     ['rm in/own', { 'in/own': 'deleted' }],
     ['rm -r d empty l', { ...DELETED_D, empty: 'deleted', l: 'deleted' }],
     ['rm -r d; mkdir d', { 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd/x': 'deleted' }],
@@ -93,7 +97,7 @@ describe.each([
 
   it.runIf(runs)('are narrowed by patterns, which also reach into caches', async () => {
     const script = 'rm a.txt d/x; : > b.txt; : > log; mkdir t; : > t/CACHEDIR.TAG; : > t/app';
-    expect(await changesOf(script, ['*.txt', 't/app'])).toEqual({ 'a.txt': 'deleted', 'b.txt': '', 't/app': '' });
+    expect(await changesOf(script, ['*.txt', 't/app'])).toEqual({ 'a.txt': 'deleted, with omitted writes', 'b.txt': '', 't/app': '' });
   });
 
   it.runIf(runs)('do not depend on the umask of the agent', async () => {

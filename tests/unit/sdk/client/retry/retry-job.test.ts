@@ -28,7 +28,7 @@ async function failed(folder: string, packed: PackedJob, steps: readonly object[
       job: () => Promise.resolve(job),
       jobFiles: () => Promise.resolve(files),
       pipeline: () => Promise.resolve([job, ...steps]),
-      jobInput: async () => new Response(rows.map((row) => `${JSON.stringify(row)}\n`).join('')),
+      jobInput: async () => new Response(rows.map((row) => `${JSON.stringify({ ...row, input: undefined })}\n`).join('')),
       batchTransport: async () => ({ askMissing: async () => ({ missing: [] }) }),
       retry(...args: [string, string, boolean, RetryChanges]) {
         changes = args[3];
