@@ -54,9 +54,13 @@ async function login(named: string | undefined, options: LoginOptions): Promise<
   const { sso } = options;
   // A file that cannot be written must fail before a code is spent.
   if (options.code !== undefined) writeCredentials(file, readCredentials(file));
-  const key = await obtainKey(createGridClient({ url: given, key: undefined, pin, program: 'cli' }), options);
+  // A grid that has turned TLS on keeps its keys.
+  const wasPlain = (grid: StoredGrid): boolean =>
+    urls.every((url) => url.startsWith('https:') && grid.urls.includes(`http:${url.slice(6)}`));
+  const anonymous = createGridClient({ url: given, key: undefined, pin, program: 'cli' });
+  const key = await obtainKey(anonymous, options, readCredentials(file).find(wasPlain)?.key);
   const { name, tenant, role, gridKey, expiresAt } = await createGridClient({ url: given, key, pin, program: 'cli' }).whoami();
-  const others = readCredentials(file).filter((grid) => !isSame(grid));
+  const others = readCredentials(file).filter((grid) => !isSame(grid) && !wasPlain(grid));
   writeCredentials(file, [{ urls, key, gridKey, ...(pin !== undefined && { pin }), ...(sso && { sso }) }, ...others]);
   if ((sso ?? options.code) && process.env['CORPGRID_KEY']) note('CORPGRID_KEY is set, and commands use it instead of this login');
   if (options.json) return printJson({ urls, name, tenant, role, file, expiresAt });
@@ -64,10 +68,10 @@ async function login(named: string | undefined, options: LoginOptions): Promise<
   if (expiresAt !== undefined) print(`it expires at ${minuteOf(expiresAt)}${sso ? `; renew it with \`${CLI} login --sso\`` : ''}`);
 }
 
-async function obtainKey(anonymous: GridClient, { sso, browser, code, key }: LoginOptions): Promise<string> {
+async function obtainKey(anonymous: GridClient, { sso, browser, code, key }: LoginOptions, stored?: string): Promise<string> {
   if (sso) return (await import('./sso-login.ts')).keyFromBrowser(anonymous, browser);
   if (code !== undefined) return (await anonymous.signIn.redeemCode(code)).key;
-  return key ?? (process.env['CORPGRID_KEY'] || readKey());
+  return key ?? (process.env['CORPGRID_KEY'] || (stored ?? readKey()));
 }
 
 async function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): Promise<void> {

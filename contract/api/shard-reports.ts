@@ -26,6 +26,14 @@ export interface ShardAttachment extends ObjectRef {
   readonly base64?: string | undefined;
   /** The votes that agreed on the output have different attachments, or the shard has failed, so that no vote signs it. */
   readonly unverified?: true;
+  /** The entries of an unverified file set that are equal in all those votes. */
+  readonly agreed?: readonly string[];
+}
+
+/** Returns a test of whether a path of a result's file set differs between the votes. */
+export function unverifiedTest(set: Pick<ResultPart, 'unverified' | 'agreed'> | undefined): (path: string) => boolean {
+  const agreed = new Set(set?.agreed);
+  return (path) => set?.unverified === true && !agreed.has(path);
 }
 
 /** One shard. The device and the usage are those of the accepted attempt, else of a running one, else of the last. They are not signed. */
@@ -72,6 +80,7 @@ export interface ResultPart {
   /** The object itself, if it is small. */
   readonly base64?: string | undefined;
   readonly unverified?: true | undefined;
+  readonly agreed?: readonly string[] | undefined;
 }
 
 /** A shard's stdout or the file set of its result, whichever object holds it. Undefined if the shard has none. */
@@ -80,8 +89,8 @@ export function resultPart(
   kind: ShardAttachment['kind'],
 ): ResultPart | undefined {
   if (attachment?.kind === kind) {
-    const { sha256, size, base64, unverified } = attachment;
-    return { part: 'attachment', ref: { sha256, size }, base64, unverified };
+    const { sha256, size, base64, unverified, agreed } = attachment;
+    return { part: 'attachment', ref: { sha256, size }, base64, unverified, agreed };
   }
   const outputKind = outputPatterns === undefined ? 'stdout' : 'files';
   return output !== null && kind === outputKind ? { part: 'output', ref: output, base64: outputBase64 } : undefined;

@@ -191,6 +191,8 @@ export function leafOf(
 export interface DeliveredAttachment<Vote> {
   readonly ref: ObjectRef;
   readonly vote: Vote;
+  /** All agreeing votes. */
+  readonly votes: readonly Vote[];
   /** Another vote has a different attachment, or none. */
   readonly isUnverified: boolean;
 }
@@ -204,7 +206,7 @@ export function deliveredAttachment<Vote extends Pick<SealedVote, 'fence' | 'att
 ): DeliveredAttachment<Vote> | undefined {
   const vote = votes.toSorted(byFence).findLast(({ attachment }) => attachment !== undefined);
   const ref = vote?.attachment;
-  return vote && ref && { ref, vote, isUnverified: votes.some(({ attachment }) => attachment?.sha256 !== ref.sha256) };
+  return vote && ref && { ref, vote, votes, isUnverified: votes.some(({ attachment }) => attachment?.sha256 !== ref.sha256) };
 }
 
 function byFence({ fence: a }: Pick<SealedVote, 'fence'>, { fence: b }: Pick<SealedVote, 'fence'>): number {

@@ -1,5 +1,5 @@
 import { OUTPUT_PAGE_FILES, type OutputFile, type OutputFilesPage, type ShardFiles } from '#contract/data/output-files.ts';
-import { inputLabel, type ResultPart, resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
+import { inputLabel, type ResultPart, resultPart, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
 
 import { listFiles, type OpenStored, readerOf } from './read-result.ts';
 import { UnreadResult } from './result-records.ts';
@@ -28,7 +28,9 @@ async function filesOf(report: ShardReport, open: OpenStored): Promise<ShardFile
   }
   try {
     const entries = await listFiles(() => headFirst(set.ref.size), set.ref);
-    const files = entries.map(({ path, size, sha256, first }) => ({ path, size, sha256, offset: first, ...placeOf(set) }));
+    const isUnverified = unverifiedTest(set);
+    const placeOfFile = (path: string) => placeOf({ ...set, unverified: isUnverified(path) || undefined });
+    const files = entries.map(({ path, size, sha256, first }) => ({ path, size, sha256, offset: first, ...placeOfFile(path) }));
     return { shard, input, files: [...files, ...printed] };
   } catch (error) {
     if (!(error instanceof UnreadResult)) throw error;

@@ -159,5 +159,8 @@ it('does not delete its last successful run, and reports the warnings of a run',
     'one run is deleted',
     async () => (await grid.client.schedule('kept')).runs.map(({ status }) => status).join() === 'failed,done',
   );
-  expect((await grid.client.notices({})).at(-1)).toMatchObject({ schedule: 'kept', warning: expect.stringContaining('lost.txt') });
+  expect((await grid.client.notices({})).at(-1)).toMatchObject({
+    schedule: 'kept',
+    warning: expect.stringContaining('no new or changed file matched'),
+  });
 });

@@ -258,7 +258,7 @@ describe('a source without `outputs`', () => {
       await scene.submit(B, [{ c: '3' }], { from: [A] });
       await scene.finish();
       expect(await sharedOf(scene, B)).toBe(String(fileSetOf({ a: '1', ...PRINTED })));
-      const warnings = [{ code: 'unverified', text: expect.stringContaining('did not get the files of shard 1 of job step1') }];
+      const warnings = [{ code: 'unverified', text: expect.stringContaining('did not get those files of shard 1 of job step1') }];
       expect(await scene.grid.store.findJob(B)).toMatchObject({ state: 'done', warnings });
     }));
 });

@@ -1,6 +1,8 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { deliveredAttachment, type DeliveredAttachment } from '#contract/receipts/receipt.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { readFileSet } from '#runtime/files/file-set.ts';
 import type { VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
@@ -24,6 +26,21 @@ export function attachmentsIn({
     if (delivered !== undefined) attachments.set(index, delivered);
   }
   return attachments;
+}
+
+/**
+ * The paths whose entries are equal in the differing file sets of a shard's votes. A deletion is never among them, because it may be one
+ * half of a move.
+ */
+export async function agreedPaths(objects: EvidenceSource['objects'], { votes }: DeliveredAttachment<VoteRow>): Promise<string[]> {
+  let agreed: string[] | undefined;
+  for (const { attachment, attachmentBytes } of votes) {
+    const source = attachmentBytes ? [attachmentBytes] : attachment && (await objects.open(attachment.sha256))?.stream;
+    const entries = source === undefined ? [] : await readFileSet(source, (listing) => listing.entries);
+    const own = new Set(entries.map((entry) => JSON.stringify(entry)));
+    agreed = (agreed ?? [...own]).filter((entry) => own.has(entry));
+  }
+  return (agreed ?? []).map((entry) => (JSON.parse(entry) as Entry).path);
 }
 
 /** Like `attachmentsIn`, for a whole job. The votes of a job without attachments are not read. */

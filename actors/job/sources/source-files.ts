@@ -8,7 +8,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import { attachmentsIn } from '../evidence/attachments.ts';
+import { agreedPaths, attachmentsIn } from '../evidence/attachments.ts';
 import { provingVotes } from '../evidence/proving-votes.ts';
 import { type EvidenceSource, groupsByComparator } from '../evidence/read-evidence.ts';
 import { outputsIn } from '../small-outputs.ts';
@@ -124,11 +124,12 @@ async function* filesIn(
     if (ref === null) throw new Error(`shard ${shard} of job ${job.id} has no output`);
     return { shard, ref, kind: job.spec.outputs === undefined ? 'stdout' : 'outputs', inVote: inline.get(ref.sha256) };
   });
+  const agreed = new Map<number, ReadonlySet<string>>();
   if (job.spec.changes === true) {
     const groups = await groupsByComparator(objects, job, votes);
-    for (const [shard, { ref, vote, isUnverified }] of attachmentsIn({ shards, votes, ...(groups && { groups }) })) {
-      if (isUnverified) unverified.push(shard);
-      else parts.push({ shard, ref, kind: 'changes', inVote: vote.attachmentBytes });
+    for (const [shard, delivered] of attachmentsIn({ shards, votes, ...(groups && { groups }) })) {
+      if (delivered.isUnverified) agreed.set(shard, new Set(await agreedPaths(objects, delivered)));
+      parts.push({ shard, ref: delivered.ref, kind: 'changes', inVote: delivered.vote.attachmentBytes });
     }
   }
   const outputs = await mapBounded(parts, CONCURRENT_READS, async ({ shard, ref, kind, inVote }) => {
@@ -156,7 +157,8 @@ async function* filesIn(
     const output = { job, shard, ref, kind, entries: entries.length + deleted.length };
     let offset = start + listingBytes;
     for (const entry of entries) {
-      yield { path: entry.path, entry, object, offset, modifiedAt, output };
+      if (agreed.get(shard)?.has(entry.path) !== false) yield { path: entry.path, entry, object, offset, modifiedAt, output };
+      else if (unverified.at(-1) !== shard) unverified.push(shard);
       if (entry.type === 'file') offset += entry.size;
     }
   }
@@ -165,7 +167,7 @@ async function* filesIn(
 function unverifiedWarning(job: JobRow, [first, ...others]: readonly number[]): string {
   const shards = `shard ${first}${others.length === 0 ? '' : ` and ${others.length} more`} of ${nameOf(job)}`;
   const fix = 'name the files that it needs in that job’s `outputs`, or set `outputs: none`';
-  return `it did not get the files of ${shards}, because they differ between the votes: ${fix}`;
+  return `it did not get those files of ${shards} that differ between the votes: ${fix}`;
 }
 
 function nameOf({ spec, id }: JobRow): string {

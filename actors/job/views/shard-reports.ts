@@ -15,7 +15,7 @@ import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 import { marksOf } from '#store/rules/attempt-rules.ts';
 
 import { earlierRunOf } from '../earlier-runs.ts';
-import { attachmentsIn } from '../evidence/attachments.ts';
+import { agreedPaths, attachmentsIn } from '../evidence/attachments.ts';
 import { groupsByComparator } from '../evidence/read-evidence.ts';
 import { originOf, provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
 import { TableRows } from '../attempts/table-rows.ts';
@@ -69,7 +69,9 @@ export class ShardReports {
     const reports: ShardReport[] = [];
     for (const shard of shards) {
       const row = rows === null || shard.index >= mapShardCount(job.spec) ? null : await rows.row(shard.index);
-      reports.push(reportOf(job, shard, row, known));
+      const delivered = known.attachments.get(shard.index);
+      const differs = delivered?.isUnverified === true && job.spec.outputs === undefined;
+      reports.push(reportOf(job, shard, row, known, differs ? await agreedPaths(this.#services.objects, delivered) : undefined));
     }
     return reports;
   }
@@ -111,7 +113,7 @@ function attachmentOf({ outputs }: JobSpec, { ref, vote, isUnverified }: Deliver
   };
 }
 
-function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow | null, known: Known): ShardReport {
+function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow | null, known: Known, agreed?: string[]): ShardReport {
   const { id, spec } = job;
   const vote = known.votes.get(index)?.find((each) => each.refusal === null && each.output.sha256 === output?.sha256);
   const attempts = known.attempts.get(index) ?? [];
@@ -142,7 +144,7 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
     output,
     ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
     ...(outputPatterns && { outputPatterns }),
-    ...(delivered && { attachment: attachmentOf(spec, delivered) }),
+    ...(delivered && { attachment: { ...attachmentOf(spec, delivered), ...(agreed && { agreed }) } }),
     ...(keptStdout ? { attachment: { kind: 'stdout', ...keptStdout, unverified: true } } : failedOutput && { failedOutput }),
     ...(isSession(spec) && { session: true }),
     ...(attempt && wasEntered(job, index, attempt.fence) && { entered: true }),

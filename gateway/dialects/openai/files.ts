@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream';
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 
+import { uploadOwners } from '#actors/services/ownership/claim-objects.ts';
 import { keepStream } from '#actors/services/storage/want-object.ts';
 import { admitBytes, releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
@@ -54,7 +55,7 @@ export async function saveFile(
 ): Promise<FileRow> {
   const createdAt = args.host.clock.wall();
   const { sha256, size } = await keepStream(args.services, read, createdAt);
-  await args.services.store.grantObjects(about.tenant, [{ sha256, size }], createdAt);
+  await args.services.store.grantObjects(uploadOwners({ tenant: about.tenant, person: about.owner }), [{ sha256, size }], createdAt);
   const file = { id: `file-${args.randomId()}`, ...about, sha256, size, createdAt };
   await args.services.store.saveFile(file);
   return file;

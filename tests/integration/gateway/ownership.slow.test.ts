@@ -92,6 +92,8 @@ describe('object ownership', () => {
     const guest = await newKey(grid, 'guest');
     const { spec } = await wordCount(grid.client, ['from the admin'], 1);
     expect((await submit(admin, { ...spec, tenant: 'guest' })).status).toBe(201);
+    expect(await stateOf(guest, refOf(Buffer.from('from the admin')))).toBe('missing');
+    await grid.client.setTenant('guest', { shareWork: true });
     expect(await stateOf(guest, refOf(Buffer.from('from the admin')))).toBe('present');
     expect((await submit(admin, { tenant: 'guest' })).body).toMatchObject({ code: 'OBJECT_MISSING', path: 'shards.inputs[0]' });
   });
