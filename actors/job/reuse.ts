@@ -124,7 +124,7 @@ export function inputKeys(spec: JobSpec, objects: Services['objects']): (index: 
   const isFile = ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);
   return async (index) => {
     const row = rows && (await rows.row(index));
-    const file = isFile && [row?.path, row?.executable === true, row?.extract === true];
+    const file = isFile && [row?.path, row?.executable === true, row?.extract === true, ...(row?.mode === undefined ? [] : [row.mode])];
     const input = [row?.text, row?.data?.sha256, inputOf(spec, index)?.sha256];
     return sha256Hex(Buffer.from(JSON.stringify(['array' in shards, [...parametersOf(spec, index, row)], file, input])));
   };

@@ -8,7 +8,7 @@ import { quoted } from '#agent/drivers/one-line.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import type { Capture } from '#contract/environments/capture.ts';
 import { MIB } from '#contract/primitives.ts';
-import { withMode } from '#runtime/files/file-entry.ts';
+import { modeOf, withMode } from '#runtime/files/file-entry.ts';
 import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, resultEntryProblem, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -151,7 +151,7 @@ async function describe(found: readonly Found[], { workdir, movable, warn }: Col
     const isSingle = stats.nlink === 1 && byLocation.get(location)?.length === 1 && location === path.join(workdir, name);
     const moveFrom = movable !== undefined && isSingle && stats.size >= MIN_PART_BYTES ? path.join(movable, name) : undefined;
     // Windows has no modes.
-    const described = process.platform === 'win32' ? { ...entry, executable: (input ?? entry).executable } : withMode(entry, stats.mode);
+    const described = withMode(entry, process.platform === 'win32' ? modeOf(input ?? entry) : stats.mode);
     return { ...described, location, moveFrom };
   }
   const entries: OutputEntry[] = found.filter((entry) => entry.type !== 'file');

@@ -3,7 +3,7 @@ import { closeSync, fstatSync, openSync, readSync, type Stats } from 'node:fs';
 import type { Layer } from '#agent/drivers/driver.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
-import { type Entry, type FileEntry, modeOf } from '#runtime/files/file-entry.ts';
+import { type Entry, type FileEntry, inputModeOf } from '#runtime/files/file-entry.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { isOnTmpfs } from '#runtime/files/mapped-writes.ts';
 
@@ -140,7 +140,7 @@ export function untouchedTest(layers: readonly Layer[], readyMs: number | undefi
     return layers.every((layer) => (indexOf(layer).hashes.get(looks) ?? input.sha256) === input.sha256);
   }
   return async (input: Extract<InputLeaf, FileEntry>, location: string, stats: Stats): Promise<boolean> => {
-    const hasMode = process.platform === 'win32' || (stats.mode & 0o777) === modeOf({ executable: input.executable });
+    const hasMode = process.platform === 'win32' || (stats.mode & 0o777) === inputModeOf(input);
     if (!hasMode || stats.size !== input.size || !hasTime(stats.mtimeMs, input.time)) return false;
     return isProved(input, location, stats) || (await describeFile(location, input.path)).sha256 === input.sha256;
   };

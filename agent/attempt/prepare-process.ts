@@ -183,11 +183,11 @@ async function withOwnTrees<T>(
   }
   if (fileSet !== undefined) return useTree(target, await fetchTree({ body: fileSet, listed: null }, target, transfer));
   if (file === undefined) return use([]);
-  const { path: name, executable, body } = file;
+  const { path: name, executable, mode, body } = file;
   const problem = pathProblem(name) ?? (process.platform === 'win32' ? windowsNamesProblem([name]) : null);
   if (problem !== null) throw new Error(`the input file ${JSON.stringify(name.slice(0, 300))} cannot be created: ${problem}`);
   const location = path.join(target, name);
   mkdirSync(path.dirname(location), { recursive: true, mode: 0o755 });
-  const entries = [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] as const;
+  const entries = [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable, mode }] as const;
   return bundles.withFile({ folder: target, name, mode: executable ? 0o755 : 0o644 }, body, transfer, (place) => useTree(place, entries));
 }

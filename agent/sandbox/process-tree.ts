@@ -78,12 +78,13 @@ export type WorkEntry =
   | { readonly kind: 'link'; readonly path: string; readonly target: string; readonly time?: number | undefined }
   | WorkFile;
 
-/** A regular, writable file with the contents of `path` below the agent's folder `layer`. */
+/** A regular file with the contents of `path` below the agent's folder `layer`. */
 export interface WorkFile {
   readonly kind: 'file';
   readonly path: string;
   readonly layer: string;
-  readonly executable: boolean;
+  /** The permission bits. */
+  readonly mode: number;
   /** The modification time in microseconds since 1970. Default: `FILE_TIME`. */
   readonly time?: number | undefined;
 }

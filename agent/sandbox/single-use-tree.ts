@@ -207,7 +207,7 @@ async function create(target: string, entry: WorkEntry): Promise<void> {
   if (entry.kind === 'folder') return mkdir(target).then(() => chmod(target, 0o755));
   if (entry.kind === 'link') return symlink(entry.target, target);
   await cloneFile(path.join(entry.layer, entry.path), target);
-  await chmod(target, entry.executable ? 0o755 : 0o644);
+  await chmod(target, entry.mode);
 }
 
 /** @param first the child's descriptor for requests. That for replies is the next one */

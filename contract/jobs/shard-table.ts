@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { Mode } from '#runtime/files/file-entry.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
@@ -48,6 +49,8 @@ export const TableRow = z.strictObject({
     })
     .optional(),
   executable: z.boolean().optional(),
+  /** The file's permission bits, unless they are 644, or 755 with `executable`. */
+  mode: Mode,
   /** With `placeFiles`: `data` is a file set, which is extracted into the working directory. `path` is the folder that it contains. */
   extract: z.literal(true).optional(),
   /** Standard input, if it is short text. */

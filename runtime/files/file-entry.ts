@@ -4,8 +4,8 @@ import { z } from 'zod';
 
 /** The permission bits without setuid and setgid. */
 const PERMISSIONS = 0o1777;
-/** Only results have modes, and only those that differ from the usual one (`modeOf`). */
-const Mode = z.int().min(0).max(PERMISSIONS).optional();
+/** Present only if it differs from the usual one (`modeOf`). */
+export const Mode = z.int().min(0).max(PERMISSIONS).optional();
 
 const FileEntry = z.strictObject({
   type: z.literal('file'),
@@ -40,6 +40,11 @@ export type ResultEntry = z.infer<typeof ResultEntry>;
 /** The permission bits of a file or folder. The usual ones are 644 for a file that is not executable, and otherwise 755. */
 export function modeOf(entry: { readonly executable?: boolean; readonly mode?: number | undefined }): number {
   return entry.mode ?? (entry.executable === false ? 0o644 : 0o755);
+}
+
+/** The permission bits of an input file in a shard. Its owner may always read it, so the agent can copy, verify and share it. */
+export function inputModeOf(entry: Pick<FileEntry, 'executable' | 'mode'>): number {
+  return (modeOf(entry) & 0o777) | 0o400;
 }
 
 /** The entry of a file or folder that has this `Stats.mode`. */

@@ -87,7 +87,6 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
     files: TREE,
     before: 'chmod 600 docs/a.txt',
     run: 'tar --owner=0 --group=0 -cf - docs/a.txt | tar -tvf -',
-    told: /tar does not see the mode of .*a\.txt/,
   },
   'tar, which keeps links and modes of results': {
     run: 'mkdir -p out/empty && ln -s x out/l && tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -cf out.tar out && rm -r out',

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect } from 'vitest';
@@ -15,6 +15,7 @@ import { userFolder } from './user-folder.ts';
 const ITEMS = ['in/a', 'in/x/b', 'in/x/y/c'];
 const SHARED = ['top', 'lib/mid', 'lib/deep/low'];
 const PROJECT = Object.fromEntries([...ITEMS.map((item) => `${item}.item`), ...SHARED].map((name) => [name, `${name}\n`]));
+const MODES = [0o644, 0o600, 0o600, 0o640, 0o664, 0o700, 0o755];
 const FOLDERS = ['', 'in/x/', 'lib/deep/', 'new/', 'new/er/still/'];
 
 /** The mode and contents of each file, the target of each link, and the mode of each folder. `results` is left out. */
@@ -64,7 +65,14 @@ function stepsOf(random: () => number, item: string, tag: string, present: reado
     (target = newPath(), link = newPath()) =>
       `${create(target)}; ${inFolder(link, `ln -s ${path.relative(path.dirname(link), target)} ${link}`)}`,
   ];
-  return Array.from({ length: 2 + Math.floor(random() * 5) }, () => pick(steps)());
+  // Their outcome depends on the input's mode, which no other shard changes.
+  const ofMode = [
+    `chmod 644 ${item}`,
+    `chmod +x ${item}`,
+    `cp -p ${item} ${tag}-copy`,
+    `cp -p ${item} ${tag}-copy; echo >> ${tag}-copy; rm ${item}`,
+  ];
+  return [pick(ofMode), ...Array.from({ length: 2 + Math.floor(random() * 5) }, () => pick(steps)())];
 }
 
 function programFor(random: () => number, run: string, folder: string): { items: string[]; command: string[] } {
@@ -72,6 +80,12 @@ function programFor(random: () => number, run: string, folder: string): { items:
   const items = present.filter((name) => name.endsWith('.item')).sort();
   const cases = items.map((item, n) => `if [ $0 = ${item} ]; then ${stepsOf(random, item, `${run}-${n}`, present).join('; ')}; fi`);
   return { items, command: ['-ec', cases.join('\n')] };
+}
+
+async function projectFor(grid: Grid, random: () => number): ReturnType<typeof userFolder> {
+  const project = await userFolder(grid, PROJECT);
+  for (const name of Object.keys(PROJECT)) chmodSync(path.join(project.folder, name), MODES[Math.floor(random() * MODES.length)] ?? 0o644);
+  return project;
 }
 
 async function copyOf(folder: string): Promise<string> {
@@ -86,7 +100,7 @@ const runHere = (folder: string, command: readonly string[], item: string): stri
 /** With `--apply`, the project equals that of the local loop after each of two runs, or the run reports a conflict between shards. */
 export async function checkAppliedRuns(grid: Grid, seed: number): Promise<void> {
   const random = seededRandom(seed);
-  const { folder, corpgrid } = await userFolder(grid, PROJECT);
+  const { folder, corpgrid } = await projectFor(grid, random);
   const local = await copyOf(folder);
   for (const run of ['first', 'second']) {
     const { items, command } = programFor(random, run, folder);
@@ -104,7 +118,7 @@ export async function checkAppliedRuns(grid: Grid, seed: number): Promise<void> 
 /** Without it, the project stays as it is, and all that the shards of two runs wrote is below `results/`, with receipts. */
 export async function checkDownloadedRuns(grid: Grid, seed: number): Promise<void> {
   const random = seededRandom(seed);
-  const { folder, corpgrid } = await userFolder(grid, PROJECT);
+  const { folder, corpgrid } = await projectFor(grid, random);
   const pristine = await copyOf(folder);
   const before = treeOf(folder);
   const results = path.join(folder, 'results');

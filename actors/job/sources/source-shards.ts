@@ -86,8 +86,8 @@ export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]):
   function* lines(): Generator<Uint8Array> {
     for (const item of items) {
       const entry = item.files[0]?.entry;
-      const executable = !item.isFolder && entry?.type === 'file' && entry.executable;
-      const row: TableRow = { path: item.path, ...(executable && { executable }), ...(item.isFolder && { extract: true }) };
+      const { executable = false, mode } = !item.isFolder && entry?.type === 'file' ? entry : {};
+      const row: TableRow = { path: item.path, ...(executable && { executable }), mode, ...(item.isFolder && { extract: true }) };
       yield Buffer.from(`${JSON.stringify({ ...row, data: data.get(item) })}\n`);
     }
   }

@@ -1,5 +1,6 @@
 import type { WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
+import { inputModeOf } from '#runtime/files/file-entry.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
 
@@ -42,7 +43,7 @@ export function planLayers(layers: readonly Layer[]): WorkPlan {
       else if (entries.has(path)) replaced.add(path);
       else if (entry.type === 'link') entries.set(path, { kind: 'link', path, target: entry.target, time: timeOf?.(path) });
       else {
-        entries.set(path, { kind: 'file', path, layer: folder, executable: entry.executable, time: timeOf?.(path) });
+        entries.set(path, { kind: 'file', path, layer: folder, mode: inputModeOf(entry), time: timeOf?.(path) });
         bytes += entry.size;
       }
     }

@@ -30,7 +30,7 @@ export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: Work
   return entries.flatMap((entry) => {
     if (entry.kind === 'link') return ['link', entry.path, entry.target, entry.time ?? ''];
     if (entry.kind === 'folder') return [entry.kind, entry.path, '', entry.time ?? ''];
-    return [entry.executable ? 'executable' : 'copy', entry.path, sourceOf(entry), entry.time ?? ''];
+    return [entry.mode, entry.path, sourceOf(entry), entry.time ?? ''];
   });
 }
 

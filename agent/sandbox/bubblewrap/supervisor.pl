@@ -25,6 +25,7 @@ my ($FIRST_REST_SECONDS, $REST_SECONDS) = (0.003, 0.001);
 # Writable folders
 
 # By path: the "kind source" that all commands get, that this command gets in addition, and what was created with which attributes.
+# The kind of a file is its mode, as a decimal number.
 my (%shared, %own, %created);
 # By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
 my (%shared_times, %own_times);
@@ -114,7 +115,7 @@ sub create {
     # This copies what remains after an error, or reports it.
     write_all($to, $path, $bytes) while sysread($from, $bytes, 65536) // die "cannot read the source of $path: $!\n";
   }
-  chmod $kind eq 'executable' ? 0755 : 0644, $to;
+  chmod $kind, $to;
   set_time($path);
 }
 

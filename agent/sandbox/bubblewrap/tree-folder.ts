@@ -213,7 +213,9 @@ async function populate(
 }
 
 function makeReadable(file: string): void {
-  chmodSync(file, (statSync(file).mode & 0o100) === 0 ? 0o644 : 0o755);
+  const { uid, mode } = statSync(file);
+  // An overlay shows the mode of a file that the job's user owns.
+  if (uid !== JOB_USER) chmodSync(file, (mode & 0o100) === 0 ? 0o644 : 0o755);
 }
 
 async function giveToJob(folder: string): Promise<void> {

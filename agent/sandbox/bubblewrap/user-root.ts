@@ -135,7 +135,7 @@ export async function planCapturedRoot(
 async function copyEntry(entry: Exclude<WorkEntry, { kind: 'folder' }>, target: string): Promise<void> {
   if (entry.kind === 'link') return symlinkSync(entry.target, target);
   await copyFile(path.join(entry.layer, entry.path), target, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
-  await chmod(target, entry.executable ? 0o755 : 0o644);
+  await chmod(target, entry.mode);
 }
 
 /** Makes the mounts in the sandbox of the process `pid`, and then hides `STAGE`. Resolves to null or the problem. */

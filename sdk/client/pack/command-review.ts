@@ -91,7 +91,6 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...shellDifferences(packing, job, {
       source: text,
       programs: programsOf(job.run, scripts).map((name) => path.basename(name)),
-      sent: reviewed.sent,
     }),
   ];
 }

@@ -174,7 +174,7 @@ async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, group
       }
       return hash.digest('hex');
     });
-    entries.push({ type: 'file', path: file.path, size: file.size, sha256, executable: file.executable });
+    entries.push({ type: 'file', path: file.path, size: file.size, sha256, executable: file.executable, mode: file.mode });
   }
   hashes.save();
   try {
@@ -246,6 +246,7 @@ export async function packFileTable(
   for (const file of files) {
     if (table.count % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
     const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
+    if (placeFiles && file.mode !== undefined) row.mode = file.mode;
     if (file.set !== undefined) row.extract = true;
     else if (placeFiles) packing.times.set(file.path, file.modifiedMs);
     const pack = file.size === 0 ? undefined : (packByFirstFile.get(file) ?? shared);

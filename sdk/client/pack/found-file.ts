@@ -12,6 +12,8 @@ export interface FoundFile {
   /** The number of its hard links. */
   readonly links?: number | undefined;
   readonly executable: boolean;
+  /** As in a `FileEntry`. */
+  readonly mode?: number | undefined;
   /** The entry is a folder, whose contents are not listed yet. */
   readonly isFolder?: true;
 }

@@ -4,7 +4,7 @@ import { type Bundle, MAX_BUNDLE_PARTS } from '#contract/jobs/process-fields.ts'
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { refOfParts } from '#runtime/files/file-set-parts.ts';
-import type { Entry } from '#runtime/files/file-entry.ts';
+import { type Entry, withMode } from '#runtime/files/file-entry.ts';
 import { encodeListing, FileSetError, foldersOf, MAX_FILE_SET_ENTRIES, MAX_LISTING_BYTES, sortEntries } from '#runtime/files/file-set.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
@@ -132,7 +132,8 @@ async function fileSetOf(packing: Packing, label: string, { files, others }: Tre
   };
   const described = await mapBounded(files, CONCURRENT_READS, async (file) => {
     await packing.pause();
-    return describeFile(file.location, file.path).catch((error: unknown) => Promise.reject(changed(error)));
+    const entry = await describeFile(file.location, file.path).catch((error: unknown) => Promise.reject(changed(error)));
+    return file.mode === undefined ? entry : withMode(entry, file.mode);
   });
   const entries = sortEntries<Entry>([...described, ...others]);
   let listing: Buffer;

@@ -1,6 +1,5 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { statIfExists, system } from '#runtime/files/file-platform.ts';
 
 import { sharedPattern } from '../file-rules/patterns.ts';
 import { listed } from './amounts.ts';
@@ -19,7 +18,6 @@ const READERS: readonly (readonly [RegExp, RegExp])[] = [
 ];
 const LOCAL_TIME = /\b(localtime|(datetime|date)\.(now|today)\(\)|fromtimestamp|Sys\.(time|Date)|Time\.now)/;
 const HOME = /\$\{?(HOME|USER)\b|(^|\s)~\/|expanduser|Path\.home/;
-const USUAL_MODES = [0o644, 0o664, 0o755, 0o775];
 /** Matches a command that creates an archive without naming an owner, or selects or prints files by their owner. */
 const OWNER_READER =
   /(?<![\w.-])(?:tar(?![^;&|\n]*--owner)(?= +[a-z]*c[a-z]* |[^;&|\n]* (?:-[a-zA-Z]*c|--create))|cpio(?![^;&|\n]*(?: -R|--owner))(?=[^;&|\n]* -o)|find(?=[^;&|\n]* -(?:user|group|[ug]id) )|stat(?=[^;&|\n]*%[UuGg]))/;
@@ -29,8 +27,6 @@ interface Command {
   readonly source: string;
   /** The names of the programs that it starts. */
   readonly programs: readonly string[];
-  /** The locations of the job's files. */
-  readonly sent: ReadonlySet<string>;
 }
 
 function hasOffset(): boolean {
@@ -54,11 +50,7 @@ export function unsentSettings(
   return isScheduled === true || known.has('TZ') || !hasOffset() ? { variables } : { variables, timeZone: local['TZ'] ?? '' };
 }
 
-export function shellDifferences(
-  { options, hardLinks, namedVariables }: Packing,
-  job: FileWork,
-  { source, programs, sent }: Command,
-): string[] {
+export function shellDifferences({ options, hardLinks, namedVariables }: Packing, job: FileWork, { source, programs }: Command): string[] {
   const { variables: local, fromFlags } = options;
   if (local === undefined) return [];
   const text = source.replaceAll(/^\s*#.*/gm, '');
@@ -75,9 +67,6 @@ export function shellDifferences(
   const readsClock = (programs.includes('date') && !/\bdate\s+(-u|--utc|\+%s)/.test(text)) || LOCAL_TIME.test(text);
   const lacksZone = readsClock && options.isScheduled !== true && !isSet('TZ') && hasOffset();
   for (const name of lacksZone ? [...missing, 'TZ'] : missing) namedVariables.add(name);
-  const archiver = system === 'win32' ? undefined : started(/^(tar|zip|cpio|rsync)$/);
-  const hasOtherMode = (file: string): boolean => !USUAL_MODES.includes((statIfExists(file)?.mode ?? 0o644) & 0o7777);
-  const otherModes = archiver === undefined ? [] : [...sent].filter(hasOtherMode);
   const ownerReader = OWNER_READER.exec(`${[job.run].flat().join(' ')}\n${text}`)?.[0];
   return [
     missing.length > 0 &&
@@ -89,8 +78,6 @@ export function shellDifferences(
     job.continue !== true &&
       (started(/^(whoami|id|hostname)$/) !== undefined || (HOME.test(text) && !isSet('HOME') && !isSet('USER'))) &&
       'in the full sandbox a shard runs as the user job on the host job. Its home folder has none of your files, and is not returned',
-    otherModes.length > 0 &&
-      `files have the mode 644 or 755 in a shard, so ${archiver} does not see the mode of ${listed(otherModes, 2)}. Set it with chmod in the command`,
     ownerReader !== undefined &&
       programs.includes(ownerReader) &&
       `files belong to the shard’s user, so ${ownerReader} does not see their owner${ownerReader === 'tar' ? '. Choose one with tar’s --owner and --group' : ''}`,

@@ -1,6 +1,7 @@
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
-import { checkReadable, type FolderEntry, listFolder, path, statSync } from '#runtime/files/file-platform.ts';
+import { modeOf } from '#runtime/files/file-entry.ts';
+import { checkReadable, type FolderEntry, listFolder, path, statSync, system } from '#runtime/files/file-platform.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
 
@@ -51,7 +52,9 @@ export function fileAt(location: string, name: string): FoundFile | null {
   if (!stats.isFile()) return null;
   checkReadable(location, stats);
   const { size, mtimeMs: modifiedMs, ctimeMs: changedMs, ino: inode, nlink: links } = stats;
-  return { path: name, location, size, modifiedMs, changedMs, inode, links, executable: isExecutable(location, stats.mode) };
+  const executable = isExecutable(location, stats.mode);
+  const isUsual = system === 'win32' || system === 'browser' || (stats.mode & 0o777) === modeOf({ executable });
+  return { path: name, location, size, modifiedMs, changedMs, inode, links, executable, mode: isUsual ? undefined : stats.mode & 0o777 };
 }
 
 export function folderAt(location: string, name: string): FoundFile {

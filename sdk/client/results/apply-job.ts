@@ -8,19 +8,13 @@ import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { ifPossible } from '#runtime/errors.ts';
+import { type Entry, type FileEntry, inputModeOf, modeOf } from '#runtime/files/file-entry.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { listed } from '../pack/amounts.ts';
 import { appliedOf, rememberAppliedJob } from '../sessions/applied-record.ts';
-import {
-  type AppliedChanges,
-  applyChanges,
-  applyFrom,
-  type ApplyOptions,
-  type ChangeSource,
-  modeAfter,
-} from '../sessions/apply-changes.ts';
+import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
 import { inputsOf, type ShardInputs } from './job-inputs.ts';
@@ -64,7 +58,8 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const source = (beforeChange && inheritedFrom) ?? job.id;
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
-        const versionAt = await inputsOfShard(shard);
+        const inputAt = await inputsOfShard(shard);
+        const versionAt = (path: string): string => versionOf(inputAt(path));
         const deletedByHash = new Map(deleted.map((path) => [versionAt(path).split(' ').at(-1), path]));
         const moves = new Map<string, string>();
         const inherited = inheritedFrom === undefined ? [] : [...entries.map(({ path }) => path), ...deleted];
@@ -79,14 +74,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         };
         for (const entry of entries) {
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
-          if (entry.type !== 'link' && entry.mode !== undefined) modes.set(after, entry.mode);
           add(entry.path, after);
-          const origin = after.type === 'file' ? deletedByHash.get(after.sha256) : undefined;
-          if (origin === undefined || after.type !== 'file') continue;
-          moves.set(origin, entry.path);
-          // A renamed file keeps its local permissions, which the shard did not see.
-          const stats = ifPossible(() => lstatSync(join(folder, origin)));
-          if (stats?.isFile() === true) chmodSync(after.staged, modeAfter(stats.mode, after, after.mode));
+          const origin = entry.type === 'file' ? deletedByHash.get(entry.sha256) : undefined;
+          if (origin !== undefined) moves.set(origin, entry.path);
+          const mode = appliedMode(entry, inputAt(origin ?? entry.path), join(folder, origin ?? entry.path));
+          if (mode !== undefined) modes.set(after, mode);
+          if (mode !== undefined && origin !== undefined && entry.type === 'file') chmodSync(entry.staged, mode);
         }
         for (const path of deleted) add(path);
       }
@@ -126,6 +119,27 @@ function unsafeDeletions(all: readonly ShardChange[], applied: ReadonlySet<strin
     if (omitsWrites) return { path, reason: `${deleted} wrote files in a cache or outside --output. Name those with --output too` };
     return incomplete.has(report.shard) ? { path, reason: `${deleted} some of its other changes were not applied` } : [];
   });
+}
+
+/**
+ * The permissions of a result that replaces or renames the local file or folder at `location`. These may differ from the ones that the shard
+ * saw, and then no permission that they lack is granted unless the shard has added it.
+ */
+function appliedMode(
+  entry: Exclude<Entry, FileEntry> | (FileEntry & { staged: string }),
+  input: Entry | undefined,
+  location: string,
+): number | undefined {
+  if (entry.type === 'link') return undefined;
+  const stats = ifPossible(() => lstatSync(location));
+  if (stats === undefined || !(entry.type === 'file' ? stats.isFile() : stats.isDirectory())) return entry.mode;
+  const present = stats.mode & 0o1777;
+  const file = input?.type === 'file' ? input : undefined;
+  const seen = file === undefined ? modeOf({ executable: (present & 0o100) !== 0 }) : inputModeOf(file);
+  if (modeOf(entry) === seen) return present;
+  // Other contents with the usual mode may be a new file, to which the local umask applies.
+  const mode = entry.type === 'file' && entry.sha256 !== file?.sha256 ? lstatSync(entry.staged).mode & 0o1777 : modeOf(entry);
+  return mode & (present | ~seen);
 }
 
 /** One change for each path. A loop would have let each shard see the changes of the others, so they must not meet. */

@@ -1,4 +1,3 @@
-import { ABSENT, FOLDER, versionOf } from '#contract/exec/workspace.ts';
 import { type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import { nullIfNotFound } from '#runtime/errors.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
@@ -8,12 +7,12 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
 import { readLines } from '../pack/read-lines.ts';
 
-/** Returns a function that gives the version (`versionOf`) of a path in the working directory with which a shard started. */
-export type ShardInputs = (shard: number) => Promise<(name: string) => string>;
+/** Returns a function that gives the entry of a path in the working directory with which a shard started. */
+export type ShardInputs = (shard: number) => Promise<(name: string) => Entry | undefined>;
 
-function versionsOf(entries: readonly Entry[]): Map<string, string> {
-  const folders = Array.from(foldersOf(entries), (name) => [name, FOLDER] as const);
-  return new Map([...folders, ...entries.map((entry) => [entry.path, versionOf(entry)] as const)]);
+function byPath(entries: readonly Entry[]): Map<string, Entry> {
+  const folders = Array.from(foldersOf(entries), (path): Entry => ({ type: 'folder', path }));
+  return new Map([...folders, ...entries].map((entry) => [entry.path, entry]));
 }
 
 /** The rows of a table whose shards have input files. Empty for any other. */
@@ -34,19 +33,21 @@ export async function fileRowsOf(
 /** The files that a job was submitted with. A job that was deleted has none. */
 export async function inputsOf(client: GridClient, job: string, signal?: AbortSignal): Promise<ShardInputs> {
   const { bundles = [], table } = (await client.jobFiles(job).catch(nullIfNotFound)) ?? {};
-  const shared = versionsOf(bundles.flatMap(({ entries }) => entries));
+  const shared = byPath(bundles.flatMap(({ entries }) => entries));
   const rows = await fileRowsOf(client, job, table, signal);
 
-  async function entriesOf({ path, data, extract, executable = false }: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {
+  async function entriesOf({ path, data, extract, executable = false, mode }: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {
     if (extract !== true || data === undefined)
-      return [{ type: 'file', path: path ?? '', size: data?.size ?? 0, sha256: data?.sha256 ?? sha256Hex(new Uint8Array()), executable }];
+      return [
+        { type: 'file', path: path ?? '', size: data?.size ?? 0, sha256: data?.sha256 ?? sha256Hex(new Uint8Array()), executable, mode },
+      ];
     const response = await client.jobInput(job, packs[data.pack]?.sha256 ?? '', `bytes=${data.offset}-${data.offset + data.size - 1}`);
     return readFileSet(bytesOf(response, signal), ({ entries }) => entries);
   }
 
   return async (shard) => {
     const row = rows[shard];
-    const own = versionsOf(row && table ? await entriesOf(row, table) : []);
-    return (name) => own.get(name) ?? shared.get(name) ?? ABSENT;
+    const own = byPath(row && table ? await entriesOf(row, table) : []);
+    return (name) => own.get(name) ?? shared.get(name);
   };
 }

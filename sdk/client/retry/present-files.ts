@@ -9,7 +9,7 @@ import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import type { Entry } from '#runtime/files/file-entry.ts';
+import { type Entry, modeOf } from '#runtime/files/file-entry.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
@@ -222,7 +222,7 @@ function differencesOf(submitted: readonly Entry[], present: readonly Entry[]): 
     new Map(
       entries
         .filter(({ type }) => type !== 'folder')
-        .map((entry) => [entry.path, entry.type === 'file' ? `${entry.sha256} ${entry.executable}` : JSON.stringify(entry)]),
+        .map((entry) => [entry.path, entry.type === 'file' ? `${entry.sha256} ${modeOf(entry)}` : JSON.stringify(entry)]),
     );
   const before = contentsOf(submitted);
   const now = contentsOf(present);

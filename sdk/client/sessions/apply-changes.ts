@@ -37,7 +37,7 @@ export interface AppliedChanges {
 export interface ChangeSource {
   readonly side: Side;
   readonly changes: readonly Change[];
-  /** The permissions of those items whose mode is not the usual one. */
+  /** The permissions that items get, if the source knows them. */
   readonly modes?: ReadonlyMap<Item, number>;
   /** Provides the verified contents of the changes' files, by path. `staging` is a private folder for them. */
   stage(changes: readonly Change[], staging: string): Promise<ReadonlyMap<string, string>>;
@@ -145,13 +145,9 @@ function describe({ path: name, before: [before], after }: Change): AppliedChang
   return { path: isFolder ? `${name}/` : name, action: after === undefined ? 'deleted' : before === ABSENT ? 'added' : 'changed' };
 }
 
-/**
- * The permissions of a local file or folder after a change. The work saw it with the usual mode, so it gains none of those bits: a private
- * file stays private.
- */
-export function modeAfter(present: number, after: Item, mode: number | undefined): number {
+/** The permissions of a local file or folder after a change that has no mode. A private file stays private. */
+function modeAfter(present: number, after: Item): number {
   const isExecutable = (present & 0o100) !== 0;
-  if (mode !== undefined) return mode & (present | ~(isExecutable ? 0o755 : 0o644));
   if (after.type !== 'file' || after.executable === isExecutable) return present & 0o777;
   return after.executable ? (present & 0o777) | ((present & 0o444) >> 2) : present & 0o666;
 }
@@ -161,7 +157,7 @@ function modeChanges(folder: string, local: ProjectFiles, changes: readonly Chan
   return changes.flatMap(({ path: name, after }) => {
     if (after === undefined || !modes.has(after) || local.versionAt(name) !== versionOf(after)) return [];
     const present = lstatSync(path.join(folder, name)).mode & 0o1777;
-    return modeAfter(present, after, modes.get(after)) === present ? [] : { path: name, before: [versionOf(after)], after };
+    return modes.get(after) === present ? [] : { path: name, before: [versionOf(after)], after };
   });
 }
 
@@ -196,7 +192,7 @@ function write(
       const file = staged.get(name);
       if (local.versionAt(name) !== before[0]) throw new Error('it was edited meanwhile');
       const stats = lstatSync(location);
-      const mode = after && modeAfter(stats.mode, after, modes.get(after));
+      const mode = after && (modes.get(after) ?? modeAfter(stats.mode, after));
       if (stats.isDirectory() && after?.type === 'folder') protect(name, mode ?? stats.mode);
       else if (stats.isDirectory()) return rmdirSync(location);
       else if (file === undefined) return unlinkSync(location);

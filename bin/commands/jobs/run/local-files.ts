@@ -70,7 +70,7 @@ async function layersOf(job: LocalJob, row: TableRow | null, folder: string): Pr
   const file = path.join(own, row.path);
   await mkdir(path.dirname(file), { recursive: true });
   await writeFile(file, rowData(job, row), { mode: row.executable === true ? 0o755 : 0o644 });
-  return [...layers, { folder: own, entries: [await describeFile(file, row.path)], isOwn: true, timeOf }];
+  return [...layers, { folder: own, entries: [{ ...(await describeFile(file, row.path)), mode: row.mode }], isOwn: true, timeOf }];
 }
 
 export interface ShardFiles {

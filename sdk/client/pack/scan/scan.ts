@@ -34,9 +34,9 @@ export class Scan {
     const numbers = new Float64Array(5 * files.length);
     let names = JSON.stringify(context);
     const hash = createSha256();
-    for (const [n, { path, location, size, inode = 0, modifiedMs, changedMs = Infinity, executable }] of files.entries()) {
+    for (const [n, { path, location, size, inode = 0, modifiedMs, changedMs = Infinity, executable, mode }] of files.entries()) {
       if (Math.max(modifiedMs, changedMs) > packing.startedAt - SETTLED_MS) return;
-      numbers.set([size, inode, modifiedMs, changedMs, Number(executable)], 5 * n);
+      numbers.set([size, inode, modifiedMs, changedMs, mode ?? Number(executable)], 5 * n);
       // A real inode with a precise ctime identifies a file wherever its folder has moved. FAT and some network drives have neither.
       const isIdentified = inode > 0 && Number.isSafeInteger(inode) && !Number.isInteger(changedMs);
       if ((names += `\0${path}\0${isIdentified ? '' : location}`).length < MIB) continue;

@@ -22,6 +22,7 @@ const PROJECT = {
   empty: null,
   l: '-> a.txt',
 };
+const MODES: Record<string, number> = { key: 0o600, fixed: 0o444, 'in/team': 0o660 };
 const MANY = Object.fromEntries(Array.from({ length: 300 }, (_, n) => [`many/${n}`, '']));
 const DELETED_D = { d: 'deleted', 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd/x': 'deleted' };
 
@@ -47,7 +48,13 @@ describe.each([
   { kind: 'the grade own', sandbox: ownSandbox(), more: {}, runs: process.platform === 'linux' },
 ])('the changes of a command with $kind', ({ sandbox, more, runs }) => {
   const { folder, run } = commandDriver({ sandbox });
-  const layers = [writeLayer(folder, { ...PROJECT, ...more }), writeLayer(folder, { 'in/own': 'mine' }, { isOwn: true })];
+  const layers = [
+    writeLayer(folder, { ...PROJECT, ...more, key: 'k', fixed: 'f' }),
+    writeLayer(folder, { 'in/own': 'mine', 'in/team': 't' }, { isOwn: true }),
+  ].map((layer) => ({
+    ...layer,
+    entries: layer.entries.map((entry) => (entry.path in MODES ? { ...entry, mode: MODES[entry.path] } : entry)),
+  }));
 
   /** The commands share a warm sandbox, so each also shows that the one before has left nothing. */
   async function attempt(script: string, outputs?: string[]) {
@@ -84,6 +91,8 @@ describe.each([
     ['mv d t; mv e d; mv t e', { 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd/x': '3', 'e/deep/y': '2', 'e/x': '1' }],
     ['rm -r d a.txt; printf f > d; mkdir a.txt; : > a.txt/z', { ...DELETED_D, d: 'f', 'a.txt': 'folder', 'a.txt/z': '' }],
     ['chmod +x in/own; chmod -x run.sh; chmod 700 e', { 'in/own': '755 mine', 'run.sh': '#!/bin/sh', e: '700 folder' }],
+    ['cp -p key a; cp -p in/team b; mv fixed c', { a: '600 k', b: '660 t', c: '444 f', fixed: 'deleted' }],
+    ['chmod 644 key; chmod u+x in/team', { key: 'k', 'in/team': '760 t' }],
     ['umask 077; mkdir p; printf k > p/key; : > s; chmod 6755 s', { p: '700 folder', 'p/key': '600 k', s: '755 ' }],
     [
       'ln -sf run.sh l; ln -s "$PWD/a.txt" d/abs; ln -s gone g; ln -s .. e/up',

@@ -30,6 +30,10 @@ describe.runIf(isOnTmpfs('/dev/shm'))('an input on a file system that hides mapp
     expect(await isUntouched(() => undefined, { sha256: 'false' })).toBe(true);
   });
 
+  it('is not read if it is read-only', async () => {
+    expect(await isUntouched((file) => readFileSync(file), { sha256: 'false', mode: 0o444 })).toBe(true);
+  });
+
   it('is compared if the command has read or mapped it', async () => {
     expect(await isUntouched((file) => readFileSync(file))).toBe(true);
     expect(await isUntouched((file) => execFileSync('python3', ['-c', MAPPED_WRITE, file]))).toBe(false);

@@ -25,7 +25,7 @@ export type Changes = Record<Status | 'removed', string[]>;
 export type Selection = 'all' | 'changed' | 'new';
 
 /** The file of one shard, or with `extract` the file set of its folder. */
-export type ShardInput = ObjectRef & Pick<TableRow, 'executable' | 'extract'> & { readonly path: string };
+export type ShardInput = ObjectRef & Pick<TableRow, 'executable' | 'mode' | 'extract'> & { readonly path: string };
 
 const SELECTED_STATUSES: Readonly<Record<Selection, readonly Status[]>> = {
   all: ['new', 'changed', 'unchanged'],
@@ -57,7 +57,7 @@ export class ShardSelector {
     const table = new TableWriter(this.#packing, 'input files');
     const packs: PackedObject[] = [];
     const packIndexes = new Map<string, number>();
-    for (const { path, executable, extract, sha256, size } of selected) {
+    for (const { path, executable, mode, extract, sha256, size } of selected) {
       const { pack, offset } = contents.placeOf({ sha256, size });
       let packIndex = packIndexes.get(pack.sha256);
       if (packIndex === undefined) {
@@ -65,7 +65,13 @@ export class ShardSelector {
         packIndexes.set(pack.sha256, packIndex);
         packs.push(contents.object(pack));
       }
-      table.add({ path, ...(executable && { executable }), extract, ...(size > 0 && { data: { pack: packIndex, offset, size, sha256 } }) });
+      table.add({
+        path,
+        ...(executable && { executable }),
+        mode,
+        extract,
+        ...(size > 0 && { data: { pack: packIndex, offset, size, sha256 } }),
+      });
     }
     if (table.count === 0) throw noneSelected(this.#selection);
     return { ...(await table.finish('file', [], packs)), placeFiles: true };

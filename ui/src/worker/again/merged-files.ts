@@ -88,8 +88,8 @@ export class MergedFiles {
 
     this.#touched = new Set(names.flatMap((name) => parentsOf(`${this.placed(name)}/`)));
     const inputs: ShardInput[] = [];
-    for (const [path, { data = EMPTY, extract, executable = false }] of this.#rows) {
-      if (!extract) this.#own.set(path, { type: 'file', path, size: data.size, sha256: data.sha256, executable });
+    for (const [path, { data = EMPTY, extract, executable = false, mode }] of this.#rows) {
+      if (!extract) this.#own.set(path, { type: 'file', path, size: data.size, sha256: data.sha256, executable, mode });
       else if (!isSameSource || this.#touched.has(path))
         for (const entry of await this.#contents.list(data)) this.#own.set(entry.path, entry);
       else if (keepsFiles) inputs.push({ ...data, path, extract });
@@ -144,7 +144,7 @@ export class MergedFiles {
       const location = paths.join(packing.folder, name);
       const entry = await describeFile(location, path);
       // A browser does not know a file's mode.
-      if (before?.type === 'file') entry.executable = before.executable;
+      if (before?.type === 'file') Object.assign(entry, { executable: before.executable, mode: before.mode });
       const isEqual = before?.type === 'file' && before.sha256 === entry.sha256;
       if (!isEqual) differing.push({ ...entry, location, modifiedMs: file.lastModified });
       this.added.set(path, entry);

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { chmodSync, linkSync } from 'node:fs';
+import { linkSync } from 'node:fs';
 
 import { expect, it } from 'vitest';
 
@@ -41,16 +41,12 @@ it.each<[string | string[], number]>([
   expect(await warningsOf(run)).toHaveLength(count);
 });
 
-it('finds a private file and a hard link among any number of files', async () => {
+it('finds a hard link among any number of files', async () => {
   const folder = await folderWith(Object.fromEntries(Array.from({ length: 1100 }, (_, n) => [`f${1000 + n}`, ''])));
   linkSync(`${folder}/f1000`, `${folder}/.not-sent`);
   expect(await warningsOf('zip -r a.zip .', folder)).toEqual([]);
-  chmodSync(`${folder}/f2099`, 0o600);
   linkSync(`${folder}/f2098`, `${folder}/same`);
-  expect(await warningsOf('zip -r a.zip .', folder)).toEqual([
-    expect.stringMatching(/mode of .*f2099/),
-    expect.stringContaining('f2098 and same'),
-  ]);
+  expect(await warningsOf('zip -r a.zip .', folder)).toEqual([expect.stringContaining('f2098 and same')]);
 });
 
 it.each([
