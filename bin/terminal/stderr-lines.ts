@@ -69,9 +69,12 @@ async function readStderr(client: GridClient, job: Job, take: Take): Promise<Set
   const mayRequest = (): boolean => ++requests <= MAX_REQUESTS;
   const unread = new Set<string>();
   async function read(id: string, onShard: Take): Promise<void> {
-    // A key that may read a job's results may still be refused its logs, and an earlier job may have been deleted.
-    const isGone = (error: unknown): true | Promise<never> => statusOf(error) === 403 || statusOf(error) === 404 || Promise.reject(error);
-    if (!(await readLog(client, id, mayRequest, onShard).catch(isGone))) unread.add(id);
+    try {
+      if (!(await readLog(client, id, mayRequest, onShard))) unread.add(id);
+    } catch (error) {
+      // A key that may read a job's results may still be refused its logs, and an earlier job may have been deleted.
+      if (statusOf(error) !== 403 && statusOf(error) !== 404) throw error;
+    }
   }
   await read(job.id, take);
   const origins: { readonly job: string; readonly shard: number; readonly report: ShardReport }[] = [];

@@ -20,6 +20,7 @@ const BY = { tenant: 'default', name: 'simulation', role: 'submitter' } as const
 
 interface Scene {
   readonly grid: SimulatedGrid;
+  readonly addDevice: () => Promise<unknown>;
   /** Waits for the work in virtual time, and then until all jobs have ended. */
   readonly finish: <T>(work?: Promise<T>) => Promise<T | undefined>;
   readonly submit: (id: string, writes: readonly (Files | string)[], fields?: object) => Promise<unknown>;
@@ -51,9 +52,10 @@ function withScene(work: (scene: Scene) => Promise<void>): Promise<void> {
           spoil: (vote) => ({ ...vote, attachment, attachmentBytes, signature: signatureOf(vote) }),
         };
       };
-      for (const name of ['one', 'two']) await grid.addDevice(name, answer, own);
+      await grid.addDevice('first', answer, own);
       await work({
         grid,
+        addDevice: () => grid.addDevice('second', answer, own),
         async finish(pending) {
           pending?.catch(() => {});
           await stage.host.advance(20_000);
@@ -254,10 +256,11 @@ describe('a source without `outputs`', () => {
 
   it('passes on no files that differ between the votes of a quorum, and the later job says so', () =>
     withScene(async (scene) => {
+      await scene.addDevice();
       await scene.submit(A, [{ a: '1' }, { b: '2', noise: '' }], { ...CHANGES, trust: { quorum: 2 } });
       await scene.submit(B, [{ c: '3' }], { from: [A] });
       await scene.finish();
-      expect(await sharedOf(scene, B)).toBe(String(fileSetOf({ a: '1', ...PRINTED })));
+      expect(await sharedOf(scene, B)).toBe(String(fileSetOf({ a: '1', b: '2', ...PRINTED })));
       const warnings = [{ code: 'unverified', text: expect.stringContaining('did not get those files of shard 1 of job step1') }];
       expect(await scene.grid.store.findJob(B)).toMatchObject({ state: 'done', warnings });
     }));
