@@ -129,7 +129,7 @@ export class JobRecord {
   /** Keeps the first warning of each code. */
   shardWarned(index: number, { code, text }: ShardWarning): void {
     if (this.hasWarning(code)) return;
-    this.#replaceWarnings(code, [{ code, text: `shard ${index}: ${text}` }]);
+    this.#replaceWarnings(code, [{ code, text: `shard ${index}: ${text}`, ...(code === 'caches' && { isNote: true }) }]);
   }
 
   /** Replaces the warnings with this code. */

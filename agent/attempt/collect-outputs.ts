@@ -7,10 +7,12 @@ import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { quoted } from '#agent/drivers/one-line.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import type { Capture } from '#contract/environments/capture.ts';
+import { shellWord } from '#contract/jobs/command-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import { modeOf, withMode } from '#runtime/files/file-entry.ts';
 import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, resultEntryProblem, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
+import { escapeGlob } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
@@ -83,7 +85,8 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
   for (const { search, prefix } of capture && outside
     ? capturedSearches(collection, capture, outside)
     : [{ search: collection, prefix: '' }]) {
-    const { found, missing } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
+    const { found, missing, caches } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
+    if (caches.length > 0 && prefix === '') collection.warn?.({ code: 'caches', text: cachesNote(caches) });
     if (isPartial !== true && missing[0] !== undefined) {
       const name = quoted(prefix === '' ? missing[0] : `/${missing[0]}`);
       throw new BadOutput(`the program did not write the declared output ${name}: check its path, or use a wildcard if it is optional`);
@@ -95,6 +98,13 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
     }
   }
   return all;
+}
+
+function cachesNote(caches: readonly string[]): string {
+  const named = caches.slice(0, MAX_NAMED);
+  const more = caches.length > MAX_NAMED ? ` and ${caches.length - MAX_NAMED} more` : '';
+  const flags = ['.', ...named.map(escapeGlob)].map((pattern) => `--output ${shellWord(pattern)}`).join(' ');
+  return `caches and installed packages are not returned: ${named.map((name) => quoted(name)).join(', ')}${more}. To get them too, add ${flags}`;
 }
 
 /** What an entry adds to a file set. */

@@ -8,7 +8,7 @@ import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 import { type FileEntry, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
-import { globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
+import { escapeGlob, globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
 import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
@@ -80,24 +80,40 @@ export function refuseUnread(name: string, error: unknown, refuse: Refuse): void
   else throw error;
 }
 
-/** `missing` are the paths without wildcards that the program did not write. */
-export async function findOutputs(search: Search, refuse: Refuse): Promise<{ readonly found: Found[]; readonly missing: string[] }> {
+interface Findings {
+  readonly found: Found[];
+  /** The paths without wildcards that the program did not write. */
+  readonly missing: string[];
+  /** The caches that are left out. */
+  readonly caches: string[];
+}
+
+/** Only the caches that the program wrote to are named. */
+export async function findOutputs(search: Search, refuse: Refuse): Promise<Findings> {
   const { changes, layers, patterns, captured } = search;
   // The upper folder of an overlay shows no trace of a deleted file that was copied into it.
   const hasOnlyOverlay = changes !== undefined && captured === undefined && !layers.some(({ isOwn }) => isOwn);
-  if (patterns === undefined && hasOnlyOverlay && readdirSync(changes).length === 0) return { found: [], missing: [] };
-  const { found, missing } = await new OutputFinder(search, refuse).find();
-  if (!found.some(({ type }) => type === 'deleted') || !(await omitsWrites(search, found))) return { found, missing };
-  return { found: found.map((entry) => (entry.type === 'deleted' ? { ...entry, omitsWrites: true } : entry)), missing };
+  if (patterns === undefined && hasOnlyOverlay && readdirSync(changes).length === 0) return { found: [], missing: [], caches: [] };
+  const { found, missing, caches } = await new OutputFinder(search, refuse).find();
+  const hasDeletions = found.some(({ type }) => type === 'deleted');
+  if (!hasDeletions && caches.length === 0) return { found, missing, caches };
+  const omitted = await omittedWrites({ ...search, patterns: hasDeletions ? undefined : caches.map(escapeGlob) }, found);
+  return {
+    found: found.map((entry) => (entry.type === 'deleted' && omitted.length > 0 ? { ...entry, omitsWrites: true } : entry)),
+    missing,
+    caches: caches.filter((cache) => omitted.some((name) => name.startsWith(`${cache}/`))),
+  };
 }
 
-/** Whether the program wrote a file in a cache or outside the patterns. Bytecode and the installed project hold no deleted input. */
-async function omitsWrites(search: Search, found: readonly Found[]): Promise<boolean> {
-  let isRefused = false;
-  const all = await new OutputFinder({ ...search, patterns: undefined, keepsCaches: true }, () => (isRefused = true)).find();
+/** The files that the program wrote in a cache or outside the patterns. Bytecode and the installed project hold no deleted input. */
+async function omittedWrites(search: Search, found: readonly Found[]): Promise<string[]> {
+  const refused: string[] = [];
+  const all = await new OutputFinder({ ...search, keepsCaches: true }, (name) => refused.push(name)).find();
   const returned = new Set(found.map((entry) => entry.path));
   const isGenerated = (name: string): boolean => /(^|\/)__pycache__\/[^/]+\.pyc$/.test(name) || name.startsWith(`${PROJECT_FOLDER}/`);
-  return isRefused || all.found.some(({ type, path: name }) => type === 'file' && !returned.has(name) && !isGenerated(name));
+  return refused.concat(
+    all.found.flatMap(({ type, path: name }) => (type === 'file' && !returned.has(name) && !isGenerated(name) ? name : [])),
+  );
 }
 
 class OutputFinder {
@@ -111,6 +127,7 @@ class OutputFinder {
   readonly #named: ReadonlySet<string>;
   readonly #restored: ReadonlySet<string>;
   readonly #missing: Set<string>;
+  readonly #caches: string[] = [];
   readonly #found = new Map<string, Found>();
   readonly #links: { readonly place: Place; readonly target: string }[] = [];
   /** Many links to one folder must not multiply the work. */
@@ -129,7 +146,7 @@ class OutputFinder {
     this.#missing = new Set(this.#literals);
   }
 
-  async find(): Promise<{ readonly found: Found[]; readonly missing: string[] }> {
+  async find(): Promise<Findings> {
     const root = { name: '', real: '', isMatched: false, isSwept: this.#search.patterns === undefined || this.#literals.has('') };
     await this.#guarded(root, () => this.#visitFolder(root, this.#inputs));
     this.#dropRefreshedIndexes();
@@ -138,7 +155,7 @@ class OutputFinder {
     const links = this.#links.flatMap(({ place }) => (isWanted(place) ? place.name : []));
     const returned = new Set(links.length === 0 ? [] : [...present, ...links].flatMap((name) => parentsOf(`${name}/`)));
     for (const { place, target } of this.#links) await this.#guarded(place, () => this.#addLink(place, target, returned));
-    return { found: [...this.#found.values()], missing: [...this.#missing] };
+    return { found: [...this.#found.values()], missing: [...this.#missing], caches: this.#caches };
   }
 
   async #guarded(place: Place, visit: () => Promise<void>): Promise<void> {
@@ -162,6 +179,8 @@ class OutputFinder {
     const inputs = input?.type === 'folder' ? input : undefined;
     const looksLikeCache = CACHE_NAMES.has(path.posix.basename(real)) || entries.some((entry) => CACHE_TAGS.has(entry.name));
     const isCache = looksLikeCache && name !== '' && keepsCaches !== true && inputs?.isOwn !== true;
+    // Nearly every Python program writes bytecode, which nobody misses.
+    if (isCache && given.isSwept && name !== PROJECT_FOLDER && path.posix.basename(name) !== '__pycache__') this.#caches.push(name);
     if (isCache && patterns === undefined) return;
     const folder = { ...given, isSwept: given.isSwept && !isCache };
     this.#missing.delete(name);

@@ -102,6 +102,13 @@ it('applies neither a conflict between shards nor a hidden file, and fails', asy
   expect(await readFiles(path.join(folder, 'results'))).toMatchObject({ 'shard-000000/out': 'a', 'shard-000001/out': 'b' });
 });
 
+it('names a cache that is left out in a note', async () => {
+  const { corpgrid } = await userFolder(grid, { 'a.txt': '' });
+  const { code, stderr } = await corpgrid('run', '--', 'sh', '-c', 'mkdir target; : > target/CACHEDIR.TAG; : > target/app');
+  expect([code, stderr]).toEqual([0, expect.stringContaining('--output . --output target')]);
+  expect(stderr).not.toContain('warning');
+});
+
 it('applies no deletion without the file that holds its contents', async () => {
   const kept = { 'cached.txt': '1', 'hidden.txt': '2', 'packed.txt': '3' };
   const { folder, corpgrid } = await userFolder(grid, { ...kept, 'moved.txt': '4', 'removed.txt': '5' });

@@ -191,7 +191,8 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     if (refusal !== undefined) throw new GridError('BAD_SPEC', refusal, { path: 'run', fix: CMD_FIX });
     const order = { ...command, changes: job.spec.changes, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     const worker = job.spec.worker && { ...job.spec.worker, index, values: Object.fromEntries(parametersOf(job.spec, index, row)), seat };
-    const warn = ({ code, text }: ShardWarning): void => (code === 'logged' ? undefined : note(onOneLine(`warning: ${text}`)));
+    const warn = ({ code, text }: ShardWarning): void =>
+      code === 'logged' ? undefined : note(onOneLine(code === 'caches' ? text : `warning: ${text}`));
     let watched: WatchRecord | undefined;
     const record = job.spec.watch === false ? undefined : (given: WatchRecord): void => void (watched = given);
     const facts: Partial<ShardFailure> = {};

@@ -49,7 +49,7 @@ describe.each([
 ])('the changes of a command with $kind', ({ sandbox, more, runs }) => {
   const { folder, run } = commandDriver({ sandbox });
   const layers = [
-    writeLayer(folder, { ...PROJECT, ...more, key: 'k', fixed: 'f' }),
+    writeLayer(folder, { ...PROJECT, ...more, key: 'k', fixed: 'f', 'tagged/CACHEDIR.TAG': '' }),
     writeLayer(folder, { 'in/own': 'mine', 'in/team': 't' }, { isOwn: true }),
   ].map((layer) => ({
     ...layer,
@@ -63,11 +63,18 @@ describe.each([
     const limits = { memoryMiB: 256, timeoutSeconds: 50, outputMiB: 1 };
     const returned = outputs ? { outputs } : { changes: true as const };
     const order = { argv: ['/bin/sh', '-ec', script], env: {}, okExitCodes: [0], cores: 1, gpus: 0, ...returned };
-    const process = preparedProcessOf(order, layers, { outputPath, attachmentPath, failedPath, limits });
+    const notes: string[] = [];
+    const process = preparedProcessOf(order, layers, {
+      outputPath,
+      attachmentPath,
+      failedPath,
+      limits,
+      warn: ({ text }) => notes.push(text),
+    });
     const facts = {};
     const { result, stderr } = await run({ outputPath, attachmentPath, process, explain: (more) => Object.assign(facts, more) });
     const file = result.ok ? (outputs ? outputPath : attachmentPath) : failedPath;
-    return { result, stderr, facts, bytes: existsSync(file) ? readFileSync(file) : undefined };
+    return { result, stderr, facts, notes, bytes: existsSync(file) ? readFileSync(file) : undefined };
   }
 
   async function changesOf(script: string, outputs?: string[]): Promise<Record<string, string> | undefined> {
@@ -107,6 +114,15 @@ describe.each([
   it.runIf(runs)('are narrowed by patterns, which also reach into caches', async () => {
     const script = 'rm a.txt d/x; : > b.txt; : > log; mkdir t; : > t/CACHEDIR.TAG; : > t/app';
     expect(await changesOf(script, ['*.txt', 't/app'])).toEqual({ 'a.txt': 'deleted, with omitted writes', 'b.txt': '', 't/app': '' });
+  });
+
+  it.runIf(runs)('name the caches that were written to, except bytecode', async () => {
+    expect((await attempt('mkdir __pycache__ .cache; : > __pycache__/m.pyc; cat tagged/*')).notes).toEqual([]);
+    const script = ': > tagged/app; : > new';
+    for (const outputs of [undefined, ['.']])
+      expect((await attempt(script, outputs)).notes).toEqual([expect.stringMatching(/"tagged".* --output \. --output tagged$/)]);
+    expect((await attempt(script, ['.', 'tagged'])).notes).toEqual([]);
+    expect(await changesOf(script, ['.', 'tagged'])).toEqual({ new: '', 'tagged/app': '' });
   });
 
   it.runIf(runs)('do not depend on the umask of the agent', async () => {
