@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
+import { readdir, readFile, readlink, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -132,6 +132,21 @@ it('applies no deletion without the file that holds its contents', async () => {
   const files = Object.entries(await readFiles(folder)).filter(([name]) => !name.startsWith('results/'));
   expect(Object.fromEntries(files)).toEqual({ ...kept, 'new.txt': '4' });
   expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
+});
+
+it('continues from its applied files that git ignores, and gives them one time that `make` accepts', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { '.git/HEAD': '', '.gitignore': 'out/\n*.env\n', 'own.env': 'mine', stamp: '' });
+  const timeOf = async (name: string) => (await stat(path.join(folder, name))).mtimeMs;
+  await utimes(path.join(folder, 'stamp'), 1, 1);
+  const apply = (step: string) => corpgrid('run', '--apply', '--', 'sh', '-c', `mkdir -p out; printf ${step} >> out/log; touch stamp; ls`);
+  await apply('1');
+  const second = await apply('2');
+  expect(second, second.stderr).toMatchObject({ code: 0, stdout: 'out\nstamp\n' });
+  expect((await readFiles(folder))['out/log']).toBe('12');
+  expect(await timeOf('stamp')).toBe(await timeOf('out/log'));
+  await writeFiles(folder, { 'out/log': 'edited' });
+  expect((await apply('3')).code).toBe(1);
+  expect(await readFiles(folder)).toMatchObject({ 'out/log': 'edited', 'out/log.job': '3' });
 });
 
 it('retries with the first run’s --apply, stdout and table, and keeps a file that was edited in between', async () => {

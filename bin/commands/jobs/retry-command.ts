@@ -17,6 +17,7 @@ import { retryJob } from '#sdk/client/retry/retry-job.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { coresOf, limitsOf, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
+import { productsIn } from '#sdk/client/sessions/applied-record.ts';
 
 import { deliver, finishRun } from './finish-run.ts';
 import { recallDelivery, rememberDelivery } from './first-delivery.ts';
@@ -100,6 +101,7 @@ async function submitAgain(
       folder: '.',
       workdir,
       outFolders: [...writtenPaths({}), ...writtenPaths(places)],
+      productsIn: places.project === undefined ? undefined : productsIn,
       fromFlags: true,
       onProgress: show,
       onBytes: (done, total) => show(`uploading ${sizeText(done)} of ${sizeText(total)}`),

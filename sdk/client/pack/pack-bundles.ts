@@ -11,6 +11,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { counted, sizeText } from './amounts.ts';
 import { warnOfEarlierResults } from './earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
+import { addProducts } from './add-products.ts';
 import { addOutputFolders } from './output-folders.ts';
 import { addBundle, packTree } from './pack-tree.ts';
 import { atField, type Packing } from './packing.ts';
@@ -181,6 +182,8 @@ async function packWorkdir(
       withholds,
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
+    // A cached job has no file times, so `make` would take a stale product for a current one.
+    if (job.cache !== true) addProducts(packing, tree, root, locations);
     addOutputFolders(tree, root, job);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;

@@ -60,6 +60,8 @@ export interface CaptureHost {
 export interface PackOptions {
   /** Absolute paths of the folders and files that results are written to. What a download wrote there is not uploaded again. */
   readonly outFolders?: readonly string[];
+  /** For a job whose changes will be applied: the paths below a folder that earlier jobs have created. */
+  readonly productsIn?: ((folder: string) => readonly string[]) | undefined;
   /** The absolute path of the job file, which may have any name. */
   readonly jobFile?: string;
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */

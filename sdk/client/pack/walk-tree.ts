@@ -152,7 +152,7 @@ async function hasWebhook({ options: { jobFile } }: Packing, location: string): 
 }
 
 /** The link's target as a relative path that stays below the root, or null. An absolute target below the root is made relative. */
-function targetInside(root: string, name: string, location: string): string | null {
+export function targetInside(root: string, name: string, location: string): string | null {
   const target = readlinkSync(location).split(path.sep).join('/');
   let real: string | null = null;
   try {

@@ -1,4 +1,4 @@
-import { chmodSync, lstatSync } from 'node:fs';
+import { chmodSync, lstatSync, lutimesSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
@@ -12,8 +12,9 @@ import { type Entry, type FileEntry, inputModeOf, modeOf } from '#runtime/files/
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
+import { recallOrigin } from '../missed/job-misses.ts';
 import { listed } from '../pack/amounts.ts';
-import { appliedOf, rememberAppliedJob } from '../sessions/applied-record.ts';
+import { appliedOf, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
@@ -46,6 +47,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const stagedFiles: string[] = [];
   const modes = new Map<Item, number>();
   const local = new ProjectFiles(folder);
+  const origin = recallOrigin(job.id);
   const earlier = appliedOf(job.id);
   const done = new Set(earlier?.folder === folder ? earlier.paths : []);
   try {
@@ -75,11 +77,11 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         for (const entry of entries) {
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
           add(entry.path, after);
-          const origin = entry.type === 'file' ? deletedByHash.get(entry.sha256) : undefined;
-          if (origin !== undefined) moves.set(origin, entry.path);
-          const mode = appliedMode(entry, inputAt(origin ?? entry.path), join(folder, origin ?? entry.path));
+          const movedFrom = entry.type === 'file' ? deletedByHash.get(entry.sha256) : undefined;
+          if (movedFrom !== undefined) moves.set(movedFrom, entry.path);
+          const mode = appliedMode(entry, inputAt(movedFrom ?? entry.path), join(folder, movedFrom ?? entry.path));
           if (mode !== undefined) modes.set(after, mode);
-          if (mode !== undefined && origin !== undefined && entry.type === 'file') chmodSync(entry.staged, mode);
+          if (mode !== undefined && movedFrom !== undefined && entry.type === 'file') chmodSync(entry.staged, mode);
         }
         for (const path of deleted) add(path);
       }
@@ -99,15 +101,31 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
       },
       onApplied: (each) => (written = each),
     };
-    const applied = await applyFrom(source, folder, options);
-    const beside = new Set(applied.conflicts.map(({ path }) => path));
-    for (const { path } of written) if (!parentsOf(`${path}/`).some((name) => beside.has(name))) done.add(path);
-    rememberAppliedJob(job.id, { folder, paths: [...done] });
+    // The jobs of a parallel `make` share the record of the folder.
+    const applied = await staging.exclusively(async () => {
+      const outcome = await applyFrom(source, folder, options);
+      const beside = new Set(outcome.conflicts.map(({ path }) => path));
+      const made = written.filter(({ path }) => !parentsOf(`${path}/`).some((name) => beside.has(name)));
+      const leaves = made.flatMap(({ path, after }) => (after === undefined || after.type === 'folder' ? [] : path));
+      setTimes(folder, leaves, origin?.packedAt);
+      rememberProducts(folder, leaves, new Set(outcome.changes.flatMap(({ path, action }) => (action === 'added' ? path : []))));
+      rememberAppliedJob(job.id, { folder, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
+      return outcome;
+    }, signal);
     return { ...applied, refused: [...applied.refused, ...refused, ...conflicts] };
   } finally {
     await staging.removeLarge();
     await staging.remove();
   }
+}
+
+/**
+ * Gives the files of a job one time, that of its submission. For `make` they are then newer than the job's inputs, and older than a source
+ * that was edited while it ran.
+ */
+function setTimes(folder: string, names: readonly string[], submittedAt = Date.now()): void {
+  // Some network shares refuse this.
+  for (const name of names) ifPossible(() => lutimesSync(join(folder, name), new Date(), new Date(submittedAt)));
 }
 
 /** A shard may have moved or packed a deleted file into one that does not arrive. `applied` are the paths that do. */

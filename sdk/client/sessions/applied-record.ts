@@ -8,7 +8,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
-import { ProjectFiles } from './project-files.ts';
+import { ProjectFiles, stampOf } from './project-files.ts';
 
 /** Remembers what was applied to a folder. Without a record, a later local edit of those files counts as a conflict. */
 
@@ -48,4 +48,22 @@ export function appliedOf(job: string): AppliedJob | undefined {
 
 export function rememberAppliedJob(job: string, applied: AppliedJob | undefined): void {
   if (applied !== undefined && applied.paths.length > 0) writeScan(`applied-job-${job}`, JSON.stringify(applied));
+}
+
+/** The paths of the files and links that jobs have created in a folder, each with its `stampOf`. */
+function readProducts(folder: string): Map<string, string> {
+  const Products = z.array(z.tuple([z.string(), z.string()]));
+  return new Map(ifPossible(() => Products.parse(JSON.parse(readScan(`products-${projectIdOf(folder)}`) ?? ''))));
+}
+
+/** The files and links that `--apply` has created in a folder, and that nothing else has changed since. */
+export function productsIn(folder: string): string[] {
+  return [...readProducts(folder)].flatMap(([name, stamp]) => (stampOf(folder, name) === stamp ? name : []));
+}
+
+/** `written` are the paths that a job has written, and `added` those that it has created. */
+export function rememberProducts(folder: string, written: readonly string[], added: ReadonlySet<string>): void {
+  const known = readProducts(folder);
+  const names = new Set([...productsIn(folder), ...written.filter((name) => added.has(name) || known.has(name))]);
+  writeScan(`products-${projectIdOf(folder)}`, JSON.stringify(Array.from(names, (name) => [name, stampOf(folder, name) ?? ''])));
 }

@@ -3,17 +3,24 @@ import path from 'node:path';
 
 import type { LocalTree } from '#contract/exec/merge-changes.ts';
 import { ABSENT, FOLDER, versionOf } from '#contract/exec/workspace.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 /** The version of a file that has not been read, or that is no regular file. No change supersedes it. */
 const UNKNOWN = 'unknown';
 
+/** A text that changes when the file is written or replaced. */
+export function stampOf(folder: string, name: string): string | undefined {
+  const stats = ifPossible(() => lstatSync(path.join(folder, name)));
+  return stats && [stats.ino, stats.size, stats.mtimeMs].join();
+}
+
 /** The present files of a local folder. It follows no link, and compares names exactly, also where the file system ignores letter case. */
 export class ProjectFiles implements LocalTree {
   readonly #root: string;
   readonly #children = new Map<string, Set<string>>();
-  readonly #files = new Map<string, { readonly stamp: string; readonly version: string }>();
+  readonly #files = new Map<string, { readonly stamp: string | undefined; readonly version: string }>();
 
   constructor(root: string) {
     this.#root = root;
@@ -23,7 +30,7 @@ export class ProjectFiles implements LocalTree {
   async read(names: Iterable<string>): Promise<this> {
     for (const name of names) {
       if (this.versionAt(name) !== UNKNOWN) continue;
-      const stamp = this.#stampOf(name);
+      const stamp = stampOf(this.#root, name);
       const file = await describeFile(path.join(this.#root, name), name).catch(() => null);
       if (file !== null) this.#files.set(name, { stamp, version: versionOf(file) });
     }
@@ -38,16 +45,11 @@ export class ProjectFiles implements LocalTree {
     if (stats.isDirectory()) return FOLDER;
     if (stats.isSymbolicLink()) return versionOf({ type: 'link', target: readlinkSync(location) });
     const known = this.#files.get(name);
-    return known?.stamp === this.#stampOf(name) ? known.version : UNKNOWN;
+    return known !== undefined && known.stamp === stampOf(this.#root, name) ? known.version : UNKNOWN;
   }
 
   childrenOf(folder: string): string[] {
     return [...this.#list(folder)];
-  }
-
-  #stampOf(name: string): string {
-    const { ino, size, mtimeMs } = lstatSync(path.join(this.#root, name));
-    return [ino, size, mtimeMs].join();
   }
 
   #list(folder: string): Set<string> {

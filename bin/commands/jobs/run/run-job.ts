@@ -106,6 +106,7 @@ export function packCommand(job: Parameters<typeof packJob>[0], options: RunOpti
       [
         await packJob(job, '.', randomUUID(), {
           outFolders: writtenPaths(options),
+          productsIn: options.apply && (await import('#sdk/client/sessions/applied-record.ts')).productsIn,
           fromFlags: true,
           variables: process.env,
           builder: gridBuilder(options, endProgress),
