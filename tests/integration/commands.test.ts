@@ -149,6 +149,12 @@ it('continues from its applied files that git ignores, and gives them one time t
   expect(await readFiles(folder)).toMatchObject({ 'out/log': 'edited', 'out/log.job': '3' });
 });
 
+it('saves the stdout that --json does not print, beside --apply', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a' });
+  await corpgrid('run', '--apply', '--json', '--', 'sh', '-c', 'printf b >> a.txt; printf answer');
+  expect(await readFiles(folder)).toMatchObject({ 'a.txt': 'ab', 'results/shard-000000': 'answer' });
+});
+
 it('retries with the first run’s --apply, stdout and table, and keeps a file that was edited in between', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b', 'step.sh': '[ $1 = a.txt ] && printf 1 >> $1' });
   const first = await corpgrid('run', '--name', 'edit', '--each', '*.txt', '--apply', '--table', 't.csv', '--', 'sh', 'step.sh', '{file}');

@@ -12,7 +12,7 @@ import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/termin
 import { withProgress } from '#bin/terminal/progress.ts';
 import { earlierShards, stderrLines } from '#bin/terminal/stderr-lines.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { statusOf } from '#runtime/errors.ts';
@@ -98,8 +98,10 @@ async function deliverOne(
   const prints = options.json !== true && options.table !== TO_STDOUT && (prefix === undefined || submitted.hasOutputs === true);
   const savesStdout = submitted.hasOutputs === true ? !prints : options.json === true || options.out !== undefined;
   const staging = prefix === undefined ? (delivered.staging ??= new Staging(folder, savesStdout)) : undefined;
-  /** A job that has only printed needs no results folder. */
-  let needsFolder = savesStdout || submitted.hasOutputs === true;
+  /** A job whose stdout is printed, and whose files are applied or absent, needs no results folder. */
+  let needsFolder = project === undefined && (savesStdout || submitted.hasOutputs === true);
+  const isSaved = (report: ShardReport): boolean =>
+    project === undefined ? report.attachment?.kind === 'files' : savesStdout && (resultPart(report, 'stdout')?.ref.size ?? 0) > 0;
   const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
   await whileAttached(client, submitted, options, async (signal) => {
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
@@ -114,7 +116,7 @@ async function deliverOne(
       await printer?.print(unprinted.slice(0, count));
       delivered.printedShards += count;
       held.push(...unprinted.slice(count));
-      needsFolder ||= reports.some(hasChanges);
+      needsFolder ||= reports.some(isSaved);
       if (!isOver(job) && project === undefined) await early.add(staging?.addEarly(reports, open, early.signal));
     }
     try {
@@ -138,14 +140,14 @@ async function deliverOne(
       if (compared.needsCapture ?? failures.needsCapture) options.onNeedsCapture?.();
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
       // The reports that were followed may be outdated, or lack the shards after one that never ended.
-      if (!needsFolder && (job.state !== 'done' || followed !== job))
-        for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(hasChanges);
+      if (!needsFolder && (savesStdout || job.state !== 'done' || followed !== job))
+        for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(isSaved);
       const applying = project === undefined ? undefined : await import('./apply-results.ts');
       const applied = await applying?.applyAndReport(client, job, project ?? '', { hidden: options.hidden, signal, say: note });
       // What cannot be applied arrives as it does without --apply.
       const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
-      const saves =
-        staging !== undefined && (hasFiles || (applied ? applied.refused.length + applied.failed.length > 0 : needsFolder && hasResults));
+      const hasUnapplied = applied !== undefined && applied.refused.length + applied.failed.length > 0;
+      const saves = staging !== undefined && (hasFiles || hasUnapplied || (needsFolder && hasResults));
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
@@ -211,10 +213,6 @@ export async function exportTo(
   });
   for (const text of exported.warnings ?? []) note(`warning: ${onOneLine(text)}`);
   return exported;
-}
-
-function hasChanges({ attachment }: ShardReport): boolean {
-  return attachment?.kind === 'files';
 }
 
 function isSingle({ shards, shardsUnknown }: JobSummary): boolean {
