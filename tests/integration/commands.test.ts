@@ -155,6 +155,18 @@ it('saves the stdout that --json does not print, beside --apply', async () => {
   expect(await readFiles(folder)).toMatchObject({ 'a.txt': 'ab', 'results/shard-000000': 'answer' });
 });
 
+it('applies the change of a linked input to its target only, and refuses inputs from outside the project', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'a.html': '2025' });
+  await symlink('a.html', path.join(folder, 'index.html'));
+  const apply = (pattern: string) => corpgrid('run', '--each', pattern, '--apply', '--', 'sed', '-i', 's/2025/2026/', '{file}');
+  expect(await apply('*.html')).toMatchObject({ code: 0 });
+  const link = path.join(folder, 'index.html');
+  expect([await readlink(link), await readFile(link, 'utf8')]).toEqual(['a.html', '2026']);
+  const outside = await userFolder(grid, { 'data/b.txt': '2025' });
+  expect(await apply(path.join(outside.folder, 'data/*'))).toMatchObject({ stderr: expect.stringContaining('data/b.txt is outside') });
+  expect((await readdir(folder)).sort()).toEqual(['a.html', 'index.html']);
+});
+
 it('retries with the first run’s --apply, stdout and table, and keeps a file that was edited in between', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b', 'step.sh': '[ $1 = a.txt ] && printf 1 >> $1' });
   const first = await corpgrid('run', '--name', 'edit', '--each', '*.txt', '--apply', '--table', 't.csv', '--', 'sh', 'step.sh', '{file}');

@@ -48,6 +48,11 @@ export const JobOrigin = z.object({
 });
 export type JobOrigin = z.infer<typeof JobOrigin>;
 
+/** The paths in a shard of the inputs that are elsewhere than at that path in the project. `--apply` cannot change them. */
+export function outerInputsOf({ root, folder, isBare, moved }: JobOrigin): Set<string> {
+  return new Set(moved.flatMap(([name, location]) => (location === path.join(isBare ? folder : root, name) ? [] : name)));
+}
+
 function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['software'] {
   if (environment === undefined) return builtEnvironment === undefined ? 'machine' : 'brought';
   return 'image' in environment && environment.image !== undefined ? 'image' : 'packages';

@@ -1,4 +1,4 @@
-import { chmodSync, lstatSync, lutimesSync } from 'node:fs';
+import { chmodSync, lstatSync, lutimesSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
@@ -14,6 +14,8 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin } from '../missed/job-misses.ts';
 import { listed } from '../pack/amounts.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
+import { outerInputsOf } from '../pack/job-origin.ts';
 import { appliedOf, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
@@ -46,8 +48,11 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const refused: Refusal[] = [];
   const stagedFiles: string[] = [];
   const modes = new Map<Item, number>();
+  const links = new Map<string, Item>();
   const local = new ProjectFiles(folder);
   const origin = recallOrigin(job.id);
+  const outer = origin === undefined || job.isCaptured ? new Set<string>() : outerInputsOf(origin);
+  if (job.isCaptured) outer.add(OUTER_OUTPUTS);
   const earlier = appliedOf(job.id);
   const done = new Set(earlier?.folder === folder ? earlier.paths : []);
   try {
@@ -71,8 +76,18 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const add = (path: string, after?: Item): void => {
           if (present.has(path)) return;
           if (attachment?.kind === 'files' && attachment.unverified) refused.push({ path, reason: 'the machines of the quorum disagree' });
-          else if (job.isCaptured && path.startsWith(`${OUTER_OUTPUTS}/`)) refused.push({ path, reason: 'it is outside the project' });
-          all.push({ path, before: [versionAt(path)], after, report: { shard, input }, movedTo: moves.get(path), omitsWrites });
+          else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
+          // A shard gets a copy of the file to which its own input links.
+          const isLink = path === input.file && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');
+          if (isLink && after?.type === 'file') links.set(path, after);
+          all.push({
+            path,
+            before: [isLink && after === undefined ? local.versionAt(path) : versionAt(path)],
+            after,
+            report: { shard, input },
+            movedTo: moves.get(path),
+            omitsWrites,
+          });
         };
         for (const entry of entries) {
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
@@ -86,8 +101,9 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         for (const path of deleted) add(path);
       }
     }
-    const { changes, conflicts } = combine(all, modes, new Set(refused.map(({ path }) => path)));
-    const combined = new Set(changes.map(({ path }) => path));
+    const settled = settleLinks(links, all, folder, refused);
+    const { changes, conflicts } = combine(all, modes, new Set([...links.keys(), ...refused.map(({ path }) => path)]));
+    const combined = new Set([...settled, ...changes.map(({ path }) => path)]);
     const stage = async (merged: readonly Change[]) => new Map(filesOf(merged).map(({ path, part }) => [path, stagedFiles[part] ?? '']));
     let written: readonly Change[] = [];
     const source: ChangeSource = {
@@ -126,6 +142,20 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
 function setTimes(folder: string, names: readonly string[], submittedAt = Date.now()): void {
   // Some network shares refuse this.
   for (const name of names) ifPossible(() => lutimesSync(join(folder, name), new Date(), new Date(submittedAt)));
+}
+
+/**
+ * A result does not say whether its command wrote through a link or replaced it. That makes no difference to the contents if the link's
+ * target gets the same ones. Returns those links, and refuses the others.
+ */
+function settleLinks(links: ReadonlyMap<string, Item>, all: readonly ShardChange[], folder: string, refused: Refusal[]): string[] {
+  const versions = new Map(links.size === 0 ? [] : all.map(({ path, after }) => [path, versionOf(after)]));
+  return [...links].flatMap(([path, after]) => {
+    const target = ifPossible(() => pathBelow(realpathSync(folder), realpathSync(join(folder, path))));
+    if (versions.get(target ?? '') === versionOf(after)) return path;
+    refused.push({ path, reason: 'it is a symbolic link, and the shard changed a copy. Give --each the file to which it leads' });
+    return [];
+  });
 }
 
 /** A shard may have moved or packed a deleted file into one that does not arrive. `applied` are the paths that do. */

@@ -4,7 +4,7 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 
 const MAX_LENGTH = 300;
 /** A local run of one shard must not replace what the job has delivered, and a webhook's URL is not printed. */
-const DESTINATION = /^--(out|table|notify|notify-on)(=|$)/;
+const DESTINATION = /^--(out|apply|table|notify|notify-on)(=|$)/;
 
 /**
  * The `run` command that reproduces one shard of the job of the words `typed` on this machine. Undefined if that is too long to show, or

@@ -14,6 +14,7 @@ import { GridError } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
+import { outerInputsOf } from '#sdk/client/pack/job-origin.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
@@ -68,7 +69,9 @@ export async function runJob(operands: readonly string[], typed: readonly string
       );
     }
     const client = clientOf(options);
-    await withRepairer(client, await pack(), async (jobs, repairerOf) => {
+    const packed = await pack();
+    if (options.apply === true) checkApplicable(packed[0]);
+    await withRepairer(client, packed, async (jobs, repairerOf) => {
       const { submitted, upload } = await showSubmission(client, jobs, wait);
       for (const summary of submitted)
         await whileUploading(upload, async () =>
@@ -97,6 +100,16 @@ export async function runJob(operands: readonly string[], typed: readonly string
   process.exitCode = undefined;
   const { bring: _bring, environment: _environment, ...others } = options;
   await runJob(operands, typed.toSpliced(typed.indexOf('--'), 0, '--capture'), { ...others, capture: true });
+}
+
+/** A shard's new files are usually beside its input, so that must be in the project. */
+function checkApplicable(packed: PackedJob): void {
+  const outer = packed.origin && outerInputsOf(packed.origin);
+  const name = packed.origin?.shardFiles.find((each) => outer?.has(each));
+  if (name === undefined) return;
+  packed.close();
+  const fix = 'run the command in a folder that contains the input files, or leave --apply out';
+  throw badFlag('--apply', `the input ${name} is outside the working directory, or behind a link to a folder`, fix);
 }
 
 /** Packs the job of a command line in the current folder, with a progress line. */
