@@ -1,6 +1,7 @@
 import { lstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 
+import { versionOf } from '#contract/exec/workspace.ts';
 import { EARLIER_FOLDER, fileNameOf, KEPT_RECORD, RECORDS, SOURCE_PREFIX } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { ifPossible } from '#runtime/errors.ts';
@@ -27,7 +28,7 @@ export interface NewResults {
   readonly supersedes: readonly string[];
   /** Whether the grid still has all outputs of a job. A local run has no grid, and deletes only the files of other local runs. */
   readonly isOnGrid: ((job: string) => Promise<boolean>) | undefined;
-  /** The SHA-256 of each new file, or the target of a new link, by its place. */
+  /** The SHA-256 of each new file, or the `versionOf` any other new entry, by its place. */
   readonly versions: ReadonlyMap<string, string>;
   /** The paths that are in the way. */
   readonly obstacles: ReadonlySet<string>;
@@ -89,7 +90,7 @@ export class EarlierResults {
       const location = path.join(this.#folder, name);
       if (lstatSync(location).isDirectory()) continue;
       const version = await versionAt(location);
-      const isOwn = earlier !== undefined && (earlier.sha256 === null || version === (earlier.sha256 ?? earlier.target));
+      const isOwn = earlier !== undefined && (earlier.sha256 === null || version === (earlier.sha256 ?? linkVersion(earlier.target ?? '')));
       if (!isOwn && !obstacles.has(name)) continue;
       if (!isOwn && version !== versions.get(name)) {
         const folder = await aside.move(name, 'replaced', job);
@@ -157,10 +158,12 @@ function goneFiles(files: NonNullable<RecordedShard['files']>, gone: readonly st
   return files.flatMap(({ savedAs, sha256 }) => (names.has(savedAs) ? sha256 : []));
 }
 
-/** The SHA-256 of a file, or the target of a link. Empty if it cannot be read. */
+const linkVersion = (target: string): string => versionOf({ type: 'link', target });
+
+/** The SHA-256 of a file, or the version of a link. Empty if it cannot be read. */
 async function versionAt(location: string): Promise<string> {
   await shareEventLoop();
-  if (lstatSync(location).isSymbolicLink()) return readlinkSync(location);
+  if (lstatSync(location).isSymbolicLink()) return linkVersion(readlinkSync(location));
   return (await describeFile(location, '').catch(() => null))?.sha256 ?? '';
 }
 

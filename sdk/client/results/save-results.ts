@@ -2,6 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { versionOf } from '#contract/exec/workspace.ts';
 import {
   attachedStdoutName,
   failedName,
@@ -188,7 +189,7 @@ function versionsOf(shards: readonly PlacedShard[]): Map<string, string> {
   const versions = new Map<string, string>();
   for (const { stdout, placed } of shards) {
     if (stdout !== undefined) versions.set(stdout.name, stdout.sha256);
-    for (const entry of placed) versions.set(entry.savedAs, 'sha256' in entry ? entry.sha256 : 'target' in entry ? entry.target : '/');
+    for (const entry of placed) versions.set(entry.savedAs, entry.type === 'file' ? entry.sha256 : versionOf(entry));
   }
   return versions;
 }

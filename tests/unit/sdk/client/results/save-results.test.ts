@@ -172,6 +172,13 @@ describe('the changed files of a job without declared outputs', () => {
     expect(await readFiles(folder)).toMatchObject({ 'unverified/a': '0', a: '1', 'shard-000001.files/unverified/a': '1' });
   });
 
+  it('do not delete a file of the user for a link whose target is its hash', async () => {
+    const folder = await temporaryFolder('results');
+    await writeFiles(folder, { notes: 'mine' });
+    await saveReports(folder, [changesOf(0, {}, [{ type: 'link', path: 'notes', target: sha256Hex(Buffer.from('mine')) }])]);
+    expect(await readFile(path.join(folder, 'replaced-first/notes'), 'utf8')).toBe('mine');
+  });
+
   it('are not written through the link of another shard or of an earlier job', async () => {
     const folder = await temporaryFolder('results');
     await saveReports(folder, [changesOf(0, {}, [{ type: 'link', path: 'old', target: '.' }])]);
