@@ -72,3 +72,6 @@ export function urlProblem(path: string): string | null {
 }
 
 export const URL_FIX = 'name a local path. Only --input, --each and --out of a job also take s3://BUCKET/KEY';
+
+/** The names that some file system takes for `.git`. */
+export const isGit = (name: string): boolean => /^(\.git[. ]*|git~\d+)(:.*)?$/i.test(name.replaceAll(/\p{Cf}/gu, ''));

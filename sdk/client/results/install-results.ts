@@ -79,7 +79,8 @@ export async function placeShards(
     const base = hasUnverifiedFiles(shard) ? `${UNVERIFIED_FOLDER}/` : '';
     const isFailed = shard.entry.output === null;
     const collides = base === '' ? verified(entry) || reserved.has(name.split('/', 1)[0]?.toLowerCase() ?? '') : unverified(entry);
-    if (!isFailed && !collides && free.take(base + name, type === 'folder')) return { ...entry, savedAs: base + name, isRelocated: false };
+    if (!isFailed && !collides && !free.plantsHidden(base + name) && free.take(base + name, type === 'folder'))
+      return { ...entry, savedAs: base + name, isRelocated: false };
     const savedAs = isFailed ? failedName(index, name) : `${base}${shardFolder(index, shard.stdout?.name === shardName(index))}/${name}`;
     if (!isFailed) free.vacate(base + name);
     if (!free.take(savedAs, type === 'folder')) throw refuse(savedAs);

@@ -1,8 +1,9 @@
 import { lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
+import { isClientRecord, RECORDS } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
+import { foldedName, isGit, parentsOf } from '#runtime/files/relative-path.ts';
 
 /** Equal for the paths that name one file on this system. */
 export const keyOf = process.platform === 'linux' ? (name: string): string => name : foldedName;
@@ -18,6 +19,7 @@ export class FreePlaces {
   readonly #downloaded: ReadonlySet<string>;
   readonly #downloadedParents: ReadonlySet<string>;
   readonly #kinds = new Map<string, 'absent' | 'folder' | 'movable' | 'blocked'>();
+  readonly #usersFolders = new Map<string, boolean>();
 
   /** `downloaded`: the paths that earlier downloads wrote, by `keyOf`. */
   constructor(folder: string, downloaded: ReadonlySet<string>) {
@@ -40,6 +42,29 @@ export class FreePlaces {
     return contents !== undefined;
   }
 
+  /** Whether the path would add a hidden file to a folder in which the user works, or make the results folder a Git repository. */
+  plantsHidden(name: string): boolean {
+    return parentsOf(`${name}/`).some((step) => {
+      const parent = parentsOf(step).at(-1) ?? '';
+      if (parent === '' && isGit(step)) return true;
+      return /^\p{Cf}*\./u.test(path.posix.basename(step)) && !this.#isDownloaded(step) && this.#isUsersFolder(parent);
+    });
+  }
+
+  #isDownloaded(name: string): boolean {
+    return this.#downloaded.has(keyOf(name)) || this.#downloadedParents.has(keyOf(name));
+  }
+
+  #isUsersFolder(name: string): boolean {
+    const location = path.resolve(this.#folder, name);
+    const isOwn = (child: string): boolean =>
+      isClientRecord(child) || Object.values<string>(RECORDS).includes(child) || this.#isDownloaded(path.posix.join(name, child));
+    const isUsers =
+      this.#usersFolders.get(name) ?? (location === process.cwd() || ifPossible(() => readdirSync(location))?.every(isOwn) === false);
+    this.#usersFolders.set(name, isUsers);
+    return isUsers;
+  }
+
   /** Frees a path that a download wrote, so that it does not show an older result than the new ones in their shards' folders. */
   vacate(name: string): void {
     if (this.#downloaded.has(keyOf(name)) && this.#kindOf(name) === 'movable') this.obstacles.add(name);
@@ -48,10 +73,9 @@ export class FreePlaces {
   #kindOf(name: string): 'absent' | 'folder' | 'movable' | 'blocked' {
     const stats = ifPossible(() => lstatSync(path.join(this.#folder, name), { throwIfNoEntry: false }));
     if (stats === undefined) return 'absent';
-    const isDownloaded = this.#downloaded.has(keyOf(name));
-    if (path.basename(name).startsWith('.') && !isDownloaded && !this.#downloadedParents.has(keyOf(name))) return 'blocked';
+    if (path.basename(name).startsWith('.') && !this.#isDownloaded(name)) return 'blocked';
     if (stats.isDirectory()) return 'folder';
-    return stats.isFile() || isDownloaded ? 'movable' : 'blocked';
+    return stats.isFile() || this.#downloaded.has(keyOf(name)) ? 'movable' : 'blocked';
   }
 
   /** The paths in a folder and then the folder, if downloads wrote them all. */

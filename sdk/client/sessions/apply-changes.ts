@@ -6,7 +6,7 @@ import { type Conflict, mergeChanges, type Side, sortChanges } from '#contract/e
 import { ABSENT, type Change, filesOf, FOLDER, type Item, SessionChanges, UNSAVED, versionOf } from '#contract/exec/workspace.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
-import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
+import { isGit, linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { stageContents } from '#runtime/files/stage-contents.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
@@ -47,8 +47,6 @@ export interface ChangeSource {
   onApplied?(changes: readonly Change[]): void;
 }
 
-/** The names that some file system takes for `.git`. */
-const isGit = (name: string): boolean => /^(\.git[. ]*|git~\d+)(:.*)?$/i.test(name.replaceAll(/\p{Cf}/gu, ''));
 const outermost = (name: string, test: (part: string) => boolean): string | undefined =>
   parentsOf(`${name}/`).find((each) => test(path.posix.basename(each)));
 const hiddenPartOf = (name: string): string | undefined => outermost(name, (part) => /^\p{Cf}*\./u.test(part));

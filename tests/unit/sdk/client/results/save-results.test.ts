@@ -103,6 +103,16 @@ it('replaces only the paths that it writes, and moves a file of the user and an 
   });
 });
 
+it('creates no repository, and no hidden file beside files of the user', async () => {
+  const [own, project] = [await temporaryFolder('results'), await temporaryFolder('project')];
+  await writeFiles(project, { 'src/main.c': 'mine' });
+  const files = { '.git/config': '1', '.envrc': '2', 'src/.envrc': '3', 'new/.keep': '4' };
+  for (const job of ['first', 'second']) for (const folder of [own, project]) await save(folder, [files], job);
+  const both = { 'shard-000000/.git/config': '1', 'new/.keep': '4' };
+  expect(await readFiles(own)).toEqual({ ...both, '.envrc': '2', 'src/.envrc': '3' });
+  expect(await readFiles(project)).toEqual({ ...both, 'shard-000000/.envrc': '2', 'shard-000000/src/.envrc': '3', 'src/main.c': 'mine' });
+});
+
 it('keeps no replaced file and no record of a job that has no file left', async () => {
   const folder = await temporaryFolder('results');
   await save(folder, [{ a: '1', b: '1' }]);
