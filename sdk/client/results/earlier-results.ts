@@ -108,10 +108,15 @@ export class EarlierResults {
         await rename(location, path.join(this.#folder, REPLACED_FILES, version));
       } else rmSync(location);
     }
-    // A folder that is not empty stays.
+    // A folder stays if it is not empty. So does one that is needed again or private, because the user may have made it.
+    const reused = new Set([...versions.keys()].flatMap((name) => parentsOf(`${name}/`)));
     const emptied = new Set([...leaving.keys()].flatMap((name) => parentsOf(`${name}/`)));
-    for (const name of [...emptied].sort((a, b) => b.length - a.length))
-      if (obstacles.has(name) || superseded.length > 0) ifPossible(() => rmdirSync(path.join(this.#folder, name)));
+    for (const name of [...emptied].sort((a, b) => b.length - a.length)) {
+      const location = path.join(this.#folder, name);
+      const isSpare = (): boolean =>
+        superseded.length > 0 && !reused.has(name) && (leaving.has(name) || (lstatSync(location).mode & 0o077) !== 0);
+      ifPossible(() => (obstacles.has(name) || isSpare()) && rmdirSync(location));
+    }
     await this.#record(staying, needed, staging);
     return moved;
   }

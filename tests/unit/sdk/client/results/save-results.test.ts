@@ -113,6 +113,14 @@ it('creates no repository, and no hidden file beside files of the user', async (
   expect(await readFiles(project)).toEqual({ ...both, 'shard-000000/.envrc': '2', 'shard-000000/src/.envrc': '3', 'src/main.c': 'mine' });
 });
 
+it('keeps the permissions of the user’s folders in a repeated download', async () => {
+  const folder = await temporaryFolder('results');
+  for (const name of ['again', 'once']) await mkdir(path.join(folder, name), { mode: 0o700 });
+  await save(folder, [{ 'again/a': '1', 'once/a': '1' }]);
+  await save(folder, [{ 'again/a': '1' }]);
+  for (const name of ['again', 'once']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o700);
+});
+
 it('keeps no replaced file and no record of a job that has no file left', async () => {
   const folder = await temporaryFolder('results');
   await save(folder, [{ a: '1', b: '1' }]);
