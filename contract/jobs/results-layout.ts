@@ -215,6 +215,36 @@ export function entryCollisions(
   return (entry) => collides(nameOf(entry)) || (entry.type === 'link' && collides(linkedPath(nameOf(entry), entry.target)));
 }
 
+/** An accepted shard. `stdout` is the name under which its standard output is saved. */
+export interface PlacingShard {
+  readonly shard: number;
+  readonly stdout?: string | undefined;
+  readonly isUnverified: boolean;
+}
+
+/** Returns a function that gives an entry's `plain` place, unless it collides, and the `own` one below its shard's folder. */
+export function placesAmong(
+  shards: readonly (PlacingShard & { readonly entries: readonly NamedEntry[] })[],
+  keyOf: (name: string) => string,
+  mergesEqual: boolean,
+): (shard: PlacingShard, entry: NamedEntry) => { readonly plain: string; readonly collides: boolean; readonly own: string } {
+  const among = (isUnverified: boolean) =>
+    entryCollisions(
+      shards.flatMap((shard) => (shard.isUnverified === isUnverified ? shard.entries : [])),
+      keyOf,
+      mergesEqual,
+    );
+  const verified = among(false);
+  const unverified = among(true);
+  const reserved = new Set(shards.flatMap(({ stdout, isUnverified }) => [stdout, isUnverified && UNVERIFIED_FOLDER]));
+  return ({ shard, stdout, isUnverified }, entry) => {
+    const name = entry.name ?? entry.path;
+    const base = isUnverified ? `${UNVERIFIED_FOLDER}/` : '';
+    const collides = isUnverified ? unverified(entry) : verified(entry) || reserved.has(name.split('/', 1)[0]?.toLowerCase());
+    return { plain: base + name, collides, own: `${base}${shardFolder(shard, stdout === shardName(shard))}/${name}` };
+  };
+}
+
 function identityOf(entry: Entry): string {
   return JSON.stringify(entry.type === 'file' ? [entry.path, entry.sha256, entry.executable, entry.mode] : entry);
 }

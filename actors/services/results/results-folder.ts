@@ -56,8 +56,7 @@ export class ResultsFolder {
   emptyShards = 0;
   readonly #job: Job;
   readonly #io: FolderIo;
-  /** By `baseOf`: whether an entry must go below the folder of its shard. */
-  #collides = new Map<string, (entry: Entry) => boolean>();
+  #placesOf = layout.placesAmong([], foldedName, false);
   /** Equal changes of several shards share a path. */
   readonly #added = new Set<string>();
 
@@ -69,8 +68,8 @@ export class ResultsFolder {
   /** Returns the names of the accepted outputs. Call it first if the job returns files: the path of each depends on all others. */
   async plan(destination: 'an archive' | 'an export', maxFiles = MAX_FILES): Promise<string[]> {
     const stdouts: string[] = [];
-    const listed: { part: Part; entry: Entry }[] = [];
-    const copies = new Set<Entry>();
+    const listed: { part: Part; entries: readonly Entry[] }[] = [];
+    let count = 0;
     const list = async (report: ShardReport): Promise<void> => {
       if (report.outputPatterns === undefined) stdouts.push(this.#stdoutOf(report.shard));
       const found = partOf(report, 'files');
@@ -78,21 +77,21 @@ export class ResultsFolder {
       const entries = await this.#unlessLost(found, async () => this.#readFiles(found, await this.#open(found), (set) => set.entries));
       if (entries === null) return;
       if (entries.length === 0 && report.outputPatterns !== undefined) this.emptyShards += 1;
-      if (listed.length + entries.length > maxFiles)
+      if ((count += entries.length) > maxFiles)
         throw new GridError('BAD_REQUEST', `${destination} holds at most ${maxFiles} output files`, {
           fix: 'use `corpgrid results` with a folder',
         });
-      const part = { ...found, base64: undefined };
-      for (const entry of entries) listed.push({ part, entry });
-      for (const link of linkedFiles(entries).keys()) copies.add(link);
+      listed.push({ part: { ...found, base64: undefined }, entries });
     };
     for await (const page of this.#pages()) await mapBounded(page.filter(isAccepted), PARALLEL_READS, list);
-    for (const [base, group] of Map.groupBy(listed, ({ part }) => baseOf(part))) {
-      const entries = group.map(({ entry }) => entry);
-      this.#collides.set(base, layout.entryCollisions(entries, foldedName, group[0]?.part.outputPatterns === undefined));
-    }
-    const files = listed.filter(({ entry }) => entry.type === 'file' || copies.has(entry));
-    return [...stdouts, ...new Set(files.map(({ part, entry }) => this.#pathOf(part, entry)))];
+    const mergesEqual = listed.some(({ part }) => part.outputPatterns === undefined);
+    const placing = listed.map(({ part, entries }) => ({ ...this.#placing(part), entries }));
+    this.#placesOf = layout.placesAmong(placing, foldedName, mergesEqual);
+    const files = listed.flatMap(({ part, entries }) => {
+      const copies = linkedFiles(entries);
+      return entries.flatMap((entry) => (entry.type === 'file' || copies.has(entry) ? this.#pathOf(part, entry) : []));
+    });
+    return [...stdouts, ...new Set(files)];
   }
 
   /** Adds the outputs, and then shards.json. */
@@ -117,10 +116,12 @@ export class ResultsFolder {
   }
 
   #pathOf(part: Part, entry: Entry): string {
-    const base = baseOf(part);
-    const isInUnverified = this.#collides.size > 1 && foldedName(entry.path).split('/', 1)[0] === layout.UNVERIFIED_FOLDER;
-    const collides = isInUnverified || this.#collides.get(base)?.(entry) === true;
-    return `${base}${collides ? `${layout.shardFolder(part.shard, part.outputPatterns === undefined)}/` : ''}${entry.path}`;
+    const { plain, collides, own } = this.#placesOf(this.#placing(part), entry);
+    return collides ? own : plain;
+  }
+
+  #placing({ shard, outputPatterns, unverified }: Part): layout.PlacingShard {
+    return { shard, stdout: outputPatterns === undefined ? this.#stdoutOf(shard) : undefined, isUnverified: unverified === true };
   }
 
   #stdoutOf(shard: number): string {
@@ -287,11 +288,6 @@ function partOf(report: ShardReport, kind: ShardAttachment['kind']): Part | unde
   const { shard, outputPatterns } = report;
   const found = resultPart(report, kind);
   return found && { ...found, shard, ...(outputPatterns && { outputPatterns }) };
-}
-
-/** What comes before the paths of a shard's files. */
-function baseOf({ unverified }: Part): string {
-  return unverified === true ? `${layout.UNVERIFIED_FOLDER}/` : '';
 }
 
 /** The links that lead to a file of their set, directly or through other such links, each with that file. */

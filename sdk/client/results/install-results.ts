@@ -1,16 +1,7 @@
 import { chmodSync, lstatSync, mkdirSync, symlinkSync, utimesSync } from 'node:fs';
 import path from 'node:path';
 
-import {
-  entryCollisions,
-  failedName,
-  RECORDS,
-  type SavedEntry,
-  type ShardEntry,
-  shardFolder,
-  shardName,
-  UNVERIFIED_FOLDER,
-} from '#contract/jobs/results-layout.ts';
+import { failedName, placesAmong, RECORDS, type SavedEntry, type ShardEntry } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
@@ -59,31 +50,23 @@ export async function placeShards(
   });
   // The places of declared outputs must not depend on their contents, because scripts read them.
   const mergesEqual = shards.some(({ entry }) => entry.attachment?.kind === 'files');
-  const collisionsAmong = (isUnverified: boolean) => {
-    const among = named.filter(({ shard }) => shard.entry.output !== null && hasUnverifiedFiles(shard) === isUnverified);
-    return entryCollisions(
-      among.flatMap(({ entries }) => entries),
-      keyOf,
-      mergesEqual,
-    );
-  };
-  const verified = collisionsAmong(false);
-  const unverified = collisionsAmong(true);
-  const reserved = new Set(
-    shards.flatMap((shard) => [shard.stdout?.name ?? [], hasUnverifiedFiles(shard) ? UNVERIFIED_FOLDER : []].flat()),
-  );
+  const placing = (shard: StagedShard) => ({
+    shard: shard.entry.shard,
+    stdout: shard.stdout?.name,
+    isUnverified: hasUnverifiedFiles(shard),
+  });
+  const accepted = named.flatMap(({ shard, entries }) => (shard.entry.output === null ? [] : { ...placing(shard), entries }));
+  const placesOf = placesAmong(accepted, keyOf, mergesEqual);
 
   function place(shard: StagedShard, entry: NamedEntry): PlacedEntry {
-    const { name, type } = entry;
-    const index = shard.entry.shard;
-    const base = hasUnverifiedFiles(shard) ? `${UNVERIFIED_FOLDER}/` : '';
+    const isFolder = entry.type === 'folder';
     const isFailed = shard.entry.output === null;
-    const collides = base === '' ? verified(entry) || reserved.has(name.split('/', 1)[0]?.toLowerCase() ?? '') : unverified(entry);
-    if (!isFailed && !collides && !free.plantsHidden(base + name) && free.take(base + name, type === 'folder'))
-      return { ...entry, savedAs: base + name, isRelocated: false };
-    const savedAs = isFailed ? failedName(index, name) : `${base}${shardFolder(index, shard.stdout?.name === shardName(index))}/${name}`;
-    if (!isFailed) free.vacate(base + name);
-    if (!free.take(savedAs, type === 'folder')) throw refuse(savedAs);
+    const { plain, collides, own } = placesOf(placing(shard), entry);
+    if (!isFailed) for (const name of [entry.name, plain]) free.vacate(name);
+    if (!isFailed && !collides && !free.plantsHidden(plain) && free.take(plain, isFolder))
+      return { ...entry, savedAs: plain, isRelocated: false };
+    const savedAs = isFailed ? failedName(shard.entry.shard, entry.name) : own;
+    if (!free.take(savedAs, isFolder)) throw refuse(savedAs);
     return { ...entry, savedAs, isRelocated: !isFailed };
   }
 

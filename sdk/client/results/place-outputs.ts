@@ -65,7 +65,7 @@ export class FreePlaces {
     return isUsers;
   }
 
-  /** Frees a path that a download wrote, so that it does not show an older result than the new ones in their shards' folders. */
+  /** Frees a path that a download wrote, so that it does not show an older result than the new ones, wherever those go. */
   vacate(name: string): void {
     if (this.#downloaded.has(keyOf(name)) && this.#kindOf(name) === 'movable') this.obstacles.add(name);
   }

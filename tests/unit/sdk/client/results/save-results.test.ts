@@ -185,8 +185,10 @@ describe('the changed files of a job without declared outputs', () => {
 
   it('arrive below unverified/ if the votes differ', async () => {
     const folder = await temporaryFolder('results');
-    const reports = [changesOf(0, { a: '0' }, [], { unverified: true }), changesOf(1, { a: '1', 'unverified/a': '1' })];
-    expect(await saveReports(folder, reports)).toMatchObject({ unverified: 1 });
+    await saveReports(folder, [changesOf(0, { b: 'old' })], 'earlier');
+    const reports = [changesOf(0, { a: '0', b: '0' }, [], { unverified: true }), changesOf(1, { a: '1', 'unverified/a': '1' })];
+    expect(await saveReports(folder, reports)).toMatchObject({ unverified: 2 });
+    expect(await readdir(folder)).not.toContain('b');
     expect(await readFiles(folder)).toMatchObject({ 'unverified/a': '0', a: '1', 'shard-000001.files/unverified/a': '1' });
   });
 
