@@ -2,15 +2,15 @@ import { isBucketUrl } from '#contract/data/buckets.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { mountPointOf } from '#contract/data/outer-inputs.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
-import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { existsSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
+import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted, sizeText } from './amounts.ts';
 import { warnOfEarlierResults } from './earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
+import { isResultsFolder } from '../results/is-results-folder.ts';
 import { addProducts } from './add-products.ts';
 import { addOutputFolders } from './output-folders.ts';
 import { addBundle, packTree } from './pack-tree.ts';
@@ -184,7 +184,7 @@ async function packWorkdir(
     });
     // A cached job has no file times, so `make` would take a stale product for a current one.
     if (job.cache !== true) addProducts(packing, tree, root, locations);
-    addOutputFolders(tree, root, job);
+    addOutputFolders(packing, tree, root, job);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }
@@ -204,10 +204,8 @@ function isLeftOutOfStep(
 ): boolean {
   if (pipeline === undefined) return false;
   if (name === pipeline.file) return true;
-  const has = (record: string): boolean => existsSync(path.join(location, record));
   const source = isDirectory ? undefined : pipeline.sourceOf(name);
-  const hasResults = isDirectory && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial));
-  if (hasResults && !outFolders.includes(location) && !pipeline.mayEnter(name))
+  if (isDirectory && isResultsFolder(location) && !outFolders.includes(location) && !pipeline.mayEnter(name))
     leftOut.push({ path: `${name}/`, reason: 'holds the results of an earlier job' });
   else if (!isDirectory && pipeline.isOfOthers(name))
     leftOut.push({ path: name, reason: `is used only by other steps, so ${pipeline.step} does not get it` });

@@ -1,9 +1,10 @@
 import { isClientRecord, OUTPUT_FOLDER_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import { existsSync, type FolderEntry, listFolder, lstatSync, path } from '#runtime/files/file-platform.ts';
+import { type FolderEntry, listFolder, lstatSync, path } from '#runtime/files/file-platform.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 
 import { historyOf, type Written, writtenFor } from './folder-history.ts';
+import { isResultsFolder } from './is-results-folder.ts';
 
 /**
  * The outermost absolute paths in a results folder that hold only what downloads wrote, which may be the folder itself. An edited file is
@@ -25,10 +26,7 @@ export async function downloadedIn(folder: string): Promise<string[]> {
   }
 
   /** The last steps of a pipeline and a local shard have results folders of their own in this one. */
-  function isResultsFolder(name: string): boolean {
-    const record = `${name}/${RECORDS.shards}`;
-    return !written.has(record) && existsSync(path.join(folder, record));
-  }
+  const isNested = (name: string): boolean => !written.has(`${name}/${RECORDS.shards}`) && isResultsFolder(path.join(folder, name));
 
   /** `name` is empty for the results folder. */
   async function visit(name: string): Promise<string[]> {
@@ -41,7 +39,7 @@ export async function downloadedIn(folder: string): Promise<string[]> {
       const place = path.join(location, entry.name);
       let own: string[] = [];
       if (isClientRecord(inner) || records.includes(inner)) own = inner === OUTPUT_FOLDER_RECORD ? [] : [place];
-      else if (entry.isDirectory()) own = await (isResultsFolder(inner) ? downloadedIn(place) : visit(inner));
+      else if (entry.isDirectory()) own = await (isNested(inner) ? downloadedIn(place) : visit(inner));
       else if (await isUnedited(inner, entry).catch(() => false)) own = [place];
       isWhole &&= own[0] === place;
       found.push(own);

@@ -5,7 +5,7 @@ import type { ShardAttachment } from '#contract/api/shard-reports.ts';
 import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 
-import { type SavedShard, savedShardsIn } from './results-folder.ts';
+import { historyOf, type RecordedShard } from './folder-history.ts';
 
 /** The files on this machine that probably have chunks of a large output. The files of one output are joined in its order. */
 
@@ -33,14 +33,10 @@ export async function interruptedIn(tries: string): Promise<ByteFile> {
 
 /** Returns a function that gives the stdout or the files of a shard with this index that the last download saved in the folder. */
 export function savedOutputsIn(folder: string): (shard: number, kind: ShardAttachment['kind']) => Promise<ByteFile> {
-  async function read(): Promise<ReadonlyMap<number, SavedShard>> {
-    const saved = new Map<number, SavedShard>();
-    for await (const element of savedShardsIn(folder)) saved.set(element.shard, element);
-    return saved;
-  }
+  const read = async () => new Map((await historyOf(folder)).latest.map((element) => [element.shard, element]));
   let saved: ReturnType<typeof read> | undefined;
   return async (shard, kind) => {
-    const { stdout = [], files = [] } = (await (saved ??= read().catch(() => new Map<number, SavedShard>()))).get(shard) ?? {};
+    const { stdout = [], files = [] } = (await (saved ??= read().catch(() => new Map<number, RecordedShard>()))).get(shard) ?? {};
     const names = kind === 'stdout' ? [stdout].flat() : files.map(({ savedAs }) => savedAs);
     return joined(names.map((name) => path.join(folder, name)));
   };

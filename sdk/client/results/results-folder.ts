@@ -6,8 +6,6 @@ import type { Receipt } from '#contract/receipts/receipt.ts';
 import { path } from '#runtime/files/file-platform.ts';
 import { outputPathProblem } from '#runtime/files/relative-path.ts';
 
-import { readJsonArray } from './json-array-file.ts';
-
 /** Reads the results folder that contract/jobs/results-layout.ts describes. */
 
 export function receiptsIn(folder: string): string {
@@ -51,8 +49,3 @@ export const SavedShard = z.object({
   omitsWrites: z.literal(true).optional(),
 });
 export type SavedShard = z.infer<typeof SavedShard>;
-
-/** The elements of a folder's shards.json. @throws if it is missing or is not one that CorpGrid wrote */
-export async function* savedShardsIn(folder: string): AsyncGenerator<SavedShard> {
-  for await (const element of readJsonArray(path.join(folder, RECORDS.shards))) yield SavedShard.parse(element);
-}

@@ -6,7 +6,6 @@ import type { JobSummary } from '#contract/api/live.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import { JobFile } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
-import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { type Entry, modeOf } from '#runtime/files/file-entry.ts';
@@ -23,6 +22,7 @@ import { Packing, type PackOptions } from '../pack/packing.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { findWritten } from '../pack/written-paths.ts';
+import { isResultsFolder } from '../results/is-results-folder.ts';
 import { fileRowsOf } from '../results/job-inputs.ts';
 import { appliedOf } from '../sessions/applied-record.ts';
 import { RetryTable } from './retry-table.ts';
@@ -86,7 +86,11 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     .filter((name) => isHere(name) && !workdirPaths.has(name))
     .map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
 
-  const outFolders = [...(place.outFolders ?? []), ...resultsFoldersIn(folder)].map(withRealParent);
+  // Any results folder may have this job's outputs.
+  const resultsFolders = readdirSync(folder)
+    .map((name) => path.join(folder, name))
+    .filter(isResultsFolder);
+  const outFolders = [...(place.outFolders ?? []), ...resultsFolders].map(withRealParent);
   const known = new Set(workdir?.entries.flatMap((entry) => [entry.path, ...parentsOf(entry.path)].map((name) => path.join(folder, name))));
   const packing = new Packing(folder, { ...place, outFolders });
   try {
@@ -202,14 +206,6 @@ function rootOf({ entries }: ListedBundle): string {
   const first = entries[0]?.path ?? '';
   const holdsAll = (root: string): boolean => entries.every((entry) => `${entry.path}/`.startsWith(`${root}/`));
   return [...parentsOf(first), first].findLast(holdsAll) ?? '';
-}
-
-/** The subfolders that hold downloaded results. Any of them may have this job's outputs. */
-function resultsFoldersIn(folder: string): string[] {
-  const has = (name: string, record: string): boolean => existsSync(path.join(folder, name, record));
-  return readdirSync(folder)
-    .filter((name) => has(name, RECORDS.shards) && (has(name, RECORDS.receipts) || has(name, RECORDS.partial)))
-    .map((name) => path.join(folder, name));
 }
 
 async function withEntries(bundle: Bundle, { parts }: Packing): Promise<ListedBundle> {
