@@ -1,4 +1,5 @@
 import type { Activity, ProcessTree, TreeCommand } from '#agent/sandbox/process-tree.ts';
+import { captureIn } from '#contract/environments/capture.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
@@ -7,7 +8,8 @@ import { writesFingerprint } from './file-writes.ts';
 
 /**
  * Decides how long the processes that outlive a command's main process may run. They keep running while they compute or write, and through
- * the short timed waits right after that. A helper that only wakes up to wait again is idle.
+ * the short timed waits right after that. A helper that only wakes up to wait again is idle, unless it sleeps with an open result file, whose
+ * writes it may be buffering.
  */
 
 export const MAX_BACKGROUND_SECONDS = 60;
@@ -24,7 +26,7 @@ const BUSY_SECONDS = 0.025;
 export type BackgroundState = 'idle' | 'busy' | 'writing';
 
 export interface Background {
-  readonly tree: Pick<ProcessTree, 'activity' | 'files'>;
+  readonly tree: Pick<ProcessTree, 'activity' | 'files' | 'openFiles'>;
   /** It stands still while the processes are suspended. */
   readonly time: { seconds(): number };
   readonly suspension: { isPaused(): boolean };
@@ -51,13 +53,14 @@ export function createBackgroundWait(
   { process }: Pick<PreparedAttempt, 'process'>,
   background: Background,
 ): BackgroundWait {
-  const { session, server, okExitCodes = [0] } = process ?? {};
+  const { session, server, okExitCodes = [0], env = {} } = process ?? {};
   let watch: Repeating | undefined;
   let state: BackgroundState = 'idle';
   return {
     outlived(code) {
       if ((session ?? server) !== undefined || code === null || !okExitCodes.includes(code)) return undefined;
-      return new Promise<BackgroundState>((end) => (watch = watchBackground(scheduler, background, end))).then(
+      const workdirs = [background.tree.files().workdir, captureIn(env)?.workdir ?? '/work'];
+      return new Promise<BackgroundState>((end) => (watch = watchBackground(scheduler, background, workdirs, end))).then(
         (last) => void (state = last),
       );
     },
@@ -69,6 +72,7 @@ export function createBackgroundWait(
 function watchBackground(
   scheduler: Pick<Scheduler, 'after'>,
   { tree, time, suspension, output }: Background,
+  workdirs: readonly string[],
   end: (state: BackgroundState) => void,
 ): Repeating {
   const since = time.seconds();
@@ -79,6 +83,11 @@ function watchBackground(
   let quietAt = 0;
   let hasEnded = false;
 
+  async function mayBuffer({ waits }: Activity): Promise<boolean> {
+    if (waits?.some((wait) => wait?.isSleep === true && wait.seconds <= MAX_BACKGROUND_SECONDS) !== true) return false;
+    return (await tree.openFiles()).some(({ path, isWritable }) => isWritable && workdirs.some((each) => path.startsWith(`${each}/`)));
+  }
+
   async function check(): Promise<number> {
     if (hasEnded || suspension.isPaused()) return POLL_MS;
     const written = `${await writesFingerprint(tree.files().changes ?? tree.files().workdir)} ${output.printedBytes()}`;
@@ -86,8 +95,9 @@ function watchBackground(
     const { isRunning, cpuSeconds = 0 } = activity;
     const now = time.seconds() - since;
     last ??= { written, cpuSeconds };
-    if (written !== last.written) wroteAt = now;
-    const isActive = isRunning || written !== last.written || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;
+    const hasWritten = written !== last.written || (await mayBuffer(activity));
+    if (hasWritten) wroteAt = now;
+    const isActive = isRunning || hasWritten || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;
     if (isActive || wasActive) restingSince = now;
     const wakes = shortWaits(activity, now - restingSince).map((wait) => now + wait);
     quietAt = Math.max(quietAt, Math.max(restingSince, ...wakes) + QUIET_SECONDS);

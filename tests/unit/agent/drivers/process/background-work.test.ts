@@ -13,6 +13,7 @@ async function verdictOn(
   activity: (now: number) => Partial<Activity>,
   printed = (_now: number) => 0,
   workdir = '/missing',
+  openPath = '/tmp/log',
 ): Promise<[BackgroundState, number]> {
   let now = 0;
   function after(ms: number, run: () => void): { cancel(): void } {
@@ -26,7 +27,11 @@ async function verdictOn(
     { after },
     {},
     {
-      tree: { activity: async () => ({ isRunning: false, waits: [], ...activity(now) }), files: () => ({ workdir, tmp: '' }) },
+      tree: {
+        activity: async () => ({ isRunning: false, waits: [], ...activity(now) }),
+        files: () => ({ workdir, tmp: '' }),
+        openFiles: async () => [{ path: openPath, isWritable: true, deletedBytes: 0 }],
+      },
       time: { seconds: () => now },
       suspension: { isPaused: () => false },
       output: { printedBytes: () => printed(now) },
@@ -55,6 +60,11 @@ describe('the wait for processes that outlive the main one', () => {
 
   it('finds a writer that sleeps between its lines', async () => {
     expect(await verdictOn(waiting(10, true), (now) => Math.floor(now / 10))).toEqual(['writing', 60]);
+  });
+
+  it('finds a writer that buffers its lines, but not in a server with a log file', async () => {
+    expect(await verdictOn(waiting(1, true), undefined, undefined, '/work/f')).toEqual(['writing', 60]);
+    expect(await verdictOn(waiting(0.5, false), undefined, undefined, '/work/log')).toEqual(['idle', 1]);
   });
 
   it('finds a writer of a hidden file', async () => {
