@@ -219,7 +219,8 @@ export function entryCollisions(
 export interface PlacingShard {
   readonly shard: number;
   readonly stdout?: string | undefined;
-  readonly isUnverified: boolean;
+  /** Tests a path of the shard's files. */
+  readonly differs: (path: string) => boolean;
 }
 
 /** Returns a function that gives an entry's `plain` place, unless it collides, and the `own` one below its shard's folder. */
@@ -229,15 +230,13 @@ export function placesAmong(
   mergesEqual: boolean,
 ): (shard: PlacingShard, entry: NamedEntry) => { readonly plain: string; readonly collides: boolean; readonly own: string } {
   const among = (isUnverified: boolean) =>
-    entryCollisions(
-      shards.flatMap((shard) => (shard.isUnverified === isUnverified ? shard.entries : [])),
-      keyOf,
-      mergesEqual,
-    );
-  const verified = among(false);
-  const unverified = among(true);
-  const reserved = new Set(shards.flatMap(({ stdout, isUnverified }) => [stdout, isUnverified && UNVERIFIED_FOLDER]));
-  return ({ shard, stdout, isUnverified }, entry) => {
+    shards.flatMap(({ entries, differs }) => entries.filter(({ path }) => differs(path) === isUnverified));
+  const differing = among(true);
+  const verified = entryCollisions(among(false), keyOf, mergesEqual);
+  const unverified = entryCollisions(differing, keyOf, mergesEqual);
+  const reserved = new Set([...shards.map(({ stdout }) => stdout), differing.length > 0 && UNVERIFIED_FOLDER]);
+  return ({ shard, stdout, differs }, entry) => {
+    const isUnverified = differs(entry.path);
     const name = entry.name ?? entry.path;
     const base = isUnverified ? `${UNVERIFIED_FOLDER}/` : '';
     const collides = isUnverified ? unverified(entry) : verified(entry) || reserved.has(name.split('/', 1)[0]?.toLowerCase());

@@ -108,6 +108,7 @@ it('asks on a terminal whether to continue, and whether to apply hidden files', 
 it('keeps a home folder for its owner alone', async () => {
   const ann = await person('ann');
   const bob = await person('bob');
+  await grid.client.setTenant('lab', { shareWork: true });
   const first = await start(`printf %s hf_ secret > ~/token; ln -s /etc ~/etc; echo shared > work; ${WAITS}`, {}, ann);
   const { id, cwd } = first;
   await first.says(/^started/m);

@@ -6,8 +6,10 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { type Client, connect, type Job, type JobDefinition } from '#sdk/index.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { isOwnGrade } from '#tests/support/sandbox-grade.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 
 let grid: Grid;
@@ -58,9 +60,15 @@ it('returns no files with `outputs: none`, and does not reuse such a result for 
 });
 
 it('accepts equal stdout with differing files, and marks them as unverified', async () => {
-  const job = await run({ run: 'echo same; head -c 16 /dev/urandom > random', quorum: 2 });
+  const job = await run({ run: 'echo same | tee equal; head -c 16 /dev/urandom > random', quorum: 2 });
   expect(await Array.fromAsync(job.stream())).toMatchObject([{ ok: true, unverified: 'files' }]);
   expect(await job.verify()).toEqual({ ok: true, problems: [], warnings: [expect.stringContaining('not on its attachment')] });
+  const { folder } = await job.download(path.join(grid.folder, 'quorum'));
+  expect(Object.keys(await readFiles(folder)).filter((name) => /equal|random/.test(name))).toEqual(['equal', 'unverified/random']);
+  expect(await grid.corpgrid('verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
+  const project = await temporaryFolder('applied');
+  await job.apply(project).catch(() => undefined);
+  expect(await readFiles(project)).toEqual({ equal: 'same\n' });
 });
 
 it('fails a shard whose files exceed the limit, delivers its stdout, and keeps the files of the others in a retry', async () => {

@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { linkedPath } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { deliveredAttachment, type DeliveredAttachment } from '#contract/receipts/receipt.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
@@ -40,7 +41,10 @@ export async function agreedPaths(objects: EvidenceSource['objects'], { votes }:
     const own = new Set(entries.map((entry) => JSON.stringify(entry)));
     agreed = (agreed ?? [...own]).filter((entry) => own.has(entry));
   }
-  return (agreed ?? []).map((entry) => (JSON.parse(entry) as Entry).path);
+  const equal = (agreed ?? []).map((entry) => JSON.parse(entry) as Entry);
+  const paths = new Set(equal.map(({ path }) => path));
+  // A link stays beside its target.
+  return equal.flatMap((entry) => (entry.type !== 'link' || paths.has(linkedPath(entry.path, entry.target)) ? entry.path : []));
 }
 
 /** Like `attachmentsIn`, for a whole job. The votes of a job without attachments are not read. */

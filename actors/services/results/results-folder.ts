@@ -2,7 +2,14 @@ import { Readable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 
 import type { JobSummary } from '#contract/api/live.ts';
-import { MAX_SHARD_REPORTS, type ResultPart, resultPart, type ShardAttachment, type ShardReport } from '#contract/api/shard-reports.ts';
+import {
+  MAX_SHARD_REPORTS,
+  type ResultPart,
+  resultPart,
+  type ShardAttachment,
+  type ShardReport,
+  unverifiedTest,
+} from '#contract/api/shard-reports.ts';
 import * as layout from '#contract/jobs/results-layout.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -25,7 +32,7 @@ const MAX_LINK_HOPS = 40;
 type Job = Pick<JobSummary, 'id' | 'shards' | 'hasMerge'>;
 type File = Omit<FileEntry, 'type'>;
 /** One object of a shard's result, with the patterns that its files must match. */
-type Part = Omit<ResultPart, 'part'> & Pick<ShardReport, 'shard' | 'outputPatterns'>;
+type Part = Omit<ResultPart, 'part'> & Pick<ShardReport, 'shard' | 'outputPatterns'> & Partial<Pick<layout.PlacingShard, 'differs'>>;
 
 interface FolderIo {
   /** Must verify what it reads (`withVerifiedReads`). */
@@ -120,8 +127,8 @@ export class ResultsFolder {
     return collides ? own : plain;
   }
 
-  #placing({ shard, outputPatterns, unverified }: Part): layout.PlacingShard {
-    return { shard, stdout: outputPatterns === undefined ? this.#stdoutOf(shard) : undefined, isUnverified: unverified === true };
+  #placing({ shard, outputPatterns, differs = () => false }: Part): layout.PlacingShard {
+    return { shard, stdout: outputPatterns === undefined ? this.#stdoutOf(shard) : undefined, differs };
   }
 
   #stdoutOf(shard: number): string {
@@ -287,7 +294,7 @@ function isAccepted({ output }: ShardReport): boolean {
 function partOf(report: ShardReport, kind: ShardAttachment['kind']): Part | undefined {
   const { shard, outputPatterns } = report;
   const found = resultPart(report, kind);
-  return found && { ...found, shard, ...(outputPatterns && { outputPatterns }) };
+  return found && { ...found, shard, differs: unverifiedTest(found), ...(outputPatterns && { outputPatterns }) };
 }
 
 /** The links that lead to a file of their set, directly or through other such links, each with that file. */

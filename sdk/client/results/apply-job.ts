@@ -3,7 +3,7 @@ import { join } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { groupBy } from '#contract/group-by.ts';
@@ -73,9 +73,10 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         await local.read(inherited.filter((path) => done.has(path)));
         // The user or a shard of the retry may have built on an applied change. It is made again only if it was undone.
         const present = new Set(inherited.filter((path) => done.has(path) && local.versionAt(path) !== versionAt(path)));
+        const differs = unverifiedTest(attachment?.kind === 'files' ? attachment : undefined);
         const add = (path: string, after?: Item): void => {
           if (present.has(path)) return;
-          if (attachment?.kind === 'files' && attachment.unverified) refused.push({ path, reason: 'the machines of the quorum disagree' });
+          if (differs(path)) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
           // A shard gets a copy of the file to which its own input links.
           const isLink = path === input.file && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { lstat, readdir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 
+import { unverifiedTest } from '#contract/api/shard-reports.ts';
 import { attachedStdoutName, isClientRecord, RECORDS, shardFolder, UNVERIFIED_FOLDER } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { deliveredAttachment, Receipt } from '#contract/receipts/receipt.ts';
@@ -76,8 +77,8 @@ export class ResultsCheck {
     const isOutputFiles = saved?.files !== undefined && saved.attachment?.kind !== 'files';
     if (saved?.files === undefined) {
       if (attachment !== undefined) return outputCheck(false, 'shards.json lists no files for this shard');
-    } else if (isOutputFiles) checks.push(await this.#files(saved, output, ''));
-    else checks.push(await this.#files(saved, attachment?.ref, attachment?.isUnverified === true ? `${UNVERIFIED_FOLDER}/` : ''));
+    } else if (isOutputFiles) checks.push(await this.#files(saved, output, undefined));
+    else checks.push(await this.#files(saved, attachment?.ref, attachment?.isUnverified || undefined));
 
     const name = isOutputFiles ? attachedStdoutName(shard) : stdoutNameOf(receipt);
     const isExpected = earlierJob === undefined && !isOutputFiles && !this.#lacksStdouts;
@@ -122,8 +123,7 @@ export class ResultsCheck {
     return outputCheck(isProven, `${name} ${isProven ? 'is' : 'is not'} the accepted output`);
   }
 
-  /** `base` is what comes before the paths. */
-  async #files(saved: RecordedShard, signed: ObjectRef | undefined, base: string): Promise<ReceiptCheck | null> {
+  async #files(saved: RecordedShard, signed: ObjectRef | undefined, unverified: true | undefined): Promise<ReceiptCheck | null> {
     const { shard, files = [], links = [], folders = [], deleted = [], omitsWrites } = saved;
     const gone = new Set(saved.gone);
     const all = [...files, ...links, ...folders];
@@ -141,10 +141,12 @@ export class ResultsCheck {
 
     // The folder may come from another system. The rules of one must explain all names, or two files could be exchanged.
     const paths = all.map((entry) => entry.path);
-    const prefixes = [base, `${base}${shardFolder(shard, false)}/`, `${base}${shardFolder(shard, true)}/`];
+    const prefixes = ['', `${shardFolder(shard, false)}/`, `${shardFolder(shard, true)}/`];
+    const differs = unverifiedTest({ unverified, agreed: saved.attachment?.agreed });
+    const baseOf = (name: string): string => (differs(name) ? `${UNVERIFIED_FOLDER}/` : '');
     const misplacedOn = (system: string): (typeof all)[number] | undefined => {
       const stored = storedPaths(paths, system);
-      return all.find((entry) => !prefixes.some((prefix) => entry.savedAs === prefix + stored(entry.path)));
+      return all.find((entry) => !prefixes.some((prefix) => entry.savedAs === baseOf(entry.path) + prefix + stored(entry.path)));
     };
     const misplaced = misplacedOn('linux') && misplacedOn('darwin') && misplacedOn('win32');
     if (misplaced) return outputCheck(false, `${misplaced.savedAs} is not the expected path of ${misplaced.path}`);

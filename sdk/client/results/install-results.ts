@@ -1,7 +1,8 @@
 import { chmodSync, lstatSync, mkdirSync, symlinkSync, utimesSync } from 'node:fs';
 import path from 'node:path';
 
-import { failedName, placesAmong, RECORDS, type SavedEntry, type ShardEntry } from '#contract/jobs/results-layout.ts';
+import { unverifiedTest } from '#contract/api/shard-reports.ts';
+import { failedName, placesAmong, type PlacingShard, RECORDS, type SavedEntry, type ShardEntry } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
@@ -32,8 +33,8 @@ export interface PlacedShard extends StagedShard {
   readonly placed: readonly PlacedEntry[];
 }
 
-export function hasUnverifiedFiles({ entry: { output, attachment } }: StagedShard): boolean {
-  return output !== null && attachment?.kind === 'files' && attachment.unverified === true;
+export function differsIn({ entry: { attachment } }: StagedShard): (path: string) => boolean {
+  return unverifiedTest(attachment?.kind === 'files' ? attachment : undefined);
 }
 
 /** @throws the error of `refuse` if a shard's own folder is taken too */
@@ -46,22 +47,18 @@ export async function placeShards(
     const entries = shard.files?.entries ?? [];
     const paths = entries.map((entry) => entry.path);
     const stored = storedPaths(paths, process.platform);
-    return { shard, entries: entries.map((entry) => ({ ...entry, name: stored(entry.path) })) };
+    const placing = { shard: shard.entry.shard, stdout: shard.stdout?.name, differs: differsIn(shard) };
+    return { shard, placing, entries: entries.map((entry) => ({ ...entry, name: stored(entry.path) })) };
   });
   // The places of declared outputs must not depend on their contents, because scripts read them.
   const mergesEqual = shards.some(({ entry }) => entry.attachment?.kind === 'files');
-  const placing = (shard: StagedShard) => ({
-    shard: shard.entry.shard,
-    stdout: shard.stdout?.name,
-    isUnverified: hasUnverifiedFiles(shard),
-  });
-  const accepted = named.flatMap(({ shard, entries }) => (shard.entry.output === null ? [] : { ...placing(shard), entries }));
+  const accepted = named.flatMap(({ shard, placing, entries }) => (shard.entry.output === null ? [] : { ...placing, entries }));
   const placesOf = placesAmong(accepted, keyOf, mergesEqual);
 
-  function place(shard: StagedShard, entry: NamedEntry): PlacedEntry {
+  function place(shard: StagedShard, placing: PlacingShard, entry: NamedEntry): PlacedEntry {
     const isFolder = entry.type === 'folder';
     const isFailed = shard.entry.output === null;
-    const { plain, collides, own } = placesOf(placing(shard), entry);
+    const { plain, collides, own } = placesOf(placing, entry);
     if (!isFailed) for (const name of [entry.name, plain]) free.vacate(name);
     if (!isFailed && !collides && !free.plantsHidden(plain) && free.take(plain, isFolder))
       return { ...entry, savedAs: plain, isRelocated: false };
@@ -71,10 +68,10 @@ export async function placeShards(
   }
 
   const placedShards: PlacedShard[] = [];
-  for (const { shard, entries } of named) {
+  for (const { shard, placing, entries } of named) {
     await shareEventLoop();
     if (shard.stdout !== undefined && !free.take(shard.stdout.name)) throw refuse(shard.stdout.name);
-    placedShards.push({ ...shard, placed: entries.map((entry) => place(shard, entry)) });
+    placedShards.push({ ...shard, placed: entries.map((entry) => place(shard, placing, entry)) });
   }
   return placedShards;
 }

@@ -36,7 +36,7 @@ export const SavedShard = z.object({
   device: z.string().nullish(),
   shard: z.int().nonnegative(),
   output: z.object({ sha256: Sha256 }).nullish(),
-  attachment: z.object({ sha256: Sha256, kind: z.enum(['files', 'stdout']) }).optional(),
+  attachment: z.object({ sha256: Sha256, kind: z.enum(['files', 'stdout']), agreed: z.array(z.string()).optional() }).optional(),
   stdout: z
     .string()
     .regex(/^(result|shard-\d{6,}(\.stdout)?)$/)

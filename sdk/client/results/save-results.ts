@@ -20,7 +20,7 @@ import { rename } from '#runtime/os/rename.ts';
 import { listed } from '../pack/amounts.ts';
 import { EarlierResults, type MovedAside } from './earlier-results.ts';
 import { fileExistsError, historyOf } from './folder-history.ts';
-import { createLinks, hasUnverifiedFiles, moveFiles, type PlacedShard, placeShards, type StagedShard } from './install-results.ts';
+import { createLinks, differsIn, moveFiles, type PlacedShard, placeShards, type StagedShard } from './install-results.ts';
 import { FreePlaces } from './place-outputs.ts';
 import type { OpenOutput } from './shard-output.ts';
 import { Staging } from './staging.ts';
@@ -202,7 +202,11 @@ function countFiles(folder: string, shards: readonly PlacedShard[]): Omit<SavedR
   const empty = accepted.filter((shard) => shard.files?.entries.length === 0 && shard.files.deleted.length === 0);
   const counts = {
     renamed: files.filter((file) => file.name !== file.path).length,
-    unverified: filesOf(accepted.filter(hasUnverifiedFiles)).length,
+    unverified: accepted.flatMap((shard) =>
+      filesOf([shard])
+        .map(({ path }) => path)
+        .filter(differsIn(shard)),
+    ).length,
     deleted: new Set(accepted.flatMap((shard) => shard.files?.deleted ?? [])).size,
   };
   return {
