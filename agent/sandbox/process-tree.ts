@@ -264,7 +264,9 @@ export interface Activity {
   readonly isRunning: boolean;
   /** A counter, of which only differences have a meaning. */
   readonly cpuSeconds?: number | undefined;
-  readonly waits?: readonly (TimedWait | undefined)[];
+  /** The ids of the processes that are running. Only on Linux. */
+  readonly running?: readonly number[];
+  readonly waits?: readonly ((TimedWait & { readonly pid: number }) | undefined)[];
 }
 
 /** The main process has ended, and no other process is left. */
@@ -300,6 +302,8 @@ export interface TreeUsage extends Readonly<Omit<ResourceSample, 'cores'>> {
 
 /** A file that a process of the tree has open. */
 export interface OpenFile {
+  /** Only on Linux. */
+  readonly pid?: number;
   /** The path as the process sees it. */
   readonly path: string;
   readonly isWritable: boolean;

@@ -1,5 +1,4 @@
 import type { Activity, ProcessTree, TreeCommand } from '#agent/sandbox/process-tree.ts';
-import { captureIn } from '#contract/environments/capture.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
@@ -7,9 +6,8 @@ import { repeat, type Repeating } from './repeat.ts';
 import { writesFingerprint } from './file-writes.ts';
 
 /**
- * Decides how long the processes that outlive a command's main process may run. They keep running while they compute or write, and through
- * the short timed waits right after that. A helper that only wakes up to wait again is idle, unless it sleeps with an open result file, whose
- * writes it may be buffering.
+ * Decides how long the processes that outlive a command's main process may run. They keep running while they compute, write or
+ * sleep, and through one short timer right after that. A helper that waits for events is idle.
  */
 
 export const MAX_BACKGROUND_SECONDS = 60;
@@ -17,16 +15,14 @@ const POLL_MS = 100;
 const QUIET_SECONDS = 0.5;
 /** Idle servers wait for events with longer timeouts. A wait of unknown length is assumed to take this long. */
 const MAX_TIMER_SECONDS = 5;
-/** Sleeps that follow each other count for this long. */
-const SLEEP_LOOP_SECONDS = 5;
 /** CPU time in one poll. Waking up costs less. */
 const BUSY_SECONDS = 0.025;
 
-/** What the processes were doing when the wait ended. `writing` means that they wrote in its second half. */
+/** What the processes were doing when the wait ended. `writing`: they wrote in its second half, or one works with an output open. */
 export type BackgroundState = 'idle' | 'busy' | 'writing';
 
 export interface Background {
-  readonly tree: Pick<ProcessTree, 'activity' | 'files' | 'openFiles'>;
+  readonly tree: Pick<ProcessTree, 'activity' | 'files' | 'openFiles' | 'environment'>;
   /** It stands still while the processes are suspended. */
   readonly time: { seconds(): number };
   readonly suspension: { isPaused(): boolean };
@@ -38,13 +34,22 @@ export interface BackgroundWait extends Repeating {
   state(): BackgroundState;
 }
 
-/** The lengths of the waits that may end in more work. */
-function shortWaits({ waits = [undefined] }: Activity, restedSeconds: number): number[] {
-  return waits.flatMap((wait) => {
-    const { seconds, isSleep } = wait ?? { seconds: MAX_TIMER_SECONDS, isSleep: false };
-    const [longest, latest] = isSleep ? [MAX_BACKGROUND_SECONDS, SLEEP_LOOP_SECONDS] : [MAX_TIMER_SECONDS, QUIET_SECONDS];
-    return seconds <= longest && restedSeconds < latest ? seconds : [];
-  });
+/** The processes that run, or that will soon wake from a sleep. What they have written may still be in their buffers. */
+function workersOf({ running = [], waits = [] }: Activity): number[] {
+  const sleeping = waits.flatMap((wait) => (wait?.isSleep === true && wait.seconds <= MAX_BACKGROUND_SECONDS ? wait.pid : []));
+  return [...running, ...sleeping];
+}
+
+/** The lengths of the timers that may end in more work. */
+function shortWaits({ waits = [undefined] }: Activity): number[] {
+  const timers = waits.filter((wait) => wait?.isSleep !== true);
+  return timers.map((wait) => wait?.seconds ?? MAX_TIMER_SECONDS).filter((seconds) => seconds <= MAX_TIMER_SECONDS);
+}
+
+/** Whether a worker has a file of the working directory open for writing. If none is known, any process may be one. */
+async function holdsOutput(tree: Background['tree'], workers: readonly number[]): Promise<boolean> {
+  const files = (await tree.openFiles()).filter(({ pid }) => workers.length === 0 || workers.includes(pid ?? 0));
+  return files.some(({ path, isWritable }) => isWritable && path.startsWith(`${tree.environment['PWD']}/`));
 }
 
 /** Only the result of a successful command waits for other processes. Sessions and servers do not. */
@@ -53,14 +58,13 @@ export function createBackgroundWait(
   { process }: Pick<PreparedAttempt, 'process'>,
   background: Background,
 ): BackgroundWait {
-  const { session, server, okExitCodes = [0], env = {} } = process ?? {};
+  const { session, server, okExitCodes = [0] } = process ?? {};
   let watch: Repeating | undefined;
   let state: BackgroundState = 'idle';
   return {
     outlived(code) {
       if ((session ?? server) !== undefined || code === null || !okExitCodes.includes(code)) return undefined;
-      const workdirs = [background.tree.files().workdir, captureIn(env)?.workdir ?? '/work'];
-      return new Promise<BackgroundState>((end) => (watch = watchBackground(scheduler, background, workdirs, end))).then(
+      return new Promise<BackgroundState>((end) => (watch = watchBackground(scheduler, background, end))).then(
         (last) => void (state = last),
       );
     },
@@ -72,7 +76,6 @@ export function createBackgroundWait(
 function watchBackground(
   scheduler: Pick<Scheduler, 'after'>,
   { tree, time, suspension, output }: Background,
-  workdirs: readonly string[],
   end: (state: BackgroundState) => void,
 ): Repeating {
   const since = time.seconds();
@@ -83,11 +86,6 @@ function watchBackground(
   let quietAt = 0;
   let hasEnded = false;
 
-  async function mayBuffer({ waits }: Activity): Promise<boolean> {
-    if (waits?.some((wait) => wait?.isSleep === true && wait.seconds <= MAX_BACKGROUND_SECONDS) !== true) return false;
-    return (await tree.openFiles()).some(({ path, isWritable }) => isWritable && workdirs.some((each) => path.startsWith(`${each}/`)));
-  }
-
   async function check(): Promise<number> {
     if (hasEnded || suspension.isPaused()) return POLL_MS;
     const written = `${await writesFingerprint(tree.files().changes ?? tree.files().workdir)} ${output.printedBytes()}`;
@@ -95,16 +93,17 @@ function watchBackground(
     const { isRunning, cpuSeconds = 0 } = activity;
     const now = time.seconds() - since;
     last ??= { written, cpuSeconds };
-    const hasWritten = written !== last.written || (await mayBuffer(activity));
-    if (hasWritten) wroteAt = now;
-    const isActive = isRunning || hasWritten || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;
+    if (written !== last.written) wroteAt = now;
+    const workers = workersOf(activity);
+    const isActive = isRunning || workers.length > 0 || written !== last.written || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;
     if (isActive || wasActive) restingSince = now;
-    const wakes = shortWaits(activity, now - restingSince).map((wait) => now + wait);
+    const wakes = now - restingSince < QUIET_SECONDS ? shortWaits(activity).map((wait) => now + wait) : [];
     quietAt = Math.max(quietAt, Math.max(restingSince, ...wakes) + QUIET_SECONDS);
     wasActive = isActive;
     last = { written, cpuSeconds };
     hasEnded = now >= Math.min(quietAt, MAX_BACKGROUND_SECONDS);
-    if (hasEnded) end(now >= quietAt ? 'idle' : wroteAt > MAX_BACKGROUND_SECONDS / 2 ? 'writing' : 'busy');
+    if (now >= quietAt) end('idle');
+    else if (hasEnded) end(wroteAt > MAX_BACKGROUND_SECONDS / 2 || (await holdsOutput(tree, workers)) ? 'writing' : 'busy');
     return POLL_MS;
   }
 

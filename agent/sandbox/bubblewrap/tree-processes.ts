@@ -85,18 +85,26 @@ export function cpuSecondsOf(root: string, processes: readonly TreeProcess[], su
 
 export async function activityOf(root: string, processes: readonly TreeProcess[], supervisor = 1): Promise<Activity> {
   const cpuSeconds = cpuSecondsOf(root, processes, supervisor);
+  const running = [];
   const waits = [];
-  for (const { folder, status } of processes) {
+  for (const { pid, folder, status } of processes) {
     // Nothing follows a `sleep` whose parent has ended.
     if (status.startsWith('Name:\tsleep\n') && fieldOf(status, 'PPid') === String(supervisor)) continue;
+    // On an overlay, `tail -f` sleeps between its checks, although it waits for an event.
+    const isPolling = status.startsWith('Name:\ttail\n');
     for (const thread of namesIn(`${folder}/task`).map((id) => `${folder}/task/${id}`)) {
       const state = fieldOf(readKernelFile(`${thread}/status`), 'State');
       // A thread that waits for the supervisor's answer is in the middle of its work.
-      if (/[RDt]/.test(state) || readKernelFile(`${thread}/wchan`).includes('seccomp')) return { isRunning: true, cpuSeconds };
-      if (state !== 'Z' && waits.push(await timedWaitOf(thread)) % READS_PER_YIELD === 0) await yieldToLoop();
+      if (/[RDt]/.test(state) || readKernelFile(`${thread}/wchan`).includes('seccomp')) {
+        running.push(pid);
+        break;
+      }
+      if (state === 'Z') continue;
+      const wait = await timedWaitOf(thread);
+      if (waits.push(wait && { ...wait, pid, isSleep: wait.isSleep && !isPolling }) % READS_PER_YIELD === 0) await yieldToLoop();
     }
   }
-  return { isRunning: false, cpuSeconds, waits };
+  return { isRunning: running.length > 0, cpuSeconds, running, waits };
 }
 
 function ticksOf(folder: string): number {
@@ -221,7 +229,7 @@ export async function listOpenFiles(processes: readonly TreeProcess[], folders: 
   const files: OpenFile[] = [];
   const counted = new Set<number>();
   let visited = 0;
-  for (const { folder } of processes) {
+  for (const { pid, folder } of processes) {
     for (const descriptor of namesIn(`${folder}/fd`)) {
       if ((visited += 1) % READS_PER_YIELD === 0) await yieldToLoop();
       const link = `${folder}/fd/${descriptor}`;
@@ -232,7 +240,7 @@ export async function listOpenFiles(processes: readonly TreeProcess[], folders: 
         const isUncounted = nlink === 0 && !counted.has(ino);
         counted.add(ino);
         // The permissions of the link show the mode in which the file was opened.
-        files.push({ path, isWritable: (lstatSync(link).mode & 0o200) !== 0, deletedBytes: isUncounted ? blocks * 512 : 0 });
+        files.push({ pid, path, isWritable: (lstatSync(link).mode & 0o200) !== 0, deletedBytes: isUncounted ? blocks * 512 : 0 });
       } catch {
         // The file has just been closed.
       }

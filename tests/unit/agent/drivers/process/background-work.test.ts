@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 
 import { type BackgroundState, createBackgroundWait } from '#agent/drivers/process/background-work.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
-import type { Activity } from '#agent/sandbox/process-tree.ts';
+import type { Activity, OpenFile } from '#agent/sandbox/process-tree.ts';
 import { commandDriver, processesWith, sandbox as usual, uniqueSeconds } from '#tests/support/command-driver.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -13,7 +13,7 @@ async function verdictOn(
   activity: (now: number) => Partial<Activity>,
   printed = (_now: number) => 0,
   workdir = '/missing',
-  openPath = '/tmp/log',
+  open: readonly OpenFile[] = [],
 ): Promise<[BackgroundState, number]> {
   let now = 0;
   function after(ms: number, run: () => void): { cancel(): void } {
@@ -30,7 +30,8 @@ async function verdictOn(
       tree: {
         activity: async () => ({ isRunning: false, waits: [], ...activity(now) }),
         files: () => ({ workdir, tmp: '' }),
-        openFiles: async () => [{ path: openPath, isWritable: true, deletedBytes: 0 }],
+        openFiles: async () => open,
+        environment: { PWD: '/work' },
       },
       time: { seconds: () => now },
       suspension: { isPaused: () => false },
@@ -43,14 +44,15 @@ async function verdictOn(
 }
 
 describe('the wait for processes that outlive the main one', () => {
-  const waiting = (seconds: number, isSleep: boolean) => () => ({ waits: [{ seconds, isSleep }] });
+  const waiting = (seconds: number, isSleep: boolean) => () => ({ waits: [{ pid: 2, seconds, isSleep }] });
 
   it.each([
     ['a server with a long timer', waiting(30, false), ['idle', 0]],
     ['a sleep beyond the minute', waiting(100, true), ['idle', 0]],
-    ['a loop that only sleeps', waiting(1, true), ['idle', 6]],
+    ['a loop that sleeps for ever', waiting(1, true), ['busy', 60]],
+    ['a loop that sleeps for 25 s', (now: number) => (now < 25 ? waiting(1, true)() : {}), ['idle', 25]],
     ['a server that polls', waiting(0.5, false), ['idle', 1]],
-    ['a sleep within the minute', waiting(20, true), ['idle', 25]],
+    ['a sleep within the minute', (now: number) => (now < 40 ? waiting(40, true)() : {}), ['idle', 40]],
     ['waits that the system does not show', () => ({ waits: undefined }), ['idle', 6]],
     ['a computation that ends', (now: number) => ({ cpuSeconds: Math.min(now, 10) }), ['idle', 10]],
     ['a computation that gets no core', () => ({ isRunning: true }), ['busy', 60]],
@@ -62,9 +64,17 @@ describe('the wait for processes that outlive the main one', () => {
     expect(await verdictOn(waiting(10, true), (now) => Math.floor(now / 10))).toEqual(['writing', 60]);
   });
 
-  it('finds a writer that buffers its lines, but not in a server with a log file', async () => {
-    expect(await verdictOn(waiting(1, true), undefined, undefined, '/work/f')).toEqual(['writing', 60]);
-    expect(await verdictOn(waiting(0.5, false), undefined, undefined, '/work/log')).toEqual(['idle', 1]);
+  it.each([
+    ['a sleeping process with an output open', waiting(1, true), {}, 'writing'],
+    ['a computing process with an output open', () => ({ isRunning: true, running: [2] }), {}, 'writing'],
+    ['an unknown process that computes', (now: number) => ({ cpuSeconds: now }), {}, 'writing'],
+    ['a file that is only read', waiting(1, true), { isWritable: false }, 'busy'],
+    ['a temporary file', waiting(1, true), { path: '/tmp/f' }, 'busy'],
+    ['the log of an idle helper beside a computation', () => ({ isRunning: true, running: [3] }), {}, 'busy'],
+    ['the log of an idle helper', waiting(0.5, false), {}, 'idle'],
+  ])('judges %s', async (_name, activity, file, expected) => {
+    const open = [{ pid: 2, path: '/work/f', isWritable: true, deletedBytes: 0, ...file }];
+    expect((await verdictOn(activity, undefined, undefined, open))[0]).toBe(expected);
   });
 
   it('finds a writer of a hidden file', async () => {
@@ -96,6 +106,11 @@ describe.runIf(process.platform === 'linux').each([
     const ran = await run({ run: `sleep ${seconds} & echo done`, process: { warn: (warning) => void warnings.push(warning) } });
     expect(ran).toMatchObject({ result: { ok: true }, output: 'done\n', stderr: expect.stringContaining('stopped 1 background process') });
     expect([warnings, processesWith(`sleep\0${seconds}`)]).toEqual([[], []]);
+  });
+
+  it.concurrent('is stopped if it only follows a file', async () => {
+    const ran = await run({ run: 'touch f; tail ---disable-inotify -s 0.1 -f f > log & echo done' });
+    expect(ran).toMatchObject({ result: { ok: true }, stderr: expect.stringContaining('stopped 1 background process') });
   });
 
   it.concurrent('does not delay a failure', async () => {
