@@ -97,6 +97,12 @@ export class ShardAttempts {
     // The attempt is probably still running, so no second one starts before its session has ended. Callers wait for a
     // deployment, though, and only one of its attempts can commit.
     if (event === 'suspect' && (hasEffects(spec) || policyOf(spec).returnMs !== null) && spec.deployment === undefined) return;
+    // Viewers read failures, and the agent cannot mask the secrets of the job's sources.
+    if (spec.fromSecrets === true && reported.failure?.quote !== undefined) {
+      const { quote: _quote, ...failure } = reported.failure;
+      reported.failure = failure;
+      reason = headlineOf(failure);
+    }
     if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
     // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
     const checkpointsStored = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;

@@ -129,9 +129,11 @@ describe.runIf(hasFullSandbox)('the work of a colleague', () => {
 
     const second = await run(ann, { run: 'cat shard-000000', from: [first.id] });
     const { id } = await run(ann, { run: 'cat shard-000000; cat shard-000000 >&2', from: [second.id] });
+    const failed = await run(ann, { run: 'cat shard-000000 >&2; exit 1', from: [second.id] });
     for (const source of [second, first]) await ann.client.deleteJob(source.id);
     expect(showing(await readEverything(ann.key, [id], []), SECRET)).toContain(`/api/jobs/${id}/shards/0/output?`);
-    expect(showing(await readEverything(viewer.key, [id], []), SECRET)).toEqual([]);
+    expect(showing(await readEverything(viewer.key, [id, failed.id], []), SECRET)).toEqual([]);
+    expect(failed.failure?.message).toContain('exit code 1');
   });
 
   it('cannot be reached through a hash, `from`, `needs` or `cache`, unless the tenant shares its work', async () => {
