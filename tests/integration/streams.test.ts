@@ -23,6 +23,23 @@ it('prints the whole stdout once beside declared outputs, on the grid and locall
   }
 });
 
+it('prints the stdout of a single failed shard once, and says if a part is missing', async () => {
+  const { corpgrid } = await userFolder(grid, { 'job.json': JSON.stringify({ version: 1, jobs: { fails: { run: 'seq 100; exit 1' } } }) });
+  const fails = (script: string, ...flags: string[]) => corpgrid('run', ...flags, '--', 'sh', '-c', script);
+  const [long, several, ...whole] = await Promise.all([
+    fails('seq 300000; exit 1'),
+    fails('seq 100; exit 1', '--array', '1-2'),
+    fails('seq 100; exit 1'),
+    fails('seq 100; exit 1', '--output', 'model', '--retries', '1'),
+    fails('seq 100; ln -s /missing link'),
+    corpgrid('submit', 'job.json'),
+  ]);
+  for (const { code, stdout, stderr } of whole)
+    expect([code, stdout, /incomplete|\n50\n/.test(stderr)], stderr).toEqual([1, numbers(100), false]);
+  expect([several.stdout, long.stdout.length]).toEqual(['', 2 ** 20]);
+  expect(long.stderr).toContain(`lacks ${numbers(300_000).length - 2 ** 20} of its`);
+});
+
 it('gives the SDK the stdout of a job with declared outputs', async () => {
   const client = await connect({ url: grid.url, key: grid.adminKey });
   const job = await client.run({ run: 'seq {index}; touch {index}', shards: { array: '0,2,5000' }, outputs: '*', workdir: false });

@@ -21,7 +21,7 @@ import { follow } from '#sdk/client/follow.ts';
 import { missedBy } from '#sdk/client/missed/job-misses.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
-import { logReader, readLogs } from '#sdk/client/read-logs.ts';
+import { logReader } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
@@ -130,6 +130,7 @@ async function deliverOne(
           : await repairer?.next(job, signal, repairer.holdsOutput ? delivered.printedShards : 0);
       if (repair !== undefined) return;
       await printer?.print(held);
+      if (!hasLiveStdout(submitted, prints)) await printer?.printFailed(client, job);
       const [compared, errors] = await Promise.all([
         missedBy(client, job, undefined, repairer?.known),
         isSingle(submitted) && earlierShards(job) === 0 ? [] : stderrLines(client, job),
@@ -234,7 +235,13 @@ async function followToEnd(client: GridClient, job: JobSummary, options: Progres
   }
 }
 
-/** A single shard shows its messages as a local program would. Beside declared outputs, a terminal also shows its stdout as it grows. */
+/** Beside declared outputs, a terminal shows the stdout of a single shard as it grows. */
+function hasLiveStdout(job: JobSummary, prints: boolean | undefined): boolean {
+  const isTerminal = process.stdout.isTTY && process.stderr.isTTY;
+  return isSingle(job) && job.hasOutputs === true && (prints !== true || job.session !== undefined || isTerminal);
+}
+
+/** A single shard shows its messages as a local program would. */
 export async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports, prints }: Progress): Promise<JobSummary> {
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
   // A colleague gets the results of a private session, but not its logs.
@@ -244,8 +251,7 @@ export async function followWithLogs(client: GridClient, job: JobSummary, { sign
       () => false,
       (error: unknown) => statusOf(error) === 403,
     ));
-  const isLive =
-    job.hasOutputs === true && (prints !== true || job.session !== undefined || (process.stdout.isTTY && process.stderr.isTTY));
+  const isLive = hasLiveStdout(job, prints);
   const shown = createHash('sha256');
   const logs = isRefused
     ? undefined
@@ -258,9 +264,6 @@ export async function followWithLogs(client: GridClient, job: JobSummary, { sign
   const show = (): Promise<JobSummary> => showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
   const summary = await (job.session ? follow(show, isOver, {}, { maxOutageMs: Infinity, signal }) : show());
   const [report] = reports;
-  // Of a failed shard, only the log has the stdout.
-  if (job.hasOutputs === true && !isLive && report?.output === null && report.attachment === undefined)
-    await readLogs(client, job.id, { stream: 'stdout' }, (entry) => printer.print(entry));
   // The shard's output is printed after its log, so that the two do not mix on a terminal.
   if (!isLive || report?.attachment?.sha256 !== shown.digest('hex')) await onReports?.(reports, summary);
   return summary;

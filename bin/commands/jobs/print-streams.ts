@@ -19,11 +19,12 @@ export async function printStreams(
   signal: AbortSignal = new AbortController().signal,
 ): Promise<void> {
   for (const [n, job] of jobs.entries()) {
-    if (job.counts.provisional + job.counts.sealed + job.counts.failed === 0) continue;
+    if (job.counts.provisional + job.counts.sealed + job.counts.failed === 0 && job.failure?.shard === undefined) continue;
     const isPassedOn = job.hasOutputs !== true && (job.buckets?.out !== undefined || jobs.some(({ from }) => from?.includes(job.id)));
     if (commands.includes(n) && json !== true && !isPassedOn) {
       const printer = new OutputPrinter(outputOpener(client, job.id, signal), signal);
       for await (const page of shardReportsOf(client, job, signal)) await printer.print(page);
+      await printer.printFailed(client, job);
     }
     for (const line of await stderrLines(client, job, jobs.length > 1 ? job.name : undefined)) note(line);
   }
