@@ -88,7 +88,7 @@ export function exportLine({ out, files, bytes, pruned }: ExportedResults): stri
 }
 
 /** The lines that describe a download. They do not repeat the `warning` of a job that has been printed. */
-export function resultsLines(results: FetchedResults, { warnings = [] }: Pick<JobSummary, 'warnings'> = {}): string[] {
+export function resultsLines(results: FetchedResults, { id, warnings = [] }: Pick<JobSummary, 'id' | 'warnings'>): string[] {
   const { folder, outputs, receipts, missing, files, relocated = 0, renamed, empty = 0, unverified, deleted, failedFiles } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
@@ -118,7 +118,7 @@ export function resultsLines(results: FetchedResults, { warnings = [] }: Pick<Jo
       : `  ${counted(unverified, 'file')} in ${UNVERIFIED_FOLDER}/: the machines of the quorum wrote different files`,
     deleted === undefined
       ? []
-      : `  the job deleted ${counted(deleted, 'input')}, which shards.json lists; \`${CLI} results JOB --apply\` deletes them here too`,
+      : `  the job deleted ${counted(deleted, 'input')}, which shards.json lists; \`${CLI} results ${shortId(id)} --apply\` deletes them here too`,
     movedLines(results),
   ].flat();
 }

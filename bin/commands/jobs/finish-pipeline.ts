@@ -93,7 +93,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
         }
         const fetched = await download(client, step, path.resolve(out), signal, true, stagings.get(id));
         results.set(step.id, fetched);
-        for (const line of resultsLines(fetched, step.state === 'done' ? step : {})) say(line);
+        for (const line of resultsLines(fetched, step.state === 'done' ? step : { id })) say(line);
       }
       if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
       for (const step of steps) exitFor(step);

@@ -63,7 +63,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
     const exported = prefix === undefined ? undefined : await exportTo(client, id, prefix, signal, options.prune);
     const written = table === undefined ? undefined : await writeTable(client, id, table, signal);
     const lines = [
-      ...(files ? resultsLines(files) : []),
+      ...(files ? resultsLines(files, { id }) : []),
       ...(exported ? [exportLine(exported)] : []),
       ...(written ? tableLines(written) : []),
     ];

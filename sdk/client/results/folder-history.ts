@@ -60,7 +60,7 @@ export function earlierReceiptsOf(job: string): string {
   return `${EARLIER_FOLDER}/${encodeURIComponent(job)}.receipts.json`;
 }
 
-export function fileExistsError(folder: string, name: string, job = 'JOB'): GridError {
+export function fileExistsError(folder: string, name: string, job: string): GridError {
   return new GridError('BAD_REQUEST', `${path.join(folder, name)} exists and was not written by CorpGrid`, {
     path: '--out',
     fix: `move it away, or name another folder: corpgrid results ${shortId(job)} --wait --out DIR`,
@@ -68,7 +68,7 @@ export function fileExistsError(folder: string, name: string, job = 'JOB'): Grid
 }
 
 /** @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it */
-export async function historyOf(folder: string): Promise<FolderHistory> {
+export async function historyOf(folder: string, job = 'JOB'): Promise<FolderHistory> {
   const statsOf = (name: string) => ifPossible(() => lstatSync(path.join(folder, name)));
   async function read<T>(name: string, parse: (element: unknown) => T, limit = Infinity): Promise<T[]> {
     const elements: T[] = [];
@@ -78,11 +78,11 @@ export async function historyOf(folder: string): Promise<FolderHistory> {
       for await (const element of readJsonArray(path.join(folder, name))) if (elements.push(parse(element)) >= limit) break;
       return elements;
     } catch {
-      throw fileExistsError(folder, name);
+      throw fileExistsError(folder, name, job);
     }
   }
 
-  for (const name of [EARLIER_FOLDER, REPLACED_FILES]) if (statsOf(name)?.isDirectory() === false) throw fileExistsError(folder, name);
+  for (const name of [EARLIER_FOLDER, REPLACED_FILES]) if (statsOf(name)?.isDirectory() === false) throw fileExistsError(folder, name, job);
   const kept = await read(KEPT_RECORD, (element): RecordedShard => {
     const { job, session, ...file } = KeptElement.parse(element);
     return { job, session, shard: 0, kept: [file] };

@@ -77,14 +77,14 @@ export async function placeShards(
 }
 
 /** Moves the files to their free places. Folders get their modes before any file is in them. */
-export async function moveFiles(folder: string, shards: readonly PlacedShard[]): Promise<void> {
+export async function moveFiles(folder: string, job: string, shards: readonly PlacedShard[]): Promise<void> {
   const made = new Set<string>();
   for (const { placed } of shards) {
     const modes = new Map(placed.flatMap((entry) => (entry.type === 'folder' ? [[entry.name, entry.mode] as const] : [])));
     for (const { type, name, savedAs } of placed)
       for (const each of parentsOf(type === 'folder' ? `${savedAs}/` : savedAs)) {
         const mode = modes.get(each.slice(savedAs.length - name.length));
-        if (!made.has(each) || mode !== undefined) makeFolder(folder, each, mode);
+        if (!made.has(each) || mode !== undefined) makeFolder(folder, job, each, mode);
         made.add(each);
       }
   }
@@ -100,7 +100,7 @@ export async function moveFiles(folder: string, shards: readonly PlacedShard[]):
   for (const [name, staged] of new Map(moves)) {
     const target = path.join(folder, name);
     // Names that differ only in letter case can be one file here.
-    if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name);
+    if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name, job);
     await shareEventLoop();
     renameSync(staged, target);
     setTime(name);
@@ -114,10 +114,10 @@ export function createLinks(folder: string, shards: readonly PlacedShard[]): voi
 }
 
 /** A folder that exists gains no permission. Its owner keeps all, so that a later download can write there. */
-function makeFolder(folder: string, name: string, mode: number | undefined): void {
+function makeFolder(folder: string, job: string, name: string, mode: number | undefined): void {
   const location = path.join(folder, name);
   const stats = lstatSync(location, { throwIfNoEntry: false });
   if (stats === undefined) mkdirSync(location);
-  else if (!stats.isDirectory()) throw fileExistsError(folder, name);
+  else if (!stats.isDirectory()) throw fileExistsError(folder, name, job);
   if (mode !== undefined) chmodSync(location, (mode & (stats?.mode ?? mode)) | 0o700);
 }

@@ -89,7 +89,7 @@ export async function saveResults(folder: string, source: ResultSource, options:
     await mkdir(folder, { recursive: true });
     try {
       // Refuses an unsuitable folder before the download.
-      await staging.exclusively(() => historyOf(folder), options.signal);
+      await staging.exclusively(() => historyOf(folder, source.job), options.signal);
       const shards = await download(staging, source, options);
       options.signal?.throwIfAborted();
       return await staging.exclusively(() => replaceResults(folder, staging, source, shards), options.signal);
@@ -115,7 +115,7 @@ async function replaceResults(
   const { job, inherits, isOnGrid } = source;
   const supersedes = inherits === undefined ? [job] : [job, inherits];
   // The folder is read after the download, during which the user may edit a file.
-  const earlier = new EarlierResults(folder, await historyOf(folder));
+  const earlier = new EarlierResults(folder, await historyOf(folder, job));
   const lost = staged.filter(({ isLost }) => isLost);
   if (lost.length > 0 && earlier.hasFilesOf(supersedes))
     throw lostError(job, lost, `${folder} may hold the only copy and is unchanged; choose an empty folder for the others`);
@@ -133,7 +133,7 @@ async function replaceResults(
   if (staging.isUsersFolder) await writeFile(path.join(folder, OUTPUT_FOLDER_RECORD), '', { flag: 'wx' }).catch(() => {});
   // shards.json is moved first: after an interruption, the next download knows which files are its own.
   await rename(path.join(temporary, RECORDS.shards), path.join(folder, RECORDS.shards));
-  await moveFiles(folder, shards);
+  await moveFiles(folder, job, shards);
   if (record !== undefined) await rename(path.join(temporary, RECORDS[record.name]), path.join(folder, RECORDS[record.name]));
   await staging.removeLarge();
   createLinks(folder, shards);

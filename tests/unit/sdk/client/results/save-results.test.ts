@@ -310,6 +310,7 @@ it.each(['shards.json', 'receipts.json'])('refuses to replace a foreign %s', asy
   await expect(saveReports(folder, [reportOf(Buffer.from('out'), 0, undefined)])).rejects.toMatchObject({
     code: 'BAD_REQUEST',
     path: '--out',
+    fix: expect.not.stringContaining('JOB'),
   });
   expect(await readdir(folder)).toEqual([name]);
   expect(await readFile(path.join(folder, name), 'utf8')).toBe('{"mine":true}');
