@@ -1,4 +1,4 @@
-import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
 import type { FileSetReader } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
@@ -70,7 +70,6 @@ export function shardFolder(shard: number, hasStdout: boolean): string {
 
 /** A file, link or folder of a result: `path` is its name in the shard's working directory, and `savedAs` its place in the folder. */
 export type SavedEntry = Entry & { readonly savedAs: string };
-export type SavedFile = FileEntry & { readonly savedAs: string };
 
 /** The inputs that a shard has deleted. */
 export type Deletions = Pick<FileSetReader, 'deleted' | 'omitsWrites'>;
@@ -164,30 +163,6 @@ function isReserved(name: string): boolean {
   return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}(\.(failed|files|stdout))?$/.test(top) || isClientRecord(top);
 }
 
-/**
- * Returns a test of whether another output or a record collides with a path of a result, which then goes below its shard's folder. `all` are
- * the paths of the files and links of all shards, and `emptyFolders` those of their folder entries. Names with the same `keyOf` are one file.
- */
-function collisionTest(
-  all: Iterable<string>,
-  keyOf: (name: string) => string,
-  emptyFolders: Iterable<string> = [],
-): (name: string) => boolean {
-  const files = new Map<string, number>();
-  const folders = new Set<string>();
-  for (const name of all) {
-    const key = keyOf(name);
-    files.set(key, (files.get(key) ?? 0) + 1);
-    for (const parent of parentsOf(key)) folders.add(parent);
-  }
-  for (const name of emptyFolders) for (const folder of parentsOf(`${keyOf(name)}/`)) folders.add(folder);
-  return (name) => {
-    const key = keyOf(name);
-    const count = (files.get(key) ?? 0) + Number(folders.has(key));
-    return isReserved(name) || count > 1 || parentsOf(key).some((parent) => files.has(parent));
-  };
-}
-
 /** An entry of a result, with the name under which a system can store it if that is not its path. */
 type NamedEntry = Entry & { readonly name?: string };
 
@@ -199,7 +174,8 @@ export function linkedPath(path: string, target: string): string {
 }
 
 /**
- * Returns a test of whether an entry of one of these shards must go below its shard's folder. A link follows its target there.
+ * Returns a test of whether another entry or a record collides with an entry, which then goes below its shard's folder. A link follows its
+ * target there. Names with the same `keyOf` are one file.
  *
  * @param mergesEqual equal files and links of several shards are one, and do not collide
  */
@@ -211,7 +187,15 @@ export function entryCollisions(
   const nameOf = ({ name, path }: NamedEntry): string => name ?? path;
   const leaves = entries.filter(({ type }) => type !== 'folder');
   const distinct = mergesEqual ? [...new Map(leaves.map((entry) => [identityOf(entry), entry])).values()] : leaves;
-  const collides = collisionTest(distinct.map(nameOf), keyOf, entries.filter(({ type }) => type === 'folder').map(nameOf));
+  const files = new Map<string, number>();
+  for (const key of distinct.map(nameOf).map(keyOf)) files.set(key, (files.get(key) ?? 0) + 1);
+  const folderKeys = entries.flatMap((entry) => (entry.type === 'folder' ? `${keyOf(nameOf(entry))}/` : []));
+  const folders = new Set([...files.keys(), ...folderKeys].flatMap(parentsOf));
+  function collides(name: string): boolean {
+    const key = keyOf(name);
+    const count = (files.get(key) ?? 0) + Number(folders.has(key));
+    return isReserved(name) || count > 1 || parentsOf(key).some((parent) => files.has(parent));
+  }
   return (entry) => collides(nameOf(entry)) || (entry.type === 'link' && collides(linkedPath(nameOf(entry), entry.target)));
 }
 
