@@ -1,7 +1,7 @@
-import { globMatcher, literalOf } from '#runtime/files/glob.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
+import { literalOf } from '#runtime/files/glob.ts';
 
 import type { JobSpec } from './job-spec.ts';
+import { declaredBy } from './results-layout.ts';
 
 /** Among files with equal times, a build tool takes an old target for up to date. This finds the outputs that may be such targets. */
 
@@ -68,11 +68,9 @@ export function staleOutputCheck(
     // A wildcard or a folder skips files that were not written. Outside a build those are plain inputs.
     let matched: string[] = [];
     if (isSharedBuild || isBuild(own)) {
-      const matches = patterns.some((pattern) => literalOf(pattern) === '') ? () => true : globMatcher(patterns);
+      const isDeclared = declaredBy(patterns);
       const matching = (files: readonly GivenFile[]): string[] =>
-        files.flatMap(({ path, sha256 }) =>
-          sha256 !== undefined && !BUILD_FILE.test(path) && [path, ...parentsOf(path)].some(matches) ? path : [],
-        );
+        files.flatMap(({ path, sha256 }) => (sha256 !== undefined && !BUILD_FILE.test(path) && isDeclared(path) ? path : []));
       if (last.key !== patterns.join('\0')) last = { key: patterns.join('\0'), matches: matching(shared) };
       matched = [...last.matches, ...matching(own)];
     }
