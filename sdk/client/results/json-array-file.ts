@@ -1,15 +1,6 @@
 import { readChunks } from '#runtime/files/file-platform.ts';
 
-/** JSON arrays with one element per line. Any JSON parser reads them, and this file reads and writes them without holding them whole. Browser-safe. */
-
-export function* jsonArrayLines(elements: Iterable<unknown>): Generator<string> {
-  let before = '[\n';
-  for (const element of elements) {
-    yield before + JSON.stringify(element);
-    before = ',\n';
-  }
-  yield before === '[\n' ? '[]\n' : '\n]\n';
-}
+/** JSON arrays with one element per line. Any JSON parser reads them, and this file reads them without holding them whole. Browser-safe. */
 
 /** The file is in another layout, and too large to be parsed whole. */
 export class JsonTooLarge extends Error {}

@@ -9,9 +9,10 @@ import type { ResultEntry } from '#runtime/files/file-entry.ts';
 import { sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { downloadedIn } from '#sdk/client/results/downloaded-paths.ts';
-import { jsonArrayLines, readJsonArray } from '#sdk/client/results/json-array-file.ts';
+import { readJsonArray } from '#sdk/client/results/json-array-file.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
+import { writeJsonArray } from '#sdk/client/results/write-json-array.ts';
 import { entriesOf, type Files, fileSetOf, readFiles, uncheckedFileSet, writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -344,8 +345,9 @@ it('refuses an output that is not the one that was signed', async () => {
 it('reads a large array line by line, whatever its strings contain, and notices that it was cut off', async () => {
   const file = path.join(await temporaryFolder('array'), 'array.json');
   const elements = Array.from({ length: 3_000 }, (_, n) => ({ n, text: 'x\n\u2028\u2029'.repeat(200) }));
-  const text = [...jsonArrayLines(elements)].join('');
-  await writeFile(file, text);
+  await writeJsonArray(file, elements);
+  const text = await readFile(file, 'utf8');
+  expect(JSON.parse(text)).toEqual(elements);
   expect(await Array.fromAsync(readJsonArray(file))).toEqual(JSON.parse(text));
   await writeFile(file, text.slice(0, -3));
   await expect(Array.fromAsync(readJsonArray(file))).rejects.toThrow(SyntaxError);
