@@ -36,7 +36,6 @@ export function secretRoutes(serve: Serve, { services: { secrets, store }, host 
     const isOpen = (await store.tenantPolicies()).get(tenant)?.shareWork === true;
     if (body.shared === false && isOpen)
       throw new GridError('CONFLICT', `the tenant ${tenant} shares its work, so its submitters can use all its secrets`, {
-        path: 'shared',
         fix: `share the secret, or ask an admin to run \`corpgrid tenants set ${tenant} --share-work off\``,
       });
     const all = await store.listSecrets(tenant);

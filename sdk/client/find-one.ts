@@ -102,7 +102,7 @@ export async function findJob(client: GridClient, given: string, choose?: JobCho
   const other = jobs.length === 0 ? all.find(matching(given)) : undefined;
   if (other !== undefined) {
     const fix = `job ${shortId(other.id)} of ${other.submittedBy} has that name; if you mean it, give its id`;
-    throw new GridError('NOT_FOUND', `you have no job ${JSON.stringify(given)}`, { path: 'ID', fix });
+    throw new GridError('NOT_FOUND', `you have no job ${JSON.stringify(given)}`, { fix });
   }
   const id = chooseJob(given, jobs, choose) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
   const [latest, ...older] = jobs.filter(matching(given));

@@ -51,10 +51,10 @@
 
 {#if made === null}
   <Form submit="Create the key" onsubmit={create} oncancel={onclose}>
-    <TextField label="Name" name="name" hint="The user or program that the key is for." required maxlength={120} bind:value={name} />
+    <TextField label="Name" name="name" hint="The user or program that the key is for. Keys with one name own the same work." required maxlength={120} bind:value={name} />
     <SelectField label="Role" name="role" hint={ROLE_DESCRIPTIONS[role]} options={ROLES.map((value) => ({ value, text: value }))} bind:value={role} />
     {#if role === 'autoscaler'}<TextField label="Pool" name="pool" required bind:value={pool} />{/if}
-    <TextField label="Tenant" name="tenant" hint={isNewTenant ? 'This creates a new tenant.' : 'Keys of one tenant share their jobs and quotas.'} required list={id} bind:value={tenant} />
+    <TextField label="Tenant" name="tenant" hint={isNewTenant ? 'This creates a new tenant.' : 'Keys of one tenant share its quotas.'} required list={id} bind:value={tenant} />
     <datalist {id}>{#each tenants.value ?? [] as known (known.name)}<option value={known.name}></option>{/each}</datalist>
     <NumberField label="Expires after (days)" name="ttlSeconds" placeholder="never" min={1} max={3_650} bind:value={days} />
     {#if callsModels}<TextField label="Models" name="models" hint="Names separated by commas. A name may end in *." placeholder="all" bind:value={models} />{/if}
