@@ -131,7 +131,7 @@ describeRealGridUi('everyday tasks with jobs', (ui) => {
     if (role === 'admin') await checkView(page, 'task-list');
     await page.getByLabel('Device', { exact: true }).selectOption({ label: 'desk-01' });
     await expect.poll(() => page.locator('tbody a').allInnerTexts()).toEqual(['simulation', 'monthly totals', 'monthly totals']);
-    await page.getByRole('row', { name: new RegExp(`${failed.slice(0, 8)} failed .* [\\d.]+ m?s finance-submitter`) }).waitFor();
+    await page.getByRole('row', { name: new RegExp(`${failed.slice(0, 8)} failed .* [\\d.]+m?s finance-submitter`) }).waitFor();
     const listed = JSON.parse((await ui.grid.corpgrid('jobs', '--device', 'desk-01', '--json')).stdout) as unknown[];
     expect(listed).toHaveLength(3);
   });
