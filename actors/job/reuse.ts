@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
-import { isSamePerson, ownerOf } from '#contract/api/person.ts';
+import { ownerOf } from '#contract/api/person.ts';
 import { inputOf, type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { isPlainCount, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
@@ -84,9 +84,8 @@ export async function findReusable(
 export async function unusableBecause(earlierJob: JobRow, job: JobRow, objects: Services['objects']): Promise<string | null> {
   if (earlierJob.isUnreliable === true) return UNRELIABLE;
   const { spec } = job;
-  // Two people can have different secrets of one name.
-  if (spec.secrets !== undefined && !isSamePerson(ownerOf(earlierJob), ownerOf(job))) return 'it ran with the secrets of another person';
   const earlier = earlierJob.spec;
+  if (!isDeepStrictEqual(earlier.secretVersions, spec.secretVersions)) return 'it ran with other secrets, or before they were set again';
   const isVerified =
     isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);
   if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return 'it has a lower quorum or other trust settings';

@@ -26,6 +26,7 @@ function withoutAddedFields(spec: JobSpec): unknown {
     reusedShards: undefined,
     regularInputs: undefined,
     fromSecrets: undefined,
+    secretVersions: undefined,
     exactCores: undefined,
     byAdmin: undefined,
     workspace: undefined,

@@ -8,6 +8,7 @@ import { claimingOf, type ClaimingTenant, requireObjects } from '#actors/service
 import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { isOwnerOrAdmin, mayChange } from '#contract/api/owner-check.ts';
+import type { Person } from '#contract/api/person.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
@@ -167,6 +168,14 @@ function withProcessRules({ exactCores: _earlier, ...spec }: JobSpec): JobSpec {
   return { ...spec, regularInputs: true, ...(isVerified(spec) && { exactCores: true }) };
 }
 
+/** A name can mean another secret later, or for another person, and `cache` must not reuse a result across those. */
+async function withSecretVersions({ secrets }: Services, { secretVersions: _earlier, ...spec }: JobSpec, owner: Person): Promise<JobSpec> {
+  if (spec.cache !== true || spec.secrets === undefined) return spec;
+  const usable = await secrets.usableBy(owner);
+  const used = spec.secrets.flatMap((name) => usable.find((row) => row.name === name) ?? []);
+  return { ...spec, secretVersions: used.map(({ name, updatedBy, updatedAt }) => `${name} ${updatedBy} ${updatedAt}`).sort() };
+}
+
 /** The part of the JobService that checks and creates jobs. */
 export function createSubmissionService(
   services: Services,
@@ -192,7 +201,7 @@ export function createSubmissionService(
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
     const timed = inherited === undefined ? withUsableFileTimes(checked) : checked;
-    const spec = timed.kind === 'process' ? withProcessRules(timed) : timed;
+    const spec = timed.kind === 'process' ? await withSecretVersions(services, withProcessRules(timed), { tenant, name: owner }) : timed;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey = spec.network?.grid === true ? (owner === by.name ? by.keyId : retried?.submittedKey) : undefined;

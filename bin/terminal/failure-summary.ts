@@ -6,6 +6,7 @@ import { headlineOf, plainFailure } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
+import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { recallOrigin } from '#sdk/client/missed/job-misses.ts';
 import { readLogs } from '#sdk/client/read-logs.ts';
@@ -130,7 +131,10 @@ export async function failureSummary(
     onOneLine(`  ${shardsText(shards)}: ${n === 0 && isQuoted ? headlineOf(failure) : reason}`),
   );
   const unnamed = count - groups.flatMap(([, shards]) => shards).length;
-  const words = await logTailLines(client, job.id, first, quotesLog);
+  // A viewer may see a job whose log is private.
+  const words = await logTailLines(client, job.id, first, quotesLog).catch((error: unknown) =>
+    error instanceof GridError && error.code === 'FORBIDDEN' ? [] : Promise.reject(error),
+  );
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
   const mayCapture = recallOrigin(job.id)?.mayCapture === true && job.isCaptured !== true;

@@ -210,6 +210,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly received?: Received | undefined;
   /** The coordinator sets this if the job reads results of a job with secrets, also through other jobs. They may contain the secrets. */
   readonly fromSecrets?: true | undefined;
+  /** The coordinator sets this for a job with `cache`: who has set each of its secrets, and when. */
+  readonly secretVersions?: readonly string[] | undefined;
   /** Only the coordinator creates such jobs. The one shard builds this environment instead of running a command. */
   readonly build?: BuildOrder | undefined;
   /** Only the coordinator sets this hash. Jobs that have the same differ only in their shards and priority, and share their workers. */

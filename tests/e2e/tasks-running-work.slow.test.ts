@@ -71,7 +71,7 @@ describeRealGridUi('tasks with running work', (ui) => {
     await checkView(page, 'act-pipeline');
     await page.getByRole('link', { name: 'sum', exact: true }).click();
     await page.getByRole('heading', { name: 'Shard 1' }).waitFor();
-    await page.getByRole('row', { name: /^1 b running desk [\d.]+ m?s$/ }).waitFor();
+    await page.getByRole('row', { name: /^1 b running desk [\d.]+m?s$/ }).waitFor();
     await page.getByRole('link', { name: 'Open the pipeline' }).click();
     await button(page, 'Cancel 2 jobs').click();
     await confirm(page, 'Keep the jobs');

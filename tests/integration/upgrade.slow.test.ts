@@ -214,7 +214,9 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
   });
 
   it.runIf(format >= 6)('reuses the cached results of the release', async () => {
-    for (const folder of ['many', 'texts']) expect(await json(CORPGRID, ...countFiles(folder))).toMatchObject({ reused: 1 });
+    // The release did not collect the changed files.
+    const onlyStdout = (folder: string) => countFiles(folder).toSpliced(1, 0, '--output', 'none');
+    for (const folder of ['many', 'texts']) expect(await json(CORPGRID, ...onlyStdout(folder))).toMatchObject({ reused: 1 });
   });
 
   it.runIf(format === 3 || format === 4)('keeps no result of a release that gave commands links in place of inputs', async () => {

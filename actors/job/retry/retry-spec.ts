@@ -35,7 +35,7 @@ export function checkRepeatable({ id, spec }: JobRow): void {
 }
 
 /** Removes what the coordinator added to a spec: its variables, the build of its environment, and the files of its sources. */
-export function asSubmitted({ fromSecrets: _secrets, ...stored }: JobSpec): JobSpec {
+export function asSubmitted({ fromSecrets: _secrets, secretVersions: _versions, ...stored }: JobSpec): JobSpec {
   const { builtEnvironment, environmentBuild: _build, environmentForms: _forms, received, ...spec } = stored;
   return {
     ...spec,

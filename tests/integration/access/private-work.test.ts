@@ -126,6 +126,8 @@ describe.runIf(hasFullSandbox)('the work of a colleague', () => {
     const cached = { run: 'echo $TOKEN', secrets: ['TOKEN'], cache: true };
     const [first, ofBob, again] = [await run(ann, cached), await run(bob, cached), await run(ann, cached)];
     expect([ofBob.reused, again.reused]).toEqual([0, 1]);
+    await ann.client.setSecret('TOKEN', `${SECRET}-rotated`);
+    expect((await run(ann, cached)).reused).toBe(0);
 
     const second = await run(ann, { run: 'cat shard-000000', from: [first.id] });
     const { id } = await run(ann, { run: 'cat shard-000000; cat shard-000000 >&2', from: [second.id] });
