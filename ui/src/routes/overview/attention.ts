@@ -89,7 +89,7 @@ function jobItems({ jobs, now }: GridState): AttentionItem[] {
   const retried = new Set(jobs.map((job) => job.inherited?.job));
   const groupSizes = new Map(groupByWait(jobs).map(({ job, all }) => [job, all.length]));
   return jobs.flatMap((job): AttentionItem[] => {
-    if ((job.finishedAt !== null && now - job.finishedAt > RECENT_MS) || retried.has(job.id)) return [];
+    if ((job.finishedAt !== null && now - job.finishedAt > RECENT_MS) || retried.has(job.id) || job.isRestricted) return [];
     const item = { key: job.id, href: jobHref(job.id), detail: job.failure?.message || jobStatusNote(job) };
     const status = jobStatus(job);
     const subject = `Job ${job.name}${job.schedule ? ` of the schedule ${job.schedule.name}` : ''}`;
