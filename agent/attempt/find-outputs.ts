@@ -6,7 +6,7 @@ import path from 'node:path';
 import type { Layer } from '#agent/drivers/driver.ts';
 import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
-import { type FileEntry, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
+import { type FileEntry, modeOf, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { escapeGlob, globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
 import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
@@ -205,10 +205,13 @@ class OutputFinder {
     if (inputs && name === real) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
 
     if (name === '' || !isWanted(folder)) return;
-    const plain = { type: 'folder', path: name } as const;
+    const plain: Extract<ResultEntry, { type: 'folder' }> = { type: 'folder', path: name };
     const entry = process.platform === 'win32' ? plain : withMode(plain, stats.mode);
     const isEmpty = this.#found.size + this.#links.length === countBefore;
-    if ('mode' in entry || (inputs === undefined && (isEmpty || input !== undefined))) this.#found.set(name, entry);
+    const hasOtherMode = process.platform !== 'win32' && modeOf(entry) !== (inputs?.modeAt(real) ?? 0o755);
+    // The changes in a private folder stay private in a download.
+    const guardsChanges = 'mode' in entry && !isEmpty && patterns === undefined;
+    if (hasOtherMode || guardsChanges || (inputs === undefined && (isEmpty || input !== undefined))) this.#found.set(name, entry);
   }
 
   async #visitEntry(place: Place, entry: Dirent, input: Input): Promise<void> {

@@ -3,7 +3,7 @@ import { closeSync, fstatSync, openSync, readSync, type Stats } from 'node:fs';
 import type { Layer } from '#agent/drivers/driver.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
-import { type Entry, type FileEntry, inputModeOf } from '#runtime/files/file-entry.ts';
+import { type Entry, type FileEntry, folderModesOf, inputModeOf } from '#runtime/files/file-entry.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { isOnTmpfs } from '#runtime/files/mapped-writes.ts';
 
@@ -20,6 +20,7 @@ type Branch = Map<string, Branch | Leaf>;
 interface LayerIndex {
   readonly timeOf: Layer['timeOf'];
   readonly root: Branch;
+  readonly folderModes: ReadonlyMap<string, number>;
   /** The hash of the files with one `looksOf`; empty if they differ. */
   readonly hashes: ReadonlyMap<string, string>;
 }
@@ -51,8 +52,9 @@ function indexOf({ entries, timeOf }: Layer): LayerIndex {
     const looks = looksOf(entry, timeOf?.(entry.path));
     hashes.set(looks, (hashes.get(looks) ?? entry.sha256) === entry.sha256 ? entry.sha256 : '');
   }
-  INDEXES.set(entries, { timeOf, root, hashes });
-  return { timeOf, root, hashes };
+  const index = { timeOf, root, folderModes: folderModesOf(entries), hashes };
+  INDEXES.set(entries, index);
+  return index;
 }
 
 /** An input file or link. `time` is the modification time that it was given. */
@@ -75,6 +77,12 @@ export class InputFolder {
   /** Whether the shard's own input is in it. */
   get isOwn(): boolean {
     return this.#parts.some(({ layer }) => layer.isOwn);
+  }
+
+  /** The permission bits that it started with. `path` is its own. */
+  modeAt(path: string): number {
+    const layer = this.#parts[0]?.layer;
+    return (layer && indexOf(layer).folderModes.get(path)) ?? 0o755;
   }
 
   get(name: string): InputFolder | InputLeaf | undefined {

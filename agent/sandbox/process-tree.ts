@@ -74,7 +74,7 @@ export interface GpuAccess {
 
 /** One entry of the working directory. A list of them names every folder before its contents. */
 export type WorkEntry =
-  | { readonly kind: 'folder'; readonly path: string; readonly time?: number | undefined }
+  | { readonly kind: 'folder'; readonly path: string; readonly mode: number; readonly time?: number | undefined }
   | { readonly kind: 'link'; readonly path: string; readonly target: string; readonly time?: number | undefined }
   | WorkFile;
 

@@ -204,7 +204,7 @@ function placeable(trees: readonly OuterTree[]): OuterTree[] {
 }
 
 async function create(target: string, entry: WorkEntry): Promise<void> {
-  if (entry.kind === 'folder') return mkdir(target).then(() => chmod(target, 0o755));
+  if (entry.kind === 'folder') return mkdir(target).then(() => chmod(target, entry.mode));
   if (entry.kind === 'link') return symlink(entry.target, target);
   await cloneFile(path.join(entry.layer, entry.path), target);
   await chmod(target, entry.mode);

@@ -46,7 +46,7 @@ export type RepairRequest = z.infer<typeof RepairRequest>;
 /** An entry of a file set (runtime/files/file-set.ts). */
 type Entry = { path: string } & (
   | { type: 'file'; size: number; sha256: string; executable: boolean; mode?: number | undefined }
-  | { type: 'folder' }
+  | { type: 'folder'; mode?: number | undefined }
   | { type: 'link'; target: string }
 );
 

@@ -42,9 +42,14 @@ export function modeOf(entry: { readonly executable?: boolean; readonly mode?: n
   return entry.mode ?? (entry.executable === false ? 0o644 : 0o755);
 }
 
-/** The permission bits of an input file in a shard. Its owner may always read it, so the agent can copy, verify and share it. */
-export function inputModeOf(entry: Pick<FileEntry, 'executable' | 'mode'>): number {
-  return (modeOf(entry) & 0o777) | 0o400;
+/** The permission bits of an input in a shard. Its owner may read a file and change a folder, so the agent can share and remove it. */
+export function inputModeOf(entry: Exclude<Entry, { type: 'link' }>): number {
+  return (modeOf(entry) & 0o777) | (entry.type === 'folder' ? 0o700 : 0o400);
+}
+
+/** The `inputModeOf` of the folders that have an entry, by path. The others have 755. */
+export function folderModesOf(entries: readonly Entry[]): Map<string, number> {
+  return new Map(entries.filter((entry) => entry.type === 'folder').map((entry) => [entry.path, inputModeOf(entry)]));
 }
 
 /** The entry of a file or folder that has this `Stats.mode`. */

@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readdir, readFile, readlink, stat, symlink, utimes, writeFile } from 'node:fs/promises';
+import { chmod, readdir, readFile, readlink, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -148,6 +148,16 @@ it('continues from its applied files that git ignores, and gives them one time t
   await writeFiles(folder, { 'out/log': 'edited' });
   expect((await apply('3')).code).toBe(1);
   expect(await readFiles(folder)).toMatchObject({ 'out/log': 'edited', 'out/log.job': '3' });
+});
+
+it('keeps a copied or renamed folder private, and applies the change of a folder’s mode', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'priv/a': '', 'open/a': '', 'given/a': '', 'each/a': '' });
+  for (const name of ['priv', 'open', 'given', 'each']) await chmod(path.join(folder, name), 0o700);
+  const script = 'mv priv moved; cp -a given copy; chmod 755 open; touch each/b';
+  const run = await corpgrid('run', '--each', 'each/a', '--input', 'given', '--apply', '--', 'sh', '-c', `${script} {file}`);
+  expect(run, run.stderr).toMatchObject({ code: 0 });
+  const modeOf = async (name: string) => (await stat(path.join(folder, name))).mode & 0o777;
+  expect(await Promise.all(['moved', 'copy', 'each', 'open'].map(modeOf))).toEqual([0o700, 0o700, 0o700, 0o755]);
 });
 
 it('saves the stdout that --json does not print, beside --apply', async () => {

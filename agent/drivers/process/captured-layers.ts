@@ -98,7 +98,7 @@ function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatch
     restoredLinks: files.entries.flatMap(({ type, path: name }) => (type === 'link' && isRestored(`/${name}`) ? name : [])),
     standIns: standInsBelow(workdir),
     links: withTargets({ ...inWork, entries: [...inWork.entries, ...restored].filter(({ type }) => type === 'link') }, workdir),
-    workFolder: { kind: 'folder', path: '.', time: given.timeOf?.(CAPTURED_ROOT + workdir) },
+    workFolder: { kind: 'folder', path: '.', mode: 0o755, time: given.timeOf?.(CAPTURED_ROOT + workdir) },
     known:
       index && isWatched
         ? { complete: new Set(index.complete), importable: new Set(index.importable), absent: new Set(index.absent) }

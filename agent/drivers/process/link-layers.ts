@@ -59,7 +59,7 @@ export class LinkLayers {
       if (entry.kind === 'link') symlinkSync(entry.target, location);
       else {
         mkdirSync(location);
-        chmodSync(location, 0o755);
+        chmodSync(location, entry.mode);
       }
     }
     for (const { path: name, time } of entries) {

@@ -51,7 +51,7 @@ async function setAttributes(layer: Layer, owner: number | undefined): Promise<v
     const location = `${layer.folder}/${entry.path}`;
     const apply = (): void => {
       if (owner !== undefined) lchownSync(location, owner, owner);
-      if (entry.kind !== 'link') chmodSync(location, entry.kind === 'folder' ? 0o755 : entry.mode);
+      if (entry.kind !== 'link') chmodSync(location, entry.mode);
       lutimesSync(location, secondsOf(entry.time), secondsOf(entry.time));
     };
     if (layer.snapshot === undefined) apply();

@@ -1,6 +1,6 @@
 import type { WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
-import { inputModeOf } from '#runtime/files/file-entry.ts';
+import { folderModesOf, inputModeOf } from '#runtime/files/file-entry.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
 
@@ -19,7 +19,10 @@ export interface WorkPlan {
 
 const EMPTY: WorkPlan = { entries: new Map(), bytes: 0 };
 
-/** The union of the layers, as an overlay forms it. A later layer replaces whatever an earlier one has at a path, except that folders merge. */
+/**
+ * The union of the layers, as an overlay forms it. A later layer replaces whatever an earlier one has at a path, except that folders merge.
+ * A folder has the mode that it has in the last layer.
+ */
 export function planLayers(layers: readonly Layer[]): WorkPlan {
   if (layers.length === 0) return EMPTY;
   const entries = new Map<string, WorkEntry>();
@@ -28,11 +31,12 @@ export function planLayers(layers: readonly Layer[]): WorkPlan {
   let bytes = 0;
   for (const { folder, entries: listed, timeOf } of layers.toReversed()) {
     const visible = new Set(['']);
+    const modes = folderModesOf(listed);
     /** Adds the folder and those above it, unless a later layer hides it. */
     const enter = (name: string): boolean => {
       if (visible.has(name)) return true;
       if (!enter(parentOf(name)) || replaced.has(name) || (entries.get(name)?.kind ?? 'folder') !== 'folder') return false;
-      if (!entries.has(name)) entries.set(name, { kind: 'folder', path: name, time: timeOf?.(name) });
+      if (!entries.has(name)) entries.set(name, { kind: 'folder', path: name, mode: modes.get(name) ?? 0o755, time: timeOf?.(name) });
       visible.add(name);
       return true;
     };
@@ -66,8 +70,9 @@ export function prefersCopies({ entries, bytes }: WorkPlan, process: PreparedPro
  */
 export function canAdd(own: WorkPlan, shared: WorkPlan, ownComeLast: boolean): boolean {
   if (own.entries.size > MAX_COPIED.entries || own.bytes > MAX_COPIED.bytes) return false;
-  return [...own.entries.values()].every(({ kind, path: name }) => {
-    const other = shared.entries.get(name)?.kind;
-    return other === undefined || (kind === other && (kind === 'folder' || ownComeLast));
+  return [...own.entries.values()].every((entry) => {
+    const other = shared.entries.get(entry.path);
+    const isSameFolder = entry.kind === 'folder' && other?.kind === 'folder' && entry.mode === other.mode;
+    return other === undefined || isSameFolder || (entry.kind === other.kind && ownComeLast);
   });
 }

@@ -29,7 +29,7 @@ export function listOf(fields: readonly Field[]): Field[] {
 export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: WorkFile) => string): Field[] {
   return entries.flatMap((entry) => {
     if (entry.kind === 'link') return ['link', entry.path, entry.target, entry.time ?? ''];
-    if (entry.kind === 'folder') return [entry.kind, entry.path, '', entry.time ?? ''];
+    if (entry.kind === 'folder') return [entry.kind, entry.path, entry.mode, entry.time ?? ''];
     return [entry.mode, entry.path, sourceOf(entry), entry.time ?? ''];
   });
 }

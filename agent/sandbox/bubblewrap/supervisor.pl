@@ -25,7 +25,7 @@ my ($FIRST_REST_SECONDS, $REST_SECONDS) = (0.003, 0.001);
 # Writable folders
 
 # By path: the "kind source" that all commands get, that this command gets in addition, and what was created with which attributes.
-# The kind of a file is its mode, as a decimal number.
+# The kind of a file and the source of a folder are their modes, as decimal numbers.
 my (%shared, %own, %created);
 # By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
 my (%shared_times, %own_times);
@@ -87,7 +87,7 @@ sub prune {
   chmod $mode, $folder;
   for my $path (map { "$folder/$_" } names($folder)) {
     my $wanted = $own{$path} // $shared{$path} // '';
-    if ($wanted eq 'folder ' && !-l $path && -d _) { prune($path, 0755, $kept) }
+    if ($wanted =~ /^folder (\d+)/ && !-l $path && -d _) { prune($path, 0 + $1, $kept) }
     elsif (($created{$path} // '') ne "$wanted " . attributes($path)) { remove($path); next }
     $kept->{$path} = 1;
   }
@@ -105,7 +105,7 @@ sub create {
   my ($kind, $source) = split / /, $wanted, 2;
   # An overlay may have a shared entry of the same kind there.
   unlink $path if ($has_overlay || $root_kind) && $kind ne 'folder';
-  if ($kind eq 'folder') { mkdir $path or -d $path or die "cannot create $path: $!\n"; return }
+  if ($kind eq 'folder') { mkdir $path or -d $path or die "cannot create $path: $!\n"; return chmod $source, $path }
   if ($kind eq 'link') { symlink $source, $path or die "cannot create $path: $!\n"; return set_time($path) }
   open my $from, '<', $source or die "cannot read the source of $path: $!\n";
   open my $to, '>', $path or die "cannot create $path: $!\n";
@@ -129,7 +129,7 @@ sub reset_folders {
   prune($_, 01777, \%kept) for $root_kind ? () : ('/tmp', '/dev/shm');
   for my $path (@shared_paths, @_) {
     my $wanted = $own{$path} // $shared{$path};
-    push @folders, $path if $wanted eq 'folder ';
+    push @folders, $path if $wanted =~ /^folder /;
     next if $kept{$path}++;
     create($path, $wanted);
     $has_large_file ||= (lstat $path)[7] > 1 << 20;

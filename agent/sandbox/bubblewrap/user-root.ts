@@ -70,10 +70,10 @@ export async function planCapturedRoot(
     if (owner !== undefined) lchownSync(upper + name, owner, owner);
     own.add(name);
   }
-  const createFolder = (name: string): Promise<void> =>
+  const createFolder = (name: string, mode = 0o755): Promise<void> =>
     create(name, (at) => {
       mkdirSync(at);
-      chmodSync(at, name === '/tmp' ? 0o1777 : 0o755);
+      chmodSync(at, name === '/tmp' ? 0o1777 : mode);
     });
 
   const binds = [[work, workdir], ...(gpus?.driverStore === undefined ? [] : [[gpus.driverStore, gpus.driverStore]])] as [string, string][];
@@ -96,7 +96,8 @@ export async function planCapturedRoot(
   // A file set has no entry below a file or a link.
   for (const name of isCopied ? entries.keys() : []) {
     const entry = isReplaced(name) ? undefined : entries.get(name);
-    if (entry !== undefined) await (entry.kind === 'folder' ? createFolder(`/${name}`) : create(`/${name}`, (at) => copyEntry(entry, at)));
+    if (entry !== undefined)
+      await (entry.kind === 'folder' ? createFolder(`/${name}`, entry.mode) : create(`/${name}`, (at) => copyEntry(entry, at)));
   }
   for (const name of own) {
     const time = isReplaced(name.slice(1)) ? undefined : entries.get(name.slice(1))?.time;

@@ -1,6 +1,6 @@
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
-import { modeOf } from '#runtime/files/file-entry.ts';
+import { type Entry, modeOf, withMode } from '#runtime/files/file-entry.ts';
 import { checkReadable, type FolderEntry, listFolder, path, statSync, system } from '#runtime/files/file-platform.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
@@ -55,6 +55,12 @@ export function fileAt(location: string, name: string): FoundFile | null {
   const executable = isExecutable(location, stats.mode);
   const isUsual = system === 'win32' || system === 'browser' || (stats.mode & 0o777) === modeOf({ executable });
   return { path: name, location, size, modifiedMs, changedMs, inode, links, executable, mode: isUsual ? undefined : stats.mode & 0o777 };
+}
+
+/** The entry of an input folder with this `Stats.mode`. Its owner has all permissions in a shard. */
+export function folderEntry(name: string, mode: number): Extract<Entry, { type: 'folder' }> {
+  const plain = { type: 'folder', path: name } as const;
+  return system === 'win32' || system === 'browser' ? plain : withMode(plain, (mode & 0o777) | 0o700);
 }
 
 export function folderAt(location: string, name: string): FoundFile {

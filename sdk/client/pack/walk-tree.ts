@@ -21,12 +21,12 @@ import { pathBelow } from './find-inputs.ts';
 import { GitIgnore } from './git-ignore.ts';
 import { type Packing, unreadableReason } from './packing.ts';
 import { readBounded } from './read-bounded.ts';
-import { fileAt, type FoundFile, REASONS } from './walk-files.ts';
+import { fileAt, folderEntry, type FoundFile, REASONS } from './walk-files.ts';
 
 /** The contents of a bundle before its files are hashed. */
 export interface Tree {
   readonly files: FoundFile[];
-  /** Links and empty folders. */
+  /** Links, and the folders that are empty or have a mode. */
   readonly others: Exclude<Entry, FileEntry>[];
 }
 
@@ -104,9 +104,11 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
   async function visit(folder: string, place: string, inherited: GitIgnore | null): Promise<void> {
     const entries = listFolder(place);
     // A browser does not know the time of a folder.
-    const { mtimeMs } = statSync(place);
+    const { mtimeMs, mode } = statSync(place);
     if (prefix + folder !== '' && mtimeMs > 0) packing.times.set((prefix + folder).slice(0, -1), mtimeMs);
     const ignored = inherited?.within(place) ?? null;
+    const self = folderEntry((prefix + folder).slice(0, -1), mode);
+    if (self.path !== '' && self.mode !== undefined) tree.others.push(self);
     const base = place.endsWith(path.sep) ? place : place + path.sep;
     for (const entry of entries) {
       if (isClientRecord(entry.name)) continue;

@@ -184,7 +184,7 @@ function appliedMode(
   if (stats === undefined || !(entry.type === 'file' ? stats.isFile() : stats.isDirectory())) return entry.mode;
   const present = stats.mode & 0o1777;
   const file = input?.type === 'file' ? input : undefined;
-  const seen = file === undefined ? modeOf({ executable: (present & 0o100) !== 0 }) : inputModeOf(file);
+  const seen = input?.type === entry.type ? inputModeOf(input) : modeOf({ executable: (present & 0o100) !== 0 });
   if (modeOf(entry) === seen) return present;
   // Other contents with the usual mode may be a new file, to which the local umask applies.
   const mode = entry.type === 'file' && entry.sha256 !== file?.sha256 ? lstatSync(entry.staged).mode & 0o1777 : modeOf(entry);

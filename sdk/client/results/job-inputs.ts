@@ -33,7 +33,7 @@ export async function fileRowsOf(
 /** The files that a job was submitted with. A job that was deleted has none. */
 export async function inputsOf(client: GridClient, job: string, signal?: AbortSignal): Promise<ShardInputs> {
   const { bundles = [], table } = (await client.jobFiles(job).catch(nullIfNotFound)) ?? {};
-  const shared = byPath(bundles.flatMap(({ entries }) => entries));
+  const shared = new Map(bundles.flatMap(({ entries }) => [...byPath(entries)]));
   const rows = await fileRowsOf(client, job, table, signal);
 
   async function entriesOf({ path, data, extract, executable = false, mode }: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {

@@ -22,7 +22,7 @@ const PROJECT = {
   empty: null,
   l: '-> a.txt',
 };
-const MODES: Record<string, number> = { key: 0o600, fixed: 0o444, 'in/team': 0o660 };
+const MODES: Record<string, number> = { key: 0o600, fixed: 0o444, 'in/team': 0o660, priv: 0o700, in: 0o750, 'in/box': 0o550 };
 const MANY = Object.fromEntries(Array.from({ length: 300 }, (_, n) => [`many/${n}`, '']));
 const DELETED_D = { d: 'deleted', 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd/x': 'deleted' };
 
@@ -49,8 +49,8 @@ describe.each([
 ])('the changes of a command with $kind', ({ sandbox, more, runs }) => {
   const { folder, run } = commandDriver({ sandbox });
   const layers = [
-    writeLayer(folder, { ...PROJECT, ...more, key: 'k', fixed: 'f', 'tagged/CACHEDIR.TAG': '' }),
-    writeLayer(folder, { 'in/own': 'mine', 'in/team': 't' }, { isOwn: true }),
+    writeLayer(folder, { ...PROJECT, ...more, key: 'k', fixed: 'f', priv: null, 'priv/pay': 'p', in: null, 'tagged/CACHEDIR.TAG': '' }),
+    writeLayer(folder, { 'in/own': 'mine', 'in/team': 't', 'in/box': null }, { isOwn: true }),
   ].map((layer) => ({
     ...layer,
     entries: layer.entries.map((entry) => (entry.path in MODES ? { ...entry, mode: MODES[entry.path] } : entry)),
@@ -99,6 +99,10 @@ describe.each([
     ['rm -r d a.txt; printf f > d; mkdir a.txt; : > a.txt/z', { ...DELETED_D, d: 'f', 'a.txt': 'folder', 'a.txt/z': '' }],
     ['chmod +x in/own; chmod -x run.sh; chmod 700 e', { 'in/own': '755 mine', 'run.sh': '#!/bin/sh', e: '700 folder' }],
     ['cp -p key a; cp -p in/team b; mv fixed c', { a: '600 k', b: '660 t', c: '444 f', fixed: 'deleted' }],
+    ['cp -a priv bak; cp -a in/box box', { bak: '700 folder', 'bak/pay': 'p', box: '750 folder' }],
+    ['mv priv new', { new: '700 folder', 'new/pay': 'p', priv: 'deleted', 'priv/pay': 'deleted' }],
+    ['chmod 755 priv in/box', { priv: 'folder', 'in/box': 'folder' }],
+    ['printf n > priv/new', { priv: '700 folder', 'priv/new': 'n' }],
     ['chmod 644 key; chmod u+x in/team', { key: 'k', 'in/team': '760 t' }],
     ['umask 077; mkdir p; printf k > p/key; : > s; chmod 6755 s', { p: '700 folder', 'p/key': '600 k', s: '755 ' }],
     [

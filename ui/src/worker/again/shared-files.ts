@@ -109,8 +109,8 @@ function isBelowInput({ isInput, root }: Tree, path: string): boolean {
   return isInput && root !== undefined && path.startsWith(`${root}/`);
 }
 
-/** The entries as the CLI would list them: sorted, and with only the empty folders. */
+/** The entries as the CLI would list them: sorted, and with only the folders that are empty or have a mode. */
 export function listingOf(entries: readonly Entry[]): Entry[] {
   const filled = foldersOf(entries.map(({ path }) => ({ path })));
-  return sortEntries(entries.filter(({ type, path }) => type !== 'folder' || !filled.has(path)));
+  return sortEntries(entries.filter((entry) => entry.type !== 'folder' || entry.mode !== undefined || !filled.has(entry.path)));
 }
