@@ -150,6 +150,16 @@ it('continues from its applied files that git ignores, and gives them one time t
   expect(await readFiles(folder)).toMatchObject({ 'out/log': 'edited', 'out/log.job': '3' });
 });
 
+it('leaves no stale product that `make` takes for current, after local work during a job', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { source: '1', header: '1' });
+  const timeOf = async (name: string) => (await stat(path.join(folder, name))).mtimeMs;
+  await corpgrid('run', '--name', 'timed', '--no-wait', '--', 'sh', '-c', 'printf 2 > source; cat header > product');
+  await writeFiles(folder, { header: '2', 'built-here': '1' });
+  expect(await corpgrid('results', 'timed', '--wait', '--apply')).toMatchObject({ code: 0 });
+  expect(await timeOf('source')).toBeGreaterThan(await timeOf('built-here'));
+  expect(await timeOf('product')).toBeLessThan(await timeOf('header'));
+});
+
 it('keeps a copied or renamed folder private, and applies the change of a folder’s mode', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'priv/a': '', 'open/a': '', 'given/a': '', 'each/a': '' });
   for (const name of ['priv', 'open', 'given', 'each']) await chmod(path.join(folder, name), 0o700);

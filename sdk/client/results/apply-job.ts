@@ -5,7 +5,7 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
-import { type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
+import { ABSENT, type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { type Entry, type FileEntry, inputModeOf, modeOf } from '#runtime/files/file-entry.ts';
@@ -16,7 +16,7 @@ import { recallOrigin } from '../missed/job-misses.ts';
 import { listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { outerInputsOf } from '../pack/job-origin.ts';
-import { appliedOf, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
+import { appliedOf, productsIn, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
@@ -65,7 +65,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const source = (beforeChange && inheritedFrom) ?? job.id;
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
-        const inputAt = await inputsOfShard(shard);
+        const inputAt = await inputsOfShard.of(shard);
         const versionAt = (path: string): string => versionOf(inputAt(path));
         const deletedByHash = new Map(deleted.map((path) => [versionAt(path).split(' ').at(-1), path]));
         const moves = new Map<string, string>();
@@ -120,11 +120,18 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     };
     // The jobs of a parallel `make` share the record of the folder.
     const applied = await staging.exclusively(async () => {
+      const submittedAt = origin?.packedAt ?? Infinity;
+      const isEdited = (name: string): boolean => (ifPossible(() => lstatSync(join(folder, name)).mtimeMs) ?? 0) > submittedAt;
+      const isOutdated = [...inputs.values()].some(({ paths }) => [...paths].some(isEdited));
+      // `make` must find these older than an input that was edited while the job ran.
+      const created = changes.flatMap(({ path, before }) => (before[0] === ABSENT ? path : []));
+      const outdated = new Set(isOutdated ? [...productsIn(folder), ...created] : []);
       const outcome = await applyFrom(source, folder, options);
       const beside = new Set(outcome.conflicts.map(({ path }) => path));
       const made = written.filter(({ path }) => !parentsOf(`${path}/`).some((name) => beside.has(name)));
       const leaves = made.flatMap(({ path, after }) => (after === undefined || after.type === 'folder' ? [] : path));
-      setTimes(folder, leaves, origin?.packedAt);
+      const now = Date.now();
+      for (const name of leaves) setTime(join(folder, name), outdated.has(name) ? submittedAt : now);
       rememberProducts(folder, leaves, new Set(outcome.changes.flatMap(({ path, action }) => (action === 'added' ? path : []))));
       rememberAppliedJob(job.id, { folder, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
       return outcome;
@@ -136,13 +143,9 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   }
 }
 
-/**
- * Gives the files of a job one time, that of its submission. For `make` they are then newer than the job's inputs, and older than a source
- * that was edited while it ran.
- */
-function setTimes(folder: string, names: readonly string[], submittedAt = Date.now()): void {
+function setTime(location: string, modifiedMs: number): void {
   // Some network shares refuse this.
-  for (const name of names) ifPossible(() => lutimesSync(join(folder, name), new Date(), new Date(submittedAt)));
+  ifPossible(() => lutimesSync(location, new Date(), new Date(modifiedMs)));
 }
 
 /**

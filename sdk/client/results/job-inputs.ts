@@ -7,8 +7,12 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
 import { readLines } from '../pack/read-lines.ts';
 
-/** Returns a function that gives the entry of a path in the working directory with which a shard started. */
-export type ShardInputs = (shard: number) => Promise<(name: string) => Entry | undefined>;
+export interface ShardInputs {
+  /** The paths of the shared files, of the shards' inputs, and of the files in those that `of` has read. */
+  readonly paths: ReadonlySet<string>;
+  /** Returns a function that gives the entry of a path in the working directory with which a shard started. */
+  of(shard: number): Promise<(name: string) => Entry | undefined>;
+}
 
 function byPath(entries: readonly Entry[]): Map<string, Entry> {
   const folders = Array.from(foldersOf(entries), (path): Entry => ({ type: 'folder', path }));
@@ -45,9 +49,13 @@ export async function inputsOf(client: GridClient, job: string, signal?: AbortSi
     return readFileSet(bytesOf(response, signal), ({ entries }) => entries);
   }
 
-  return async (shard) => {
+  const filesIn = (entries: Map<string, Entry>) => [...entries.values()].flatMap(({ type, path }) => (type === 'folder' ? [] : path));
+  const paths = new Set([...filesIn(shared), ...rows.flatMap((row) => row.path ?? [])]);
+  async function of(shard: number): ReturnType<ShardInputs['of']> {
     const row = rows[shard];
     const own = byPath(row && table ? await entriesOf(row, table) : []);
+    for (const name of filesIn(own)) paths.add(name);
     return (name) => own.get(name) ?? shared.get(name);
-  };
+  }
+  return { paths, of };
 }
