@@ -88,7 +88,11 @@ export function exportLine({ out, files, bytes, pruned }: ExportedResults): stri
 }
 
 /** The lines that describe a download. They do not repeat the `warning` of a job that has been printed. */
-export function resultsLines(results: FetchedResults, { id, warnings = [] }: Pick<JobSummary, 'id' | 'warnings'>): string[] {
+export function resultsLines(
+  results: FetchedResults,
+  { id, warnings = [] }: Pick<JobSummary, 'id' | 'warnings'>,
+  wasApplied = false,
+): string[] {
   const { folder, outputs, receipts, missing, files, relocated = 0, renamed, empty = 0, unverified, deleted, failedFiles } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
@@ -116,7 +120,7 @@ export function resultsLines(results: FetchedResults, { id, warnings = [] }: Pic
     unverified === undefined
       ? []
       : `  ${counted(unverified, 'file')} in ${UNVERIFIED_FOLDER}/: the machines of the quorum wrote different files`,
-    deleted === undefined
+    deleted === undefined || wasApplied
       ? []
       : `  the job deleted ${counted(deleted, 'input')}, which shards.json lists; \`${CLI} results ${shortId(id)} --apply\` deletes them here too`,
     movedLines(results),

@@ -160,6 +160,19 @@ it('leaves no stale product that `make` takes for current, after local work duri
   expect(await timeOf('product')).toBeLessThan(await timeOf('header'));
 });
 
+it.runIf(process.platform === 'linux')('deletes no file whose new place cannot be written', async () => {
+  const { folder } = await userFolder(grid, { 'a.txt': 'precious', 'archive/old': '' });
+  await chmod(path.join(folder, 'archive'), 0o555);
+  onTestFinished(() => chmod(path.join(folder, 'archive'), 0o755));
+  const asUser = process.getuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override'] : [];
+  const args = [...asUser, process.execPath, CORPGRID, 'run', '--apply', '--', 'mv', 'a.txt', 'archive'];
+  const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+  const { status, stderr } = spawnSync('env', args, { cwd: folder, env, encoding: 'utf8', timeout: 120_000 });
+  expect([status, stderr]).toEqual([1, expect.stringContaining('archive/a.txt was not applied: EACCES: permission denied. Correct')]);
+  expect(await readFile(path.join(folder, 'a.txt'), 'utf8')).toBe('precious');
+  expect(stderr).not.toContain('deletes them here too');
+});
+
 it('keeps a copied or renamed folder private, and applies the change of a folder’s mode', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'priv/a': '', 'open/a': '', 'given/a': '', 'each/a': '' });
   for (const name of ['priv', 'open', 'given', 'each']) await chmod(path.join(folder, name), 0o700);

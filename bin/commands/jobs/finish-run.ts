@@ -153,7 +153,7 @@ async function deliverOne(
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
         ...failures.lines,
-        ...(results === undefined ? [] : resultsLines(results, job)),
+        ...(results === undefined ? [] : resultsLines(results, job, applied !== undefined)),
         ...(job.session && results && !applied
           ? [`  --continue resumes this work; to write it into your project: ${CLI} results ${shortId(job.id)} --apply`]
           : []),

@@ -118,8 +118,10 @@ export async function applyFrom(source: ChangeSource, folder: string, { hidden =
     const wanted = [...allowed].filter((change) => change.after !== undefined || !staying.has(change.path));
     const { changes, conflicts } = merge(wanted);
     staging = await mkdtemp(path.join(folder, STAGING_PREFIX));
-    const failed = write(folder, local, changes, await source.stage(changes, staging), modes);
-    const unwritten = new Set([...failed.keys(), ...(failed.size === 0 ? [] : conflicts.map((conflict) => conflict.path))]);
+    const conflicting = conflicts.map((conflict) => conflict.path);
+    const withheld = (names: readonly string[]) => source.unsafeDeletions?.([...names, ...conflicting]) ?? allDeletions(changes);
+    const failed = write(folder, local, changes, await source.stage(changes, staging), modes, withheld);
+    const unwritten = new Set([...failed.keys(), ...(failed.size === 0 ? [] : conflicting)]);
     source.onApplied?.(wanted.filter((change) => !parentsOf(`${change.path}/`).some((name) => unwritten.has(name))));
     return {
       folder,
@@ -136,6 +138,24 @@ export async function applyFrom(source: ChangeSource, folder: string, { hidden =
   } finally {
     if (staging !== undefined) await rm(staging, { recursive: true, force: true });
   }
+}
+
+function allDeletions(changes: readonly Change[]): AppliedChanges['refused'] {
+  return changes.flatMap(({ path: name, after }) => (after ? [] : { path: name, reason: 'another change could not be written' }));
+}
+
+/** The message of a system error ends with the call and its paths, which may be those of staged files. */
+function reasonOf(error: unknown): string {
+  if (!(error instanceof Error && 'syscall' in error)) return messageOf(error);
+  return `${error.message.split(', ', 1)[0]}. Correct that, and apply the changes again`;
+}
+
+/** The deletions that make room for a change of type, or for a name that the file system may take for the same one. */
+function obstaclesIn(changes: readonly Change[]): Set<Change> {
+  const keyOf = (name: string): string => name.normalize().toLowerCase();
+  const created = changes.filter(({ before, after }) => after !== undefined && before[0] !== versionOf(after));
+  const taken = new Set(created.map((change) => keyOf(change.path)));
+  return new Set(changes.filter(({ path: name, after }) => !after && parentsOf(`${name}/`).some((each) => taken.has(keyOf(each)))));
 }
 
 function describe({ path: name, before: [before], after }: Change): AppliedChanges['changes'][number] {
@@ -159,13 +179,18 @@ function modeChanges(folder: string, local: ProjectFiles, changes: readonly Chan
   });
 }
 
-/** Removes what is deleted or changes its type, and then creates the rest. Returns the reasons of the failures, by path. */
+/**
+ * Replaces and creates files, and then deletes. Returns the reasons of the failures, by path.
+ *
+ * @param withheld the deletions that are not made after these paths have failed
+ */
 function write(
   folder: string,
   local: ProjectFiles,
   changes: readonly Change[],
   staged: ReadonlyMap<string, string>,
   modes: ReadonlyMap<Item, number>,
+  withheld: (failed: readonly string[]) => AppliedChanges['refused'],
 ): Map<string, string> {
   const failed = new Map<string, string>();
   const statsOf = (name: string) => lstatSync(path.join(folder, name), { throwIfNoEntry: false });
@@ -174,7 +199,7 @@ function write(
       if (!parentsOf(name).every((parent) => statsOf(parent)?.isDirectory())) throw new Error('its folder is missing, or is a link');
       step(path.join(folder, name));
     } catch (error) {
-      failed.set(name, messageOf(error));
+      failed.set(name, reasonOf(error));
     }
   }
   const replaced = new Set<string>();
@@ -184,8 +209,8 @@ function write(
     chmodSync(path.join(folder, name), mode | 0o700 | ((statsOf(name)?.mode ?? 0) & 0o2000));
     if ((mode & 0o700) !== 0o700) folderModes.push([name, mode]);
   }
-  for (const { path: name, before, after } of changes.toReversed()) {
-    if (before[0] === ABSENT) continue;
+  function replaceOrDelete({ path: name, before, after }: Change): void {
+    if (before[0] === ABSENT) return;
     attempt(name, (location) => {
       const file = staged.get(name);
       if (local.versionAt(name) !== before[0]) throw new Error('it was edited meanwhile');
@@ -201,6 +226,8 @@ function write(
       replaced.add(name);
     });
   }
+  const obstacles = obstaclesIn(changes);
+  for (const change of changes.toReversed()) if (change.after !== undefined || obstacles.has(change)) replaceOrDelete(change);
   for (const { path: name, after } of changes) {
     if (after === undefined || failed.has(name) || replaced.has(name)) continue;
     attempt(name, (location) => {
@@ -211,6 +238,12 @@ function write(
       const mode = modes.get(after);
       if (mode !== undefined) protect(name, mode);
     });
+  }
+  const reasons = new Map(failed.size === 0 ? [] : withheld([...failed.keys()]).map((each) => [each.path, each.reason]));
+  for (const change of changes.toReversed().filter((each) => each.after === undefined && !obstacles.has(each))) {
+    const reason = reasons.get(change.path);
+    if (reason === undefined) replaceOrDelete(change);
+    else failed.set(change.path, reason);
   }
   for (const [name, mode] of folderModes.sort(([a], [b]) => b.length - a.length)) attempt(name, (location) => chmodSync(location, mode));
   return failed;
