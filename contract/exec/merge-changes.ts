@@ -15,6 +15,8 @@ export interface Conflict {
   readonly path: string;
   /** Where the session's version is now. Absent if the session has deleted the path. */
   readonly savedAs?: string;
+  /** `contents`: a deleted folder has files that stay. `unsent`: a job has created a file that it did not get. */
+  readonly cause?: 'contents' | 'unsent';
 }
 
 export interface Merged {
@@ -66,11 +68,12 @@ export function mergeChanges(given: readonly Change[], local: LocalTree, side: S
     const parent = parentsOf(path).find((each) => moved.has(each));
     if (parent !== undefined) add({ path: `${moved.get(parent)}${path.slice(parent.length)}`, before: [], after });
     else if (version === versionOf(after) || isReplaceable(path)) add(change);
-    else if (after === undefined) conflicts.push({ path });
+    else if (after === undefined) conflicts.push({ path, ...(version === FOLDER && { cause: 'contents' }) });
     else {
       const savedAs = version === ABSENT ? path : placeBeside(path, versionOf(after));
       moved.set(path, savedAs);
-      conflicts.push({ path, savedAs });
+      const isUnsent = side === 'job' && change.before[0] === ABSENT && version !== FOLDER;
+      conflicts.push({ path, savedAs, ...(isUnsent && { cause: 'unsent' }) });
       add({ path: savedAs, before: [], after });
     }
   }
@@ -81,7 +84,10 @@ export function sortChanges(changes: Iterable<Change>): Change[] {
   return [...changes].sort((a, b) => comparePaths(a.path, b.path));
 }
 
-export function conflictText({ path, savedAs }: Conflict, side: Side = 'session'): string {
+export function conflictText({ path, savedAs, cause }: Conflict, side: Side = 'session'): string {
+  if (cause === 'contents')
+    return `${path} stays: the ${side} deleted it, but it has other files, such as hidden or edited ones. Move or delete those yourself`;
+  if (cause === 'unsent') return `${path} was not uploaded, and the ${side} created its own, which is in ${savedAs}`;
   if (savedAs === undefined) return `${path} stays: the ${side} deleted it, but you changed it locally`;
   if (savedAs === path) return `${path} is back: you deleted it locally, but the ${side} changed it`;
   return `${path} changed both locally and in the ${side}: it has the local version, and ${savedAs} has the ${side}’s`;

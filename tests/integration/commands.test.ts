@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmod, readdir, readFile, readlink, stat, symlink, utimes, writeFile } from 'node:fs/promises';
+import { chmod, readdir, readFile, readlink, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -139,15 +139,23 @@ it('continues from its applied files that git ignores, and gives them one time t
   const { folder, corpgrid } = await userFolder(grid, { '.git/HEAD': '', '.gitignore': 'out/\n*.env\n', 'own.env': 'mine', stamp: '' });
   const timeOf = async (name: string) => (await stat(path.join(folder, name))).mtimeMs;
   await utimes(path.join(folder, 'stamp'), 1, 1);
-  const apply = (step: string) => corpgrid('run', '--apply', '--', 'sh', '-c', `mkdir -p out; printf ${step} >> out/log; touch stamp; ls`);
+  const apply = (step: string) =>
+    corpgrid('run', '--apply', '--', 'sh', '-c', `mkdir -p out/empty; printf ${step} >> out/log; touch stamp; ls`);
   await apply('1');
   const second = await apply('2');
   expect(second, second.stderr).toMatchObject({ code: 0, stdout: 'out\nstamp\n' });
   expect((await readFiles(folder))['out/log']).toBe('12');
   expect(await timeOf('stamp')).toBe(await timeOf('out/log'));
   await writeFiles(folder, { 'out/log': 'edited' });
-  expect((await apply('3')).code).toBe(1);
-  expect(await readFiles(folder)).toMatchObject({ 'out/log': 'edited', 'out/log.job': '3' });
+  const third = await apply('3');
+  const [, job = ''] = /out\/log was not uploaded.*delete both and run .* results (\S+) --apply/.exec(third.stderr) ?? [];
+  expect([third.code, await readFiles(folder)]).toMatchObject([1, { 'out/log': 'edited', 'out/log.job': '3' }]);
+  for (const name of ['out/log', 'out/log.job']) await rm(path.join(folder, name));
+  expect(await corpgrid('results', job, '--apply'), third.stderr).toMatchObject({ code: 0 });
+  await writeFiles(folder, { 'src/a': '', 'src/.htaccess': '' });
+  const last = await corpgrid('run', '--apply', '--', 'sh', '-c', 'cat out/log; ls out; rm -r out src');
+  expect(last).toMatchObject({ stdout: '3empty\nlog\n', stderr: expect.stringMatching(/src stays.*such as hidden/) });
+  expect(await readdir(folder)).not.toContain('out');
 });
 
 it('leaves no stale product that `make` takes for current, after local work during a job', async () => {

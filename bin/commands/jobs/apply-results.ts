@@ -65,8 +65,9 @@ export async function applyAndReport(
   const id = shortId(job.id);
   for (const { action, path: name } of changes) say(`${action.padEnd(7)} ${onOneLine(name)}`);
   say(`applied ${counted(changes.length, 'change')} of ${side} ${id} to ${folder}`);
+  const toReplace = `. To replace yours, delete both and run ${CLI} results ${id} --apply`;
   const problems = [
-    ...conflicts.map((conflict) => conflictText(conflict, side)),
+    ...conflicts.map((conflict) => conflictText(conflict, side) + (conflict.cause === 'unsent' ? toReplace : '')),
     ...[...refused, ...failed].map(({ path: name, reason }) => `${name} was not applied: ${reason}`),
     ...(hidden.length > 0
       ? [`hidden files were not applied: ${listed(hidden)}. ${job.session ? 'Add' : `Run ${CLI} results ${id} --apply`} --hidden`]

@@ -132,7 +132,9 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
       const leaves = made.flatMap(({ path, after }) => (after === undefined || after.type === 'folder' ? [] : path));
       const now = Date.now();
       for (const name of leaves) setTime(join(folder, name), outdated.has(name) ? submittedAt : now);
-      rememberProducts(folder, leaves, new Set(outcome.changes.flatMap(({ path, action }) => (action === 'added' ? path : []))));
+      const added = outcome.changes.flatMap(({ path, action }) => (action === 'added' ? path.replace(/\/$/, '') : []));
+      const paths = made.flatMap(({ path, after }) => (after === undefined ? [] : parentsOf(`${path}/`)));
+      rememberProducts(folder, paths, new Set(added));
       rememberAppliedJob(job.id, { folder, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
       return outcome;
     }, signal);

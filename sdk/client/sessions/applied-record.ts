@@ -50,13 +50,13 @@ export function rememberAppliedJob(job: string, applied: AppliedJob | undefined)
   if (applied !== undefined && applied.paths.length > 0) writeScan(`applied-job-${job}`, JSON.stringify(applied));
 }
 
-/** The paths of the files and links that jobs have created in a folder, each with its `stampOf`. */
+/** The paths of the files, links and folders that jobs have created in a folder, each with its `stampOf`. */
 function readProducts(folder: string): Map<string, string> {
   const Products = z.array(z.tuple([z.string(), z.string()]));
   return new Map(ifPossible(() => Products.parse(JSON.parse(readScan(`products-${projectIdOf(folder)}`) ?? ''))));
 }
 
-/** The files and links that `--apply` has created in a folder, and that nothing else has changed since. */
+/** The files, links and folders that `--apply` has created in a folder, and that nothing else has changed since. */
 export function productsIn(folder: string): string[] {
   return [...readProducts(folder)].flatMap(([name, stamp]) => (stampOf(folder, name) === stamp ? name : []));
 }

@@ -10,9 +10,10 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 /** The version of a file that has not been read, or that is no regular file. No change supersedes it. */
 const UNKNOWN = 'unknown';
 
-/** A text that changes when the file is written or replaced. */
+/** A text that changes when the file is written or replaced, or when the folder is replaced. */
 export function stampOf(folder: string, name: string): string | undefined {
   const stats = ifPossible(() => lstatSync(path.join(folder, name)));
+  if (stats?.isDirectory() === true) return String(stats.ino);
   return stats && [stats.ino, stats.size, stats.mtimeMs].join();
 }
 
