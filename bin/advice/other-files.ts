@@ -24,13 +24,8 @@ const KINDS: readonly (readonly [name: RegExp | null, content: RegExp | null, wh
   [/\.(ba)?sh$|\.pbs$/, /^#!.*\b(ba)?sh\b/, 'a shell script', 'corpgrid run OPTIONS-- bash FILE'],
   [/\.[cm]?[jt]s$/, null, 'a Node program', 'corpgrid run OPTIONS--conda nodejs -- node FILE'],
   [/\.r$/, null, 'an R program', 'corpgrid run OPTIONS--conda r-base -- Rscript FILE'],
-  [
-    /\.ipynb$/,
-    null,
-    'a notebook',
-    "corpgrid run OPTIONS--pip nbconvert,ipykernel --output '*.nbconvert.ipynb' -- jupyter nbconvert --to notebook --execute FILE",
-  ],
-  [/^makefile$|\.mk$/, null, 'a Makefile', 'corpgrid run OPTIONS--output PATTERN -- make -f FILE'],
+  [/\.ipynb$/, null, 'a notebook', 'corpgrid run OPTIONS--pip nbconvert,ipykernel -- jupyter nbconvert --to notebook --execute FILE'],
+  [/^makefile$|\.mk$/, null, 'a Makefile', 'corpgrid run OPTIONS-- make -f FILE'],
   [
     /^(docker|container)file\b|\.dockerfile$/,
     null,
@@ -78,8 +73,7 @@ function slurmAdvice(name: string, script: string): { flags: string[]; notes: st
     unknown.length > 0 && `Set ${unknown.join(', ')} yourself with --env`,
     commands.length > 0 && `Remove ${commands.join(' and ')} from the script, because a shard has no such command`,
   ];
-  // Under Slurm, every file that a script writes stays.
-  return { flags: [...flagsOf(options), ...flags, '--output', '.'], notes: notes.filter((note) => note !== false) };
+  return { flags: [...flagsOf(options), ...flags], notes: notes.filter((note) => note !== false) };
 }
 
 /** The error for a file that `submit` has refused, if it is of another kind. */

@@ -19,17 +19,17 @@ it.each([
   [
     'a.sbatch',
     '#!/bin/bash\n#SBATCH -t 90 --gres=gpu:a100:2\n#SBATCH --mem-per-cpu=1G\n',
-    'corpgrid run --workdir DIR --gpus 2 --gpu-type a100 --memory 1G --time 90m --output . -- bash a.sbatch',
+    'corpgrid run --workdir DIR --gpus 2 --gpu-type a100 --memory 1G --time 90m -- bash a.sbatch',
   ],
   [
     'b.sh',
     '#!/bin/bash\n#SBATCH --array=1-10%2\n#SBATCH -c 4\n#SBATCH --mem=4000\n#SBATCH --time=1-02:30:00\n',
-    "corpgrid run --workdir DIR --array 1-10 --max-parallel 2 --cpus 4 --memory 4000M --time 1d2h30m --env 'SLURM_ARRAY_TASK_ID={index}' --output . -- bash b.sh",
+    "corpgrid run --workdir DIR --array 1-10 --max-parallel 2 --cpus 4 --memory 4000M --time 1d2h30m --env 'SLURM_ARRAY_TASK_ID={index}' -- bash b.sh",
   ],
   [
     'c.slurm',
     '#SBATCH -c8 -J "my run" # -t 5\n#SBATCH -n 2 -c 3 --mem-per-cpu 2gb\n##SBATCH -G 1\nsolve $SLURM_CPUS_PER_TASK $SLURM_MEM_PER_NODE\n',
-    "corpgrid run --workdir DIR --name 'my run' --cpus 6 --memory 12G --env SLURM_CPUS_PER_TASK=3 --env SLURM_MEM_PER_NODE=12288 --output . -- bash c.slurm",
+    "corpgrid run --workdir DIR --name 'my run' --cpus 6 --memory 12G --env SLURM_CPUS_PER_TASK=3 --env SLURM_MEM_PER_NODE=12288 -- bash c.slurm",
   ],
 ])('gives the command that runs %s', async (name, text, fix) => {
   expect(await fixFor(name, text)).toBe(fix);
