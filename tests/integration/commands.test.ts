@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmod, readdir, readFile, readlink, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
+import { chmod, chown, readdir, readFile, readlink, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -401,4 +401,17 @@ describe.runIf(hasFullSandbox)('after the coordinator was killed under two runni
 
 it('leaves --apply out of the command that runs a failed shard here', () => {
   expect(localCommand(['run', '--apply', '--each', 'a', '--', 'false'], 1)).toMatch(/ run --local --shard 1 --each a -- false$/);
+});
+
+// Root may choose any group, and another user one of their further groups.
+const otherGroup = process.getuid?.() === 0 ? 50 : process.getgroups?.().find((gid) => gid !== process.getgid?.());
+it.runIf(otherGroup !== undefined)('keeps the group of a file that --apply edits, moves or compresses', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { edited: '1', moved: '2', packed: '3' });
+  for (const name of await readdir(folder)) {
+    await chown(path.join(folder, name), -1, otherGroup ?? 0);
+    await chmod(path.join(folder, name), 0o640);
+  }
+  expect(await corpgrid('run', '--apply', '--', 'sh', '-c', 'echo x >> edited; mv moved there; gzip packed')).toMatchObject({ code: 0 });
+  for (const name of ['edited', 'there', 'packed.gz'])
+    expect(await stat(path.join(folder, name))).toMatchObject({ gid: otherGroup, mode: 0o100_640 });
 });

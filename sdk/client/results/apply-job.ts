@@ -18,6 +18,7 @@ import { pathBelow } from '../pack/find-inputs.ts';
 import { outerInputsOf } from '../pack/job-origin.ts';
 import { appliedOf, productsIn, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
+import { keepGroup } from '../sessions/keep-group.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
 import { inputsOf, type ShardInputs } from './job-inputs.ts';
@@ -98,6 +99,10 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           const mode = appliedMode(entry, inputAt(movedFrom ?? entry.path), join(folder, movedFrom ?? entry.path));
           if (mode !== undefined) modes.set(after, mode);
           if (mode !== undefined && movedFrom !== undefined && entry.type === 'file') chmodSync(entry.staged, mode);
+          // A private file that takes the place of a deleted one, as after gzip, has that one's group.
+          const origin = movedFrom ?? (entry.type === 'file' && (modeOf(entry) & 0o004) === 0 ? deleted[0] : undefined);
+          const former = origin === undefined ? undefined : lstatSync(join(folder, origin), { throwIfNoEntry: false });
+          if (entry.type === 'file' && former?.isFile() === true) keepGroup(entry.staged, former);
         }
         for (const path of deleted) add(path);
       }

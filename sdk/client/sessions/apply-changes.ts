@@ -14,6 +14,7 @@ import { renameSync } from '#runtime/programs/rename-sync.js';
 import type { GridClient } from '../grid-client.ts';
 import { resumingOpener } from '../results/resume-output.ts';
 import { rememberApplied } from './applied-record.ts';
+import { keepGroup } from './keep-group.ts';
 import { ProjectFiles } from './project-files.ts';
 
 export interface ApplyOptions {
@@ -220,7 +221,10 @@ function write(
       else if (stats.isDirectory()) return rmdirSync(location);
       else if (file === undefined) return unlinkSync(location);
       else {
-        if (stats.isFile()) chmodSync(file, mode ?? stats.mode);
+        if (stats.isFile()) {
+          chmodSync(file, mode ?? stats.mode);
+          keepGroup(file, stats);
+        }
         renameSync(file, location);
       }
       replaced.add(name);
