@@ -1,5 +1,4 @@
 import type { Entry } from '#runtime/files/file-entry.ts';
-import type { FileSetReader } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -72,7 +71,10 @@ export function shardFolder(shard: number, hasStdout: boolean): string {
 export type SavedEntry = Entry & { readonly savedAs: string };
 
 /** The inputs that a shard has deleted. */
-export type Deletions = Pick<FileSetReader, 'deleted' | 'omitsWrites'>;
+export interface Deletions {
+  readonly deleted: readonly string[];
+  readonly omitsWrites?: true | undefined;
+}
 
 /** The fields of a report that shards.json has. */
 export type ShardEntry = Omit<ShardReport, 'outputBase64' | 'outputPatterns' | 'progress'>;

@@ -293,7 +293,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/notices/secret': { access: 'namedTenant', query: { tenant: TENANT } },
   'POST /api/notices/secret': { access: 'namedTenant', query: { tenant: TENANT } },
   'GET /api/secrets': { access: 'namedTenant', query: { tenant: TENANT } },
-  'PUT /api/secrets/:name': { access: 'namedTenant', of: () => 'TOKEN', body: { value: 'secret value', tenant: TENANT } },
+  'PUT /api/secrets/:name': { access: 'namedTenant', of: () => `TOKEN_${randomUUID().slice(0, 8)}`, body: { value: 'secret value', tenant: TENANT } },
   'DELETE /api/secrets/:name': { access: 'namedWork', of: the.secret, query: { tenant: TENANT, owner: 'a key' } },
   'GET /api/usage': { access: 'anyKey', query: { from: '0', to: '9000000000000' } },
   'GET /api/usage/totals': { access: 'anyKey', query: { by: 'key', from: '0', to: '9000000000000', tenant: TENANT } },

@@ -41,7 +41,7 @@ export const LIST = `find in -type f -perm -u+w | sort | xargs cksum`;
 /** Runs two scripts in a folder with these files, and expects the same output. The first can use `corpgrid` and the empty folder `$OUT`. */
 export async function expectSameOutput(grid: Grid, files: Files, remote: string, local: string, cli = {}): Promise<void> {
   const { folder } = await userFolder(grid, files);
-  const access = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, NODE: process.execPath, CLI: CORPGRID };
+  const access = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, GRID_KEY: grid.gridKey, NODE: process.execPath, CLI: CORPGRID };
   const env = { ...process.env, ...access, ...cli, LC_ALL: 'C', OUT: await temporaryFolder('results') };
   const run = (script: string) =>
     promisify(execFile)('bash', ['-eo', 'pipefail', '-c', `corpgrid() { "$NODE" "$CLI" "$@" < "\${IN:-/dev/null}"; }\n${script}`], {
@@ -112,7 +112,7 @@ export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean):
           .map((n) => `${n};w${n}\n`)
           .join('')}`,
       },
-      `corpgrid run --csv rows.csv --table t.csv --out "$OUT" -- echo {word} >&2; corpgrid verify "$OUT" &> verified; tail -n +2 t.csv | cut -d, -f2,7`,
+      `corpgrid run --csv rows.csv --table t.csv --out "$OUT" -- echo {word} >&2; corpgrid verify "$OUT" --grid-key "$GRID_KEY" &> verified; tail -n +2 t.csv | cut -d, -f2,7`,
       'tail -n +2 rows.csv | tr ";" ,',
     ));
 
