@@ -6,7 +6,7 @@ import { z } from 'zod';
  *
  * A path is relative if it is in the working directory, which is `.`. It starts with `~` if it is in the home folder, which is also /tmp.
  * Other paths are absolute, and because the working directory is /work, `/x` also stands for `../x`.
- * In a captured job, all other paths are absolute, and in a record with `checked` all are.
+ * A record with `checked` has absolute paths, except in a working directory or home folder that is not at the user's own path.
  */
 
 export const OBSERVATION_KINDS = [
@@ -42,6 +42,16 @@ export const OBSERVATION_KINDS = [
   'unsent',
   /** With `checked`: the command depended on the entries of this folder. The detail is the SHA-256 of the `comparedListing` that it was given. */
   'listing',
+  /** With `checked`: the command searched the system folders for this program or library, and found it nowhere. The subject is a path that it tried. */
+  'unfound',
+  /** With `checked`: Python listed a system folder of packages. The subject is the folder, a line break, and names of its modules joined by `/`. */
+  'packages',
+  /** With `checked`: the sandbox prevented a connection to this `ADDRESS:PORT`, host name or path of a socket. */
+  'connection',
+  /** With `hasUnsentInput`: the command read its standard input. The subject is empty. */
+  'input',
+  /** With `checked`: the command has not touched the shard's own file or folder. The subject is empty. */
+  'untouched',
   /**
    * Why the record lacks something: `bound`, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported, or
    * `resumed` if the attempt started from a checkpoint.

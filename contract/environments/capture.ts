@@ -7,6 +7,8 @@ import { parseJson } from '../json-value.ts';
 /**
  * A captured job sees its submitter's files at their own paths (decision 0113). The files outside its working directory are a bundle whose
  * paths start with `CAPTURED_ROOT`. The settings are a variable of the job, so votes sign them and `cache` compares them.
+ *
+ * A plain job has the same settings with a `scope`. It uses its machine's system software, and gets further files only by a repair.
  */
 
 const VARIABLE = 'GRID_CAPTURE';
@@ -23,6 +25,14 @@ export const RESERVED_PATH = /^\/(proc|sys|dev|run|corpgrid)(\/|$)/;
 export const MIN_STACK_BYTES = 1024 * 1024;
 
 export const Capture = z.object({
+  /** What must give the user's answers: the `project` alone, or all but the system folders for a `user`. Absent: everything. */
+  scope: z.enum(['project', 'user']).optional(),
+  /** With the scope `user`: the client's system, as in `process.platform`. The paths in `variables` mean nothing on another one. */
+  platform: z.string().max(20).optional(),
+  /** With the scope `user`: the job has captured files outside its working directory. */
+  hasOuterFiles: z.literal(true).optional(),
+  /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
+  hasUnsentInput: z.literal(true).optional(),
   /** The absolute path of the working directory. */
   workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),
   /** For /etc/passwd. */
@@ -30,7 +40,7 @@ export const Capture = z.object({
   home: z.string().regex(/^\/[^:\n\0]*$/),
   /** The soft limit of the stack. Null if there is none. */
   stackBytes: z.number().int().min(MIN_STACK_BYTES).nullable(),
-  /** The variables whose names a job's `env` cannot have, such as those of exported shell functions. */
+  /** The user's variables. Without a `scope`, only those whose names a job's `env` cannot have, such as exported shell functions. */
   variables: z.array(z.tuple([z.string().regex(/^[^=\0]+$/), z.string().regex(/^[^\0]*$/)])).optional(),
   /** The major version of the captured CUDA runtime, in a job with GPUs. */
   cuda: z.number().int().optional(),
@@ -38,6 +48,12 @@ export const Capture = z.object({
   hasOuterOutputs: z.literal(true).optional(),
 });
 export type Capture = z.infer<typeof Capture>;
+
+/** Where a sandbox has the working directory, unless it is at the user's own path. */
+export const WORK_PATH = '/work';
+
+/** The settings of a job whose shards have nothing of the user's but the project. */
+export const PROJECT_SCOPE: Capture = { scope: 'project', workdir: WORK_PATH, user: 'job', home: '/tmp', stackBytes: 8 * MIN_STACK_BYTES };
 
 /** What a shard need not report, and what a file set cannot hold. All paths are absolute. A stored job of version 0.4.0 has no index. */
 export const CaptureIndex = z.object({
@@ -60,10 +76,16 @@ export function captureVariable(capture: Capture): Record<string, string> {
 
 const Pairs = z.array(z.tuple([z.string(), z.unknown()]));
 
-/** Undefined for a job that is not captured. */
-export function captureIn(env: Readonly<Record<string, string>> | undefined): Capture | undefined {
+/** Undefined for a job that is compared with no user's disk, such as one from the API or the web UI. */
+export function localViewIn(env: Readonly<Record<string, string>> | undefined): Capture | undefined {
   const text = env?.[VARIABLE];
   return text === undefined ? undefined : Capture.safeParse(Object.fromEntries(Pairs.safeParse(parseJson(text)).data ?? [])).data;
+}
+
+/** Undefined unless the job brings its own system software. */
+export function captureIn(env: Readonly<Record<string, string>> | undefined): Capture | undefined {
+  const view = localViewIn(env);
+  return view?.scope === undefined ? view : undefined;
 }
 
 export function isCapturedRoot([first]: readonly { readonly path: string }[]): boolean {

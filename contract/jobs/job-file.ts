@@ -126,6 +126,8 @@ const Work = {
   inputs: z
     .preprocess(asList, z.array(InputPath).max(MAX_INPUTS, `expected at most ${MAX_INPUTS} paths: name their folder instead`))
     .optional(),
+  /** Patterns of files in the working directory that are never sent, and that shards do not see. */
+  exclude: z.preprocess(asList, z.array(Pattern).max(100)).optional(),
   /** The file that is the standard input of every shard. `-` is the standard input of the CLI. */
   stdin: FilePath.optional(),
   /** Default for a command: all that it changes. Only a captured job may name paths outside the working directory. */

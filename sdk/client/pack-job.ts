@@ -249,7 +249,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     bundles.push(...(environment?.bundles ?? []));
     const { shards, fields = [] } = await source.pack();
     const stdin = await packStdin(packing, job);
-    const { workdir: _workdir, inputs: _inputs, out: _out, prune: _prune, notify, ...settings } = job;
+    const { workdir: _workdir, inputs: _inputs, exclude: _exclude, out: _out, prune: _prune, notify, ...settings } = job;
     const env = { ...job.env, ...environment?.variables, ...outerInputsVariable(packing.outerInputs) };
     const draft = {
       ...settings,

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { captureIn } from '#contract/environments/capture.ts';
+import { Capture, captureIn, localViewIn } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { path, sha256Of } from '#runtime/files/file-platform.ts';
@@ -37,6 +37,12 @@ export const JobOrigin = z.object({
   unsent: z.object({ variables: z.array(z.string()), timeZone: z.string().optional() }).optional(),
   /** The hash of the command, unless its text appears to use the local time. */
   commandHash: z.string().optional(),
+  /** As in `Capture`. Absent for a captured job. */
+  scope: Capture.shape.scope,
+  /** The job's `exclude`. */
+  exclude: z.array(z.string()).optional(),
+  /** The names of the user's variables that were not sent, because they look secret. */
+  withheldVariables: z.array(z.string()).optional(),
   /** For a captured job: the name of its list in the client's cache. */
   captureList: z.string().optional(),
   /** For a captured job with `watch: false`. */
@@ -74,6 +80,8 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     outputs,
     isBare: workdir === false || !isFolder(root),
     software: softwareOf(spec),
+    scope: localViewIn(spec.env)?.scope,
+    exclude: job.exclude,
     unsent: captureIn(spec.env) ? undefined : unsentSettings(packing, spec),
     ...(!sharedPattern('usesLocalTime').test(String(job.run)) && { commandHash: sha256Of(Buffer.from(String(job.run))) }),
     mayCapture: captureObstacle(packing, job) === undefined && (!environment || (environment.bring ?? environment.capture) !== undefined),

@@ -72,7 +72,11 @@ export interface PackOptions {
   readonly isScheduled?: boolean;
   /** A program has passed the job as an object. */
   readonly hasNoFile?: boolean;
-  /** The variables of the user's shell, which a shard does not get. */
+  /** The shards start like the local command, with the user's variables and home folder. Otherwise only the project counts. */
+  readonly startsLikeUser?: boolean;
+  /** The standard input is a pipe or a file that the job does not name. */
+  readonly hasUnsentInput?: boolean;
+  /** The variables of the user's shell. */
   readonly variables?: Readonly<Record<string, string | undefined>>;
   /** With a builder, a command of the active virtual or conda environment gets the same packages. */
   readonly builder?: EnvironmentBuilder;
