@@ -1,0 +1,13 @@
+import ignore from 'ignore';
+
+/**
+ * Turns a job's `exclude` into a test of a path relative to the working directory, with `/` between its parts and after a folder. The
+ * patterns are those of `.gitignore`: one without a slash matches at any depth, and everything below a matching folder matches too.
+ */
+export function excludedBy(patterns: readonly string[] = []): (name: string) => boolean {
+  if (patterns.length === 0) return () => false;
+  // A shell completes `./name`, and a file's name may start with `#`.
+  const lines = patterns.map((pattern) => pattern.replace(/^\.\//, '/').replace(/^#/, '\\#'));
+  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(lines);
+  return (name) => name !== '' && rules.ignores(name);
+}
