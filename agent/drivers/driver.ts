@@ -173,6 +173,11 @@ export interface PreparedProcess {
    * out: the command is not traced.
    */
   readonly record?: ((record: WatchRecord) => void) | undefined;
+  /**
+   * Receives the record of a checked command that is still running, after about two seconds and then whenever it has changed. Each replaces
+   * the one before, and has only what the rest of the command cannot revoke.
+   */
+  readonly recordSoFar?: ((record: WatchRecord) => void) | undefined;
   /** For a captured job: the command sees this machine's own files instead of captured ones. It needs `record`. */
   readonly trial?: Trial | undefined;
   /** The result is compared with those of other machines, so even `sched_getaffinity` must report the job's cores. */
