@@ -19,3 +19,15 @@ export function comparedListing(folder: string, names: Iterable<string>): Uint8A
   const compared = [...names].filter((name) => !belongsToMachine(pathIn(folder, name)));
   return new TextEncoder().encode(compared.sort().join('/'));
 }
+
+/** The operating system's programs and settings. A plain job uses those of its machine. */
+export function isSystemPath(location: string): boolean {
+  return /^\/(usr|s?bin|lib\w*|etc|var(?!\/(tmp|log|home)(\/|$)))(\/|$)/.test(location);
+}
+
+/** Whether a path relative to the home folder is what a tool keeps for its next run, and makes again if it is missing. */
+export function isHomeCache(name: string): boolean {
+  return /^(\.(\w*cache|\w*_?history|lesshst|viminfo|wget-hsts|npm|nv|triton|fontconfig|node-gyp|Xauthority)|\.local\/state)(\/|$)/.test(
+    name,
+  );
+}
