@@ -17,9 +17,11 @@ const QUIET_SECONDS = 0.5;
 const MAX_TIMER_SECONDS = 5;
 /** CPU time in one poll. Waking up costs less. */
 const BUSY_SECONDS = 0.025;
+/** CPU time in the second half of the wait. A loop that only sleeps uses less. */
+const WORK_SECONDS = 1;
 
-/** What the processes were doing when the wait ended. `writing`: they wrote in its second half, or one works with an output open. */
-export type BackgroundState = 'idle' | 'busy' | 'writing';
+/** `busy`: they wrote or computed in the second half of the wait, or one works with an output open. */
+export type BackgroundState = 'idle' | 'busy';
 
 export interface Background {
   readonly tree: Pick<ProcessTree, 'activity' | 'files' | 'openFiles' | 'environment'>;
@@ -83,6 +85,8 @@ function watchBackground(
   let wasActive = true;
   let restingSince = 0;
   let wroteAt = 0;
+  let pausedAt = 0;
+  let lateCpuSeconds = 0;
   let quietAt = 0;
   let hasEnded = false;
 
@@ -94,6 +98,9 @@ function watchBackground(
     const now = time.seconds() - since;
     last ??= { written, cpuSeconds };
     if (written !== last.written) wroteAt = now;
+    if (!isRunning) pausedAt = now;
+    if (now > MAX_BACKGROUND_SECONDS / 2) lateCpuSeconds += Math.max(0, cpuSeconds - last.cpuSeconds);
+    const computes = lateCpuSeconds > WORK_SECONDS || now - pausedAt > QUIET_SECONDS;
     const workers = workersOf(activity);
     const isActive = isRunning || workers.length > 0 || written !== last.written || cpuSeconds - last.cpuSeconds > BUSY_SECONDS;
     if (isActive || wasActive) restingSince = now;
@@ -103,7 +110,7 @@ function watchBackground(
     last = { written, cpuSeconds };
     hasEnded = now >= Math.min(quietAt, MAX_BACKGROUND_SECONDS);
     if (now >= quietAt) end('idle');
-    else if (hasEnded) end(wroteAt > MAX_BACKGROUND_SECONDS / 2 || (await holdsOutput(tree, workers)) ? 'writing' : 'busy');
+    else if (hasEnded) end(computes || wroteAt > MAX_BACKGROUND_SECONDS / 2 || (await holdsOutput(tree, workers)) ? 'busy' : 'idle');
     return POLL_MS;
   }
 

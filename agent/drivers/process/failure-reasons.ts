@@ -14,7 +14,7 @@ import { installable, missingLibraryIn, searchedCommandIn, unknownCommandIn } fr
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
-export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'writer' | 'disk' | 'diskLimit';
+export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'background' | 'disk' | 'diskLimit';
 
 const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   stopped: () => 'stopped',
@@ -26,8 +26,8 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   files: ({ files, scratchMiB }) =>
     `the program created more than the ${files} files and folders that its scratch limit of ${scratchMiB} MiB allows: ${raiseAdvice('scratchMiB', scratchMiB)}`,
   log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or ${raiseAdvice('outputMiB', logMiB)}`,
-  writer: () =>
-    `a background process was still writing ${MAX_BACKGROUND_SECONDS} s after the program had ended: end the script with "wait", or stop that process`,
+  background: () =>
+    `a background process was still computing or writing ${MAX_BACKGROUND_SECONDS} s after the program had ended: end the script with "wait", or stop that process`,
   disk: () => 'the disk of this machine is full',
   diskLimit: () =>
     'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB in a job file',

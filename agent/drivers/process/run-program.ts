@@ -15,7 +15,7 @@ import { type CheckpointStore, type DriverAttachment, type DriverHost, type Prep
 import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
-import { type BackgroundState, createBackgroundWait, MAX_BACKGROUND_SECONDS } from './background-work.ts';
+import { type BackgroundState, createBackgroundWait } from './background-work.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
@@ -287,7 +287,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (exceededMiB !== undefined && !isSuccess(end, request)) cause ??= 'memory';
     if (hasStarted) cause ??= await scratch.check('ended', output.resultBytes());
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
-    if (end.kind === 'exit' && end.leftovers > 0) cause ??= judgeLeftovers(end.leftovers, background.state(), request, output);
+    if (end.kind === 'exit' && end.leftovers > 0) cause ??= judgeLeftovers(end.leftovers, background.state(), output);
     if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
       noteWriterFor(request)(OVERLAY_WARNINGS.interrupted);
     return {
@@ -309,13 +309,11 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   }
 }
 
-/** Reports the processes that outlived the main one and were killed. Only a writer among them fails the attempt. */
-function judgeLeftovers(count: number, state: BackgroundState, request: PreparedAttempt, output: ProgramOutput): Cause | null {
-  const what = count === 1 ? '1 background process' : `${count} background processes`;
-  if (state === 'idle') output.note(`stopped ${what} that the program left behind`);
-  if (state === 'busy')
-    noteWriterFor(request)(`warning: killed ${what} that still ran after ${MAX_BACKGROUND_SECONDS} s; use "wait" if it should finish`);
-  return state === 'writing' ? 'writer' : null;
+/** Reports the processes that outlived the main one and were killed. Unless they were idle, the attempt fails. */
+function judgeLeftovers(count: number, state: BackgroundState, output: ProgramOutput): Cause | null {
+  if (state === 'busy') return 'background';
+  output.note(`stopped ${count === 1 ? '1 background process' : `${count} background processes`} that the program left behind`);
+  return null;
 }
 
 function memoryGuardOf({ clock }: DriverHost, { tree }: BorrowedSandbox, { request, limits }: SandboxNeeds): MemoryGuard | undefined {

@@ -49,7 +49,9 @@ describe('the wait for processes that outlive the main one', () => {
   it.each([
     ['a server with a long timer', waiting(30, false), ['idle', 0]],
     ['a sleep beyond the minute', waiting(100, true), ['idle', 0]],
-    ['a loop that sleeps for ever', waiting(1, true), ['busy', 60]],
+    ['a loop that sleeps for ever', (now: number) => ({ ...waiting(1, true)(), cpuSeconds: now / 200 }), ['idle', 60]],
+    ['a computation with pauses', (now: number) => ({ ...waiting(0.15, true)(), cpuSeconds: now / 10 }), ['busy', 60]],
+    ['a computation after a long sleep', (now: number) => (now < 59 ? waiting(59, true)() : { isRunning: true }), ['busy', 60]],
     ['a loop that sleeps for 25 s', (now: number) => (now < 25 ? waiting(1, true)() : {}), ['idle', 25]],
     ['a server that polls', waiting(0.5, false), ['idle', 1]],
     ['a sleep within the minute', (now: number) => (now < 40 ? waiting(40, true)() : {}), ['idle', 40]],
@@ -61,16 +63,16 @@ describe('the wait for processes that outlive the main one', () => {
   });
 
   it('finds a writer that sleeps between its lines', async () => {
-    expect(await verdictOn(waiting(10, true), (now) => Math.floor(now / 10))).toEqual(['writing', 60]);
+    expect(await verdictOn(waiting(10, true), (now) => Math.floor(now / 10))).toEqual(['busy', 60]);
   });
 
   it.each([
-    ['a sleeping process with an output open', waiting(1, true), {}, 'writing'],
-    ['a computing process with an output open', () => ({ isRunning: true, running: [2] }), {}, 'writing'],
-    ['an unknown process that computes', (now: number) => ({ cpuSeconds: now }), {}, 'writing'],
-    ['a file that is only read', waiting(1, true), { isWritable: false }, 'busy'],
-    ['a temporary file', waiting(1, true), { path: '/tmp/f' }, 'busy'],
-    ['the log of an idle helper beside a computation', () => ({ isRunning: true, running: [3] }), {}, 'busy'],
+    ['a sleeping process with an output open', waiting(1, true), {}, 'busy'],
+    ['a computing process with an output open', () => ({ isRunning: true, running: [2] }), {}, 'busy'],
+    ['an unknown process that computes', (now: number) => ({ cpuSeconds: now }), {}, 'busy'],
+    ['a file that is only read', waiting(1, true), { isWritable: false }, 'idle'],
+    ['a temporary file', waiting(1, true), { path: '/tmp/f' }, 'idle'],
+    ['the log of an idle helper beside a loop that sleeps', waiting(1, true), { pid: 3 }, 'idle'],
     ['the log of an idle helper', waiting(0.5, false), {}, 'idle'],
   ])('judges %s', async (_name, activity, file, expected) => {
     const open = [{ pid: 2, path: '/work/f', isWritable: true, deletedBytes: 0, ...file }];
@@ -80,7 +82,7 @@ describe('the wait for processes that outlive the main one', () => {
   it('finds a writer of a hidden file', async () => {
     const workdir = await temporaryFolder('hidden');
     const write = (): Partial<Activity> => (appendFileSync(`${workdir}/.state`, 'x'), {});
-    expect(await verdictOn(write, undefined, workdir)).toEqual(['writing', 60]);
+    expect(await verdictOn(write, undefined, workdir)).toEqual(['busy', 60]);
   });
 });
 
