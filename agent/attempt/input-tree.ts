@@ -2,15 +2,12 @@ import { closeSync, fstatSync, openSync, readSync, type Stats } from 'node:fs';
 
 import type { Layer } from '#agent/drivers/driver.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
-import { MIB } from '#contract/primitives.ts';
 import { type Entry, type FileEntry, folderModesOf, inputModeOf } from '#runtime/files/file-entry.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { isOnTmpfs } from '#runtime/files/mapped-writes.ts';
 
 /** What a working directory started with, and whether a file is still that input. */
 
-/** macOS clones inputs at no cost, so a larger one is not read only to find a write through a memory map. */
-const MAX_READ_CLONE_BYTES = 64 * MIB;
 /** The coarsest times of a file system. */
 const COARSE_TIME_MS = 2_000;
 
@@ -138,7 +135,6 @@ export function untouchedTest(layers: readonly Layer[], readyMs: number | undefi
   function mayHideWrite(location: string, stats: Stats): boolean {
     hidesMappedWrites ??= process.platform !== 'linux' || isOnTmpfs(disk);
     if (!hidesMappedWrites || stats.size === 0 || (stats.mode & 0o200) === 0) return false;
-    if (process.platform === 'darwin' && stats.size > MAX_READ_CLONE_BYTES) return false;
     return !isBeforeStart(stats.atimeMs) || !(hasAccessTimes ??= recordsAccess(location, stats));
   }
   function isProved(input: Extract<InputLeaf, FileEntry>, location: string, stats: Stats): boolean {
