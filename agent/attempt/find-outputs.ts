@@ -171,7 +171,7 @@ class OutputFinder {
   }
 
   async #visitFolder(given: Place, input: Input): Promise<void> {
-    const { workdir, changes, patterns, keepsCaches } = this.#search;
+    const { workdir, changes, patterns, keepsCaches, captured } = this.#search;
     const { name, real } = given;
     const location = path.join(workdir, real, '/');
     const stats = lstatSync(location);
@@ -204,14 +204,16 @@ class OutputFinder {
     }
     if (inputs && name === real) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
 
-    if (name === '' || !isWanted(folder)) return;
+    if (name === '') return;
     const plain: Extract<ResultEntry, { type: 'folder' }> = { type: 'folder', path: name };
     const entry = process.platform === 'win32' ? plain : withMode(plain, stats.mode);
     const isEmpty = this.#found.size + this.#links.length === countBefore;
     const hasOtherMode = process.platform !== 'win32' && modeOf(entry) !== (inputs?.modeAt(real) ?? 0o755);
-    // The changes in a private folder stay private in a download.
-    const guardsChanges = 'mode' in entry && !isEmpty && patterns === undefined;
-    if (hasOtherMode || guardsChanges || (inputs === undefined && (isEmpty || input !== undefined))) this.#found.set(name, entry);
+    // The changes in a private folder stay private in a download. Outside the working directory, modes depend on the machine.
+    const isPrivate = (stats.mode & 0o005) !== 0o005 && captured?.workdir !== '';
+    const guardsChanges = 'mode' in entry && !isEmpty && (patterns === undefined || isPrivate);
+    const isChanged = hasOtherMode || (inputs === undefined && (isEmpty || input !== undefined));
+    if (guardsChanges || (isChanged && isWanted(folder))) this.#found.set(name, entry);
   }
 
   async #visitEntry(place: Place, entry: Dirent, input: Input): Promise<void> {

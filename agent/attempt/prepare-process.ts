@@ -17,6 +17,7 @@ import type { EnvironmentOrder } from '#contract/environments/built-environment.
 import { captureIn } from '#contract/environments/capture.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { MIB } from '#contract/primitives.ts';
+import { foldersAbove } from '#runtime/files/file-entry.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 
@@ -183,11 +184,14 @@ async function withOwnTrees<T>(
   }
   if (fileSet !== undefined) return useTree(target, await fetchTree({ body: fileSet, listed: null }, target, transfer));
   if (file === undefined) return use([]);
-  const { path: name, executable, mode, body } = file;
+  const { path: name, executable, mode, folderModes, body } = file;
   const problem = pathProblem(name) ?? (process.platform === 'win32' ? windowsNamesProblem([name]) : null);
   if (problem !== null) throw new Error(`the input file ${JSON.stringify(name.slice(0, 300))} cannot be created: ${problem}`);
   const location = path.join(target, name);
   mkdirSync(path.dirname(location), { recursive: true, mode: 0o755 });
-  const entries = [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable, mode }] as const;
+  const entries = [
+    ...foldersAbove(name, folderModes),
+    { type: 'file', path: name, size: body.size, sha256: body.sha256, executable, mode },
+  ] as const;
   return bundles.withFile({ folder: target, name, mode: executable ? 0o755 : 0o644 }, body, transfer, (place) => useTree(place, entries));
 }

@@ -51,6 +51,8 @@ export const TableRow = z.strictObject({
   executable: z.boolean().optional(),
   /** The file's permission bits, unless they are 644, or 755 with `executable`. */
   mode: Mode,
+  /** The permission bits of the folders above the file, from the top, unless all are 755. */
+  folderModes: z.array(Mode.unwrap()).optional(),
   /** With `placeFiles`: `data` is a file set, which is extracted into the working directory. `path` is the folder that it contains. */
   extract: z.literal(true).optional(),
   /** Standard input, if it is short text. */

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { parentsOf } from './relative-path.ts';
+
 /** The entries in the listing of a file set (file-set.ts). */
 
 /** The permission bits without setuid and setgid. */
@@ -50,6 +52,12 @@ export function inputModeOf(entry: Exclude<Entry, { type: 'link' }>): number {
 /** The `inputModeOf` of the folders that have an entry, by path. The others have 755. */
 export function folderModesOf(entries: readonly Entry[]): Map<string, number> {
   return new Map(entries.filter((entry) => entry.type === 'folder').map((entry) => [entry.path, inputModeOf(entry)]));
+}
+
+/** The entries of those folders above `path` that have a mode. `modes` has one for each folder, from the top. */
+export function foldersAbove(path: string, modes: readonly number[] = []): Extract<Entry, { type: 'folder' }>[] {
+  const folders = parentsOf(path).map((name, n) => ({ type: 'folder', path: name, mode: modes[n] ?? 0o755 }) as const);
+  return folders.filter(({ mode }) => mode !== 0o755);
 }
 
 /** The entry of a file or folder that has this `Stats.mode`. */

@@ -68,6 +68,13 @@ export function foldersOf(entries: readonly { readonly path: string; readonly ty
   return folders;
 }
 
+/** The file or folder of a shared input: the longest path that all its entries start with, apart from the folders above others. */
+export function rootOf({ entries }: { readonly entries: readonly Entry[] }): string {
+  const filled = foldersOf(entries.map(({ path }) => ({ path })));
+  const leaves = entries.flatMap(({ path }) => (filled.has(path) ? [] : `${path}/`));
+  return parentsOf(leaves[0] ?? '').findLast((root) => leaves.every((leaf) => leaf.startsWith(`${root}/`))) ?? '';
+}
+
 /** The first two lines of the set with these entries. @throws FileSetError */
 export function encodeListing(entries: readonly ResultEntry[]): Buffer {
   checkEntries(entries);

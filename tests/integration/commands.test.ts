@@ -191,6 +191,18 @@ it('keeps a copied or renamed folder private, and applies the change of a folder
   expect(await Promise.all(['moved', 'copy', 'each', 'open'].map(modeOf))).toEqual([0o700, 0o700, 0o700, 0o755]);
 });
 
+it.each([
+  [['--each', 'priv/in/*'], 'touch priv/in/new {file}'],
+  [['--each', 'priv/*/', '--output', 'priv/*/new'], 'touch {file}/new'],
+  [['--input', 'priv/in/a', '--output', '**/new'], 'touch priv/in/new'],
+])('keeps the folders above an input private with %j', async (flags, script) => {
+  const { folder, corpgrid } = await userFolder(grid, { 'priv/in/a': '' });
+  await chmod(path.join(folder, 'priv'), 0o700);
+  const run = await corpgrid('run', ...flags, '--', 'sh', '-c', `${script}; ls -ld priv`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/^drwx------/) });
+  expect((await stat(path.join(folder, 'results/priv'))).mode & 0o777).toBe(0o700);
+});
+
 it('saves the stdout that --json does not print, beside --apply', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a' });
   await corpgrid('run', '--apply', '--json', '--', 'sh', '-c', 'printf b >> a.txt; printf answer');

@@ -85,8 +85,6 @@ export async function processSpecOf(
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return order;
   const body = (await rowBody(spec, row, address)) ?? inlineBody(new Uint8Array());
   if (row.extract === true) return { ...order, fileSet: body };
-  return {
-    ...order,
-    file: { path: row.path, executable: row.executable === true, ...(row.mode !== undefined && { mode: row.mode }), body },
-  };
+  const { path, executable = false, mode, folderModes } = row;
+  return { ...order, file: { path, executable, ...(mode !== undefined && { mode }), ...(folderModes && { folderModes }), body } };
 }

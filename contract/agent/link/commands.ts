@@ -56,7 +56,15 @@ const ProcessSpec = z.strictObject({
   /** An environment to build instead of running a command. Sent only to builders. */
   build: BuildOrder.optional(),
   /** The shard's own input: one file, or a file set. */
-  file: z.strictObject({ path: z.string(), executable: z.boolean(), mode: z.int().optional(), body: Body }).optional(),
+  file: z
+    .strictObject({
+      path: z.string(),
+      executable: z.boolean(),
+      mode: z.int().optional(),
+      folderModes: z.array(z.int()).optional(),
+      body: Body,
+    })
+    .optional(),
   fileSet: Body.optional(),
   /** The output is the file set of the matching files, and the attachment is stdout. */
   outputs: z.array(z.string()).optional(),

@@ -5,7 +5,7 @@ import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import type { ChunkCutter } from '#runtime/chunks/cut-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
 import { createSha256, type Hash, sha256Of } from '#runtime/files/file-platform.ts';
-import type { Entry } from '#runtime/files/file-entry.ts';
+import { type Entry, foldersAbove } from '#runtime/files/file-entry.ts';
 import { encodeListing, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
@@ -17,7 +17,7 @@ import { ScanGroup } from './scan/scan-group.ts';
 import { Scan } from './scan/scan.ts';
 import type { ShardItem } from './shard-folders.ts';
 import { TableWriter } from './table-writer.ts';
-import { byPath, type FoundFile } from './walk-files.ts';
+import { byPath, type FoundFile, modesAbove } from './walk-files.ts';
 
 /** Shards from files. The files are read twice, to hash and to upload them, and are neither copied nor held in memory. */
 
@@ -163,7 +163,7 @@ async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, group
   if (item.tree === undefined) return item;
   packing.step = `reading ${item.path}`;
   const files = item.tree.files.toSorted(byPath);
-  const entries: Entry[] = [...item.tree.others];
+  const entries: Entry[] = [...foldersAbove(item.path, modesAbove(packing, item)), ...item.tree.others];
   const hashes = new CachedHashes(new Scan(packing, files, ['folder', 1], group));
   for (const file of files) {
     const sha256 = await hashes.next(async () => {
@@ -243,10 +243,14 @@ export async function packFileTable(
 
   // The members of a pack are in the order of the files, so only one pack of several files is open at a time.
   let shared: Pack | undefined;
+  const modesByFolder = new Map<string, number[] | undefined>();
   for (const file of files) {
     if (table.count % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
     const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
     if (placeFiles && file.mode !== undefined) row.mode = file.mode;
+    const folder = file.path.slice(0, file.path.lastIndexOf('/') + 1);
+    if (placeFiles && !modesByFolder.has(folder)) modesByFolder.set(folder, modesAbove(packing, file));
+    if (file.set === undefined && modesByFolder.get(folder)) row.folderModes = modesByFolder.get(folder);
     if (file.set !== undefined) row.extract = true;
     else if (placeFiles) packing.times.set(file.path, file.modifiedMs);
     const pack = file.size === 0 ? undefined : (packByFirstFile.get(file) ?? shared);

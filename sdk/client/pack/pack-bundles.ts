@@ -4,6 +4,7 @@ import { mountPointOf } from '#contract/data/outer-inputs.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { foldersAbove } from '#runtime/files/file-entry.ts';
 import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -15,7 +16,7 @@ import { addProducts } from './add-products.ts';
 import { addOutputFolders } from './output-folders.ts';
 import { addBundle, packTree } from './pack-tree.ts';
 import { atField, type Packing } from './packing.ts';
-import { fileAt, type FoundFile, isFolder } from './walk-files.ts';
+import { fileAt, type FoundFile, isFolder, modesAbove } from './walk-files.ts';
 import { bundleLimit, type Tree, type TreeRules, walkTree } from './walk-tree.ts';
 
 /** The working directory and the shared inputs of a job, as file sets. */
@@ -131,16 +132,17 @@ async function listInput(packing: Packing, { given, field, location, place }: In
   const check = bundleLimit(given);
   try {
     const real = realpathSync(location);
+    const above = foldersAbove(place, modesAbove(packing, { path: place, location }));
     if (statSync(real).isDirectory()) {
       const tree = await walkTree(packing, real, { prefix: `${place}/`, isFiltered: false, isSentOtherwise: () => false, check });
-      return isEmpty(tree) ? { files: [], others: [{ type: 'folder', path: place }] } : tree;
+      return { ...tree, others: [...above, ...(isEmpty(tree) ? [{ type: 'folder', path: place } as const] : tree.others)] };
     }
     const file = fileAt(real, place);
     if (file === null)
       throw new GridError('BAD_SPEC', `${given} is not a regular file or a folder`, { fix: 'save its data to a file first' });
     check(1, file.size);
     packing.times.set(place, file.modifiedMs);
-    return { files: [file], others: [] };
+    return { files: [file], others: above };
   } catch (error) {
     throw error instanceof GridError ? error : packing.unreadable(given, field, error);
   }

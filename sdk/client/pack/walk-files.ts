@@ -1,9 +1,9 @@
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { type Entry, modeOf, withMode } from '#runtime/files/file-entry.ts';
-import { checkReadable, type FolderEntry, listFolder, path, statSync, system } from '#runtime/files/file-platform.ts';
+import { checkReadable, type FolderEntry, listFolder, path, realpathSync, statSync, system } from '#runtime/files/file-platform.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
-import { comparePaths } from '#runtime/files/relative-path.ts';
+import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
 import type { FoundFile } from './found-file.ts';
@@ -61,6 +61,16 @@ export function fileAt(location: string, name: string): FoundFile | null {
 export function folderEntry(name: string, mode: number): Extract<Entry, { type: 'folder' }> {
   const plain = { type: 'folder', path: name } as const;
   return system === 'win32' || system === 'browser' ? plain : withMode(plain, (mode & 0o777) | 0o700);
+}
+
+/** The modes of the folders above an input, from the top; undefined if all are 755. */
+export function modesAbove({ folder }: Packing, { path: name, location }: Pick<FoundFile, 'path' | 'location'>): number[] | undefined {
+  if (system === 'win32' || system === 'browser') return undefined;
+  // A path that leads through a link has other parents than its real location.
+  const own = path.join(folder, name);
+  const start = ifPossible(() => realpathSync(own) === realpathSync(location)) === true ? own : location;
+  const modes = parentsOf(name).map((_, n, all) => (statSync(path.resolve(start, '../'.repeat(all.length - n))).mode & 0o777) | 0o700);
+  return modes.some((mode) => mode !== 0o755) ? modes : undefined;
 }
 
 export function folderAt(location: string, name: string): FoundFile {

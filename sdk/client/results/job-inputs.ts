@@ -1,6 +1,6 @@
 import { type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import { nullIfNotFound } from '#runtime/errors.ts';
-import type { Entry } from '#runtime/files/file-entry.ts';
+import { type Entry, foldersAbove } from '#runtime/files/file-entry.ts';
 import { foldersOf, readFileSet } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
@@ -40,10 +40,12 @@ export async function inputsOf(client: GridClient, job: string, signal?: AbortSi
   const shared = new Map(bundles.flatMap(({ entries }) => [...byPath(entries)]));
   const rows = await fileRowsOf(client, job, table, signal);
 
-  async function entriesOf({ path, data, extract, executable = false, mode }: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {
+  async function entriesOf(row: TableRow, { packs }: ShardTable): Promise<readonly Entry[]> {
+    const { path = '', data, extract, executable = false, mode, folderModes } = row;
     if (extract !== true || data === undefined)
       return [
-        { type: 'file', path: path ?? '', size: data?.size ?? 0, sha256: data?.sha256 ?? sha256Hex(new Uint8Array()), executable, mode },
+        ...foldersAbove(path, folderModes),
+        { type: 'file', path, size: data?.size ?? 0, sha256: data?.sha256 ?? sha256Hex(new Uint8Array()), executable, mode },
       ];
     const response = await client.jobInput(job, packs[data.pack]?.sha256 ?? '', `bytes=${data.offset}-${data.offset + data.size - 1}`);
     return readFileSet(bytesOf(response, signal), ({ entries }) => entries);

@@ -9,6 +9,7 @@ import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { type Entry, modeOf } from '#runtime/files/file-entry.ts';
+import { rootOf } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
@@ -199,13 +200,6 @@ function defaultWorkdir(workdir: ListedBundle | undefined, { pipeline }: Place):
   // The filter of a step applies only to a default working directory.
   if (pipeline !== undefined) return undefined;
   return workdir.object.size > LARGE.bytes || workdir.entries.length > LARGE.entries ? '.' : undefined;
-}
-
-/** The file or folder of a shared input: the longest path that all its entries start with. */
-function rootOf({ entries }: ListedBundle): string {
-  const first = entries[0]?.path ?? '';
-  const holdsAll = (root: string): boolean => entries.every((entry) => `${entry.path}/`.startsWith(`${root}/`));
-  return [...parentsOf(first), first].findLast(holdsAll) ?? '';
 }
 
 async function withEntries(bundle: Bundle, { parts }: Packing): Promise<ListedBundle> {

@@ -6,6 +6,7 @@ import type { Layer } from '#agent/drivers/driver.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
+import { foldersAbove } from '#runtime/files/file-entry.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { wholeFileSetOf } from '#sdk/client/pack/packed-object.ts';
@@ -70,7 +71,8 @@ async function layersOf(job: LocalJob, row: TableRow | null, folder: string): Pr
   const file = path.join(own, row.path);
   await mkdir(path.dirname(file), { recursive: true });
   await writeFile(file, rowData(job, row), { mode: row.executable === true ? 0o755 : 0o644 });
-  return [...layers, { folder: own, entries: [{ ...(await describeFile(file, row.path)), mode: row.mode }], isOwn: true, timeOf }];
+  const entries = [...foldersAbove(row.path, row.folderModes), { ...(await describeFile(file, row.path)), mode: row.mode }];
+  return [...layers, { folder: own, entries, isOwn: true, timeOf }];
 }
 
 export interface ShardFiles {

@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { withMode } from '#runtime/files/file-entry.ts';
-import { encodeListing, FileSetError, outputsProblem, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
+import { encodeListing, FileSetError, outputsProblem, readFileSet, sortEntries, rootOf } from '#runtime/files/file-set.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
@@ -118,4 +118,14 @@ it('detects every changed, missing or added byte that does not give another vali
 it('orders paths by their UTF-8 bytes', () => {
   const text = fc.string({ unit: fc.constantFrom('a', '/', 'ü', '\uff5e', '😀', '😁') });
   fc.assert(fc.property(text, text, (a, b) => Math.sign(comparePaths(a, b)) === Buffer.compare(Buffer.from(a), Buffer.from(b))));
+});
+
+it('does not take a private folder above an input for that input', () => {
+  const folders = ['priv', 'priv/in'].map((path) => ({ type: 'folder', path, mode: 0o700 }) as const);
+  const files = ['priv/in/a', 'priv/in/b'].map((path) => ({ type: 'link', path, target: 'c' }) as const);
+  expect([0, 1, 2].map((count) => rootOf({ entries: [...folders, ...files.slice(0, count)] }))).toEqual([
+    'priv/in',
+    'priv/in/a',
+    'priv/in',
+  ]);
 });

@@ -57,6 +57,8 @@ export class ShardSelector {
     const table = new TableWriter(this.#packing, 'input files');
     const packs: PackedObject[] = [];
     const packIndexes = new Map<string, number>();
+    const folderOf = (path = ''): string => path.slice(0, path.lastIndexOf('/') + 1);
+    const folderModes = new Map(this.#earlierRows.map((row) => [folderOf(row.path), row.folderModes]));
     for (const { path, executable, mode, extract, sha256, size } of selected) {
       const { pack, offset } = contents.placeOf({ sha256, size });
       let packIndex = packIndexes.get(pack.sha256);
@@ -69,6 +71,7 @@ export class ShardSelector {
         path,
         ...(executable && { executable }),
         mode,
+        folderModes: folderModes.get(folderOf(path)),
         extract,
         ...(size > 0 && { data: { pack: packIndex, offset, size, sha256 } }),
       });

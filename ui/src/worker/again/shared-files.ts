@@ -4,8 +4,7 @@ import type { OuterInput } from '#contract/data/outer-inputs.ts';
 import { type Bundle, fileSetsOf } from '#contract/jobs/process-fields.ts';
 import { refOfParts } from '#runtime/files/file-set-parts.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
-import { foldersOf, sortEntries } from '#runtime/files/file-set.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
+import { foldersOf, rootOf, sortEntries } from '#runtime/files/file-set.ts';
 
 import type { FileContents } from './file-contents.ts';
 
@@ -37,13 +36,12 @@ export class SharedFiles {
       const { entries, ...earlier } = bundle;
       const first = entries[0]?.path ?? '';
       const outer = outerInputs.find(([position]) => inputs[position] === bundle);
-      const common = parentsOf(first).findLast((folder) => entries.length > 1 && entries.at(-1)?.path.startsWith(`${folder}/`));
       return {
         earlier,
         entries: new Map(entries.map((entry) => [entry.path, entry])),
         isInput: earlier.readOnly === true,
         isGenerated: first.startsWith('.corpgrid-'),
-        root: outer?.[1] ?? common,
+        root: outer?.[1] ?? rootOf(bundle),
         outer,
       };
     });
