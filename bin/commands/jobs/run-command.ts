@@ -63,6 +63,9 @@ export function runCommand(program: Command): void {
     .option('--bring <program>', 'send a Linux program that is installed here, by its name, path or folder; repeatable', repeated)
     .option('--no-environment', 'ignore the header of the script, and an active virtual or conda environment')
     .optionsGroup('Each shard:')
+    .addOption(
+      new Option('--clean', 'start without your variables, time zone and locale; only the project’s files count').conflicts('capture'),
+    )
     .option('--env <name=value>', 'an environment variable; repeatable', repeated)
     .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)
     .option('--cpus <n>', 'cores to reserve (default: 1)')

@@ -2,7 +2,7 @@ import { readFileSync, realpathSync } from 'node:fs';
 import { homedir, userInfo } from 'node:os';
 import path from 'node:path';
 
-import { Capture, captureVariable, MIN_STACK_BYTES } from '#contract/environments/capture.ts';
+import { Capture, MIN_STACK_BYTES, PROJECT_SCOPE } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { VariableName } from '#contract/jobs/process-fields.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
@@ -11,7 +11,7 @@ import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 import { isSecretVariable } from '../file-rules/secrets.ts';
 import { searchedFolders, type Variables } from '../installed/locate-program.ts';
 
-/** The settings of the user's process that the shards of a captured job get. */
+/** The settings of the user's process that the shards of a job get. */
 
 const OF_THIS_MACHINE = new RegExp(
   [
@@ -32,67 +32,92 @@ const OF_THIS_MACHINE = new RegExp(
     .join('|'),
 );
 
-/** The variables with unusual names share one, which Linux limits to 128 KiB. */
-const MAX_UNUSUAL_BYTES = 100_000;
+/** What a scheduler, `make` or the user has chosen for the size of this machine. A shard's own values fit its reservation. */
+const OF_THIS_ALLOCATION = /^((SLURMD?|SBATCH|SRUN|SALLOC|PBS|SGE|LSB|LSF|PMIX?|OMPI_COMM)_\w+|\w+_NUM_THREADS|MAKELEVEL|MFLAGS)$/;
+
+/** The variables of a `Capture` share one value of the job's `env`. */
+const MAX_SHARED_BYTES = 100_000;
 
 export interface UserSettings {
   readonly capture: Capture;
+  /** For the job's `env`. With a scope there are none, because `capture` has them all. */
   readonly variables: Readonly<Record<string, string>>;
+  /** The names of the variables that a command may need, but that look secret or are too large. */
+  readonly withheld: readonly string[];
   /** The names of the variables that are not sent, by the reason. */
   readonly leftOut: ReadonlyMap<string, readonly string[]>;
 }
 
+type Variable = [name: string, value: string];
+
 function stackBytes(): number | null {
-  const [, soft] = /^Max stack size +(\S+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
+  const [, soft] = /^Max stack size +(\S+)/m.exec(ifPossible(() => readFileSync('/proc/self/limits', 'utf8')) ?? '') ?? [];
+  if (soft === undefined) return PROJECT_SCOPE.stackBytes;
   return soft === 'unlimited' ? null : Math.max(Number(soft), MIN_STACK_BYTES);
 }
 
-/** @throws GridError BAD_SPEC if no sandbox can have this working directory */
-export function userSettings(workdir: string, { env = {}, secrets = [], network }: FileWork, local: Variables): UserSettings {
-  const home = local['HOME'] ?? homedir();
-  const { data: capture } = Capture.safeParse({
-    workdir,
-    home,
-    user: ifPossible(() => userInfo().username) ?? 'job',
+/** A plain job gets the default for each value that no sandbox can have, such as a path of Windows. */
+function placeOf(workdir: string, home: string, scope: Capture['scope']): Capture {
+  const user = Capture.shape.user.safeParse(ifPossible(() => userInfo().username)).data ?? PROJECT_SCOPE.user;
+  const place = {
+    workdir: Capture.shape.workdir.safeParse(workdir).data ?? PROJECT_SCOPE.workdir,
+    user,
+    home: Capture.shape.home.safeParse(home).data ?? PROJECT_SCOPE.home,
     stackBytes: stackBytes(),
+  };
+  if (scope !== undefined) return { scope, platform: process.platform, ...place };
+  if (place.workdir === workdir && place.home === home) return place;
+  throw new GridError('BAD_SPEC', `a shard cannot work in ${workdir} with the home folder ${home}`, {
+    fix: 'start the job from a folder outside /run, /dev, /proc and /sys, and set HOME to an absolute path',
   });
-  if (capture === undefined)
-    throw new GridError('BAD_SPEC', `a shard cannot work in ${workdir} with the home folder ${home}`, {
-      fix: 'start the job from a folder outside /run, /dev, /proc and /sys, and set HOME to an absolute path',
-    });
+}
+
+/** The names of the largest variables, without which the others fit into `MAX_SHARED_BYTES`. */
+function tooLargeOf(variables: readonly Variable[]): string[] {
+  const sizes = variables.map((each) => ({ name: each[0], bytes: Buffer.byteLength(JSON.stringify(each).replaceAll('{', '\\u007b')) }));
+  let total = 0;
+  return sizes.sort((a, b) => a.bytes - b.bytes).flatMap(({ name, bytes }) => ((total += bytes) > MAX_SHARED_BYTES ? name : []));
+}
+
+/**
+ * How the shards of a job start. Without a `scope`, the job is captured.
+ *
+ * @throws GridError BAD_SPEC if a captured job has a working directory that no sandbox can have
+ */
+export function userSettings(workdir: string, job: FileWork, local: Variables, scope?: Capture['scope']): UserSettings {
+  if (scope === 'project') return { capture: PROJECT_SCOPE, variables: {}, withheld: [], leftOut: new Map() };
+  const { env = {}, secrets = [], network } = job;
+  const home = local['HOME'] ?? homedir();
+  const place = placeOf(workdir, home, scope);
   const isOwn = (name: string, value: string): boolean =>
     OF_THIS_MACHINE.test(name) ||
+    OF_THIS_ALLOCATION.test(name) ||
     name in env ||
     secrets.includes(name) ||
     (name.startsWith('OPENAI_') && network?.grid === true) ||
     (name === 'NODE_COMPILE_CACHE' && [ROOT, CACHE_FOLDER].some((folder) => value.startsWith(folder)));
-  const given = Object.entries(local).flatMap(([name, value]) =>
-    value === undefined || isOwn(name, value) ? [] : [[name, value] as const],
-  );
-  const withheld = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : [])).sort();
   const PATH = searchedFolders(local)
     .filter((folder) => folder !== path.join(ROOT, 'node_modules/.bin'))
     .join(':');
-  const sent = given.filter(([name]) => !withheld.includes(name)).sort(([a], [b]) => (a < b ? -1 : 1));
-  const variables: Record<string, string> = {};
-  const unusual: [string, string][] = [];
-  const tooLarge: string[] = [];
-  for (const [name, value] of sent) {
-    if (VariableName.safeParse(name).success) variables[name] = value;
-    else if (Buffer.byteLength(JSON.stringify(captureVariable({ ...capture, variables: [...unusual, [name, value]] }))) > MAX_UNUSUAL_BYTES)
-      tooLarge.push(name);
-    else unusual.push([name, value]);
-  }
+  const given = Object.entries({ ...local, PATH, HOME: scope === undefined ? home : undefined })
+    .flatMap(([name, value]): Variable[] => (value === undefined || isOwn(name, value) ? [] : [[name, value]]))
+    .sort(([a], [b]) => (a < b ? -1 : 1));
+  const secret = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
+  const sent = given.filter(([name]) => !secret.includes(name));
+  const isInEnv = ([name]: Variable): boolean => scope === undefined && VariableName.safeParse(name).success;
+  const tooLarge = tooLargeOf(sent.filter((each) => !isInEnv(each)));
+  const shared = sent.filter((each) => !isInEnv(each) && !tooLarge.includes(each[0]));
   const { PWD = workdir, TMPDIR = '/tmp' } = local;
   const reasons = [
-    ['looks secret; --secret gives a job one', withheld],
+    ['looks secret; --secret gives a job one', secret],
     ['is too large; define it in the script', tooLarge],
     ['names a folder of this machine; shards use /tmp', TMPDIR === '/tmp' || 'TMPDIR' in env ? [] : ['TMPDIR']],
     ['leads through a link; shards get the real path', PWD !== workdir && ifPossible(() => realpathSync(PWD)) === workdir ? ['PWD'] : []],
   ] as const;
   return {
-    capture: { ...capture, ...(unusual.length > 0 && { variables: unusual }) },
-    variables: { ...variables, HOME: home, PATH },
+    capture: { ...place, ...(shared.length > 0 && { variables: shared }) },
+    variables: Object.fromEntries(sent.filter(isInEnv)),
+    withheld: [...secret, ...tooLarge],
     leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),
   };
 }

@@ -56,7 +56,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
   if (wait) checkWritable(options, job.outputs !== undefined && options.apply !== true);
   noteExpansion(options.each ?? [], typed);
   warnOfUnreadInput(options);
-  const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options);
+  const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options, options.clean !== true);
   // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
   let needsCapture = false;
@@ -113,7 +113,11 @@ function checkApplicable(packed: PackedJob): void {
 }
 
 /** Packs the job of a command line in the current folder, with a progress line. */
-export function packCommand(job: Parameters<typeof packJob>[0], options: RunOptions): Promise<readonly [PackedJob]> {
+export function packCommand(
+  job: Parameters<typeof packJob>[0],
+  options: RunOptions,
+  startsLikeUser = false,
+): Promise<readonly [PackedJob]> {
   return showPacking(
     async (onProgress, endProgress) =>
       [
@@ -121,6 +125,7 @@ export function packCommand(job: Parameters<typeof packJob>[0], options: RunOpti
           outFolders: writtenPaths(options),
           productsIn: options.apply && (await import('#sdk/client/sessions/applied-record.ts')).productsIn,
           fromFlags: true,
+          startsLikeUser,
           variables: process.env,
           builder: gridBuilder(options, endProgress),
           captureHost: {

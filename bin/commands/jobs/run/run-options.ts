@@ -5,6 +5,7 @@ import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 export interface RunOptions extends GridOptions, JobFlags {
   readonly table?: string;
   readonly apply?: true;
+  readonly clean?: true;
   readonly wait?: boolean;
   readonly print?: boolean;
   readonly local?: boolean;
