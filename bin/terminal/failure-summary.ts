@@ -1,4 +1,4 @@
-import { hasProgramOf, missingProgramAdvice } from '#bin/advice/missing-program.ts';
+import { missingProgramAdvice } from '#bin/advice/missing-program.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
@@ -8,7 +8,6 @@ import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { recallOrigin } from '#sdk/client/missed/job-misses.ts';
 import { readLogs } from '#sdk/client/read-logs.ts';
 import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 
@@ -99,12 +98,10 @@ export interface FailureSummary {
   readonly lines: readonly string[];
   /** Whether one of the first failed shards left declared files. */
   readonly hasFiles: boolean;
-  /** The lines recommend `--capture`. */
-  readonly needsCapture?: boolean;
 }
 
 interface Hints {
-  /** A warning about missed files follows, whose options also supply a missing program. */
+  /** An error about missed files follows, whose options also supply a missing program. */
   readonly hasAdvice?: boolean;
   /** Gives the command that runs a shard on this machine, if the caller knows one. */
   readonly localCommand?: ((shard: number) => string | undefined) | undefined;
@@ -137,8 +134,7 @@ export async function failureSummary(
   );
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
-  const mayCapture = recallOrigin(job.id)?.mayCapture === true && job.isCaptured !== true;
-  const advice = hasAdvice || job.isCaptured === true ? null : missingProgramAdvice(failure, undefined, mayCapture);
+  const advice = hasAdvice || job.isCaptured === true ? null : missingProgramAdvice(failure);
   const lines = [
     // The reason of the job already names a single failed shard.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
@@ -155,7 +151,6 @@ export async function failureSummary(
   ];
   return {
     lines: lines.flat(),
-    needsCapture: mayCapture && hasProgramOf(failure),
     hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined),
   };
 }

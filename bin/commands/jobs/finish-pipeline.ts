@@ -3,7 +3,7 @@ import path from 'node:path';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
-import { withMissed } from '#bin/terminal/missed-lines.ts';
+import { type MissedField, reportMissed, withMissed } from '#bin/terminal/missed-lines.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
@@ -77,7 +77,6 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       await printStreams(client, steps, options, signal);
       const say = options.json === true || options.commands?.length ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
-      noteFields(steps.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
       const results = new Map<string, FetchedResults>();
       for (const [n, step] of steps.entries()) {
         // A repair takes the place of the submitted job.
@@ -96,7 +95,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
         for (const line of resultsLines(fetched, step.state === 'done' ? step : { id })) say(line);
       }
       if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
-      for (const step of steps) exitFor(step);
+      concludeJobs(steps);
     } catch (cause) {
       if (options.upload?.isComplete === false) throw cause;
       if (signal.aborted) note(`the jobs stay on the grid; ${wayBack}\n\`${CLI} cancel ID\` ends a step and those after it`);
@@ -107,6 +106,15 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       for (const staging of stagings.values()) await staging.remove();
     }
   });
+}
+
+/** Reports what the jobs of a file have missed, and sets the exit code. */
+export function concludeJobs(jobs: readonly (JobSummary & MissedField)[]): void {
+  for (const job of jobs) {
+    reportMissed(job.missed, jobs.length > 1 ? job.name : undefined);
+    exitFor(job);
+  }
+  noteFields(jobs.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
 }
 
 /** Describes each step that failed by itself. The steps after it are only named, by their progress lines. */

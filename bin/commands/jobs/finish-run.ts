@@ -6,7 +6,7 @@ import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, exportLine, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
-import { showCompared } from '#bin/terminal/missed-lines.ts';
+import { missedField, reportMissed } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
@@ -38,8 +38,8 @@ export interface RunDelivery extends SessionOptions, Pick<Following, 'upload'> {
   /** The command that runs a shard of the job on this machine. */
   readonly localCommand?: (shard: number) => string | undefined;
   readonly repairer?: Repairer | undefined;
-  /** Called if the advice about the job is to add `--capture`. */
-  readonly onNeedsCapture?: () => void;
+  /** Shards without a result do not fail the command. */
+  readonly partial?: boolean | undefined;
   /** With `project`: hidden files are changed too. */
   readonly hidden?: boolean | undefined;
   /** Takes the document of `--json`. Default: it is printed. */
@@ -131,35 +131,36 @@ async function deliverOne(
       if (repair !== undefined) return;
       await printer?.print(held);
       if (!hasLiveStdout(submitted, prints)) await printer?.printFailed(client, job);
-      const [compared, errors] = await Promise.all([
+      const [missed, errors] = await Promise.all([
         missedBy(client, job, undefined, repairer?.known),
         isSingle(submitted) && earlierShards(job) === 0 ? [] : stderrLines(client, job),
       ]);
       if (errors.length > 0 && printer?.isMidLine === true) note('');
       for (const line of errors) note(line);
-      const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: compared.needsCapture === true });
-      if (compared.needsCapture ?? failures.needsCapture) options.onNeedsCapture?.();
+      const isWrong = missed.warnings.length > 0;
+      const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: isWrong });
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
       // The reports that were followed may be outdated, or lack the shards after one that never ended.
       if (!needsFolder && (savesStdout || job.state !== 'done' || followed !== job))
         for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(isSaved);
-      const applying = project === undefined ? undefined : await import('./apply-results.ts');
+      const applying = project === undefined || isWrong ? undefined : await import('./apply-results.ts');
       const applied = await applying?.applyAndReport(client, job, project ?? '', { hidden: options.hidden, signal, say: note });
       // What cannot be applied arrives as it does without --apply.
       const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
-      const hasUnapplied = applied !== undefined && applied.refused.length + applied.failed.length > 0;
+      const isHeldBack = project !== undefined && isWrong && hasResults;
+      const hasUnapplied = isHeldBack || (applied !== undefined && applied.refused.length + applied.failed.length > 0);
       const saves = staging !== undefined && (hasFiles || hasUnapplied || (needsFolder && hasResults));
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
         ...failures.lines,
         ...(results === undefined ? [] : resultsLines(results, job, applied !== undefined)),
+        ...(isHeldBack ? ['  --apply has changed nothing, because the results may differ from those of a local run'] : []),
         ...(job.session && results && !applied
           ? [`  --continue resumes this work; to write it into your project: ${CLI} results ${shortId(job.id)} --apply`]
           : []),
       ])
         note(line);
-      const missed = showCompared(compared, job);
       // If the job was submitted with this bucket prefix, the coordinator has written the results there already, or failed the job.
       const isWritten = prefix === job.buckets?.out && (options.cancels || (job.state === 'done' && options.prune !== true));
       const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
@@ -167,8 +168,10 @@ async function deliverOne(
       if (exported !== undefined) note(exportLine(exported));
       const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
-      if (options.json === true) (options.onJson ?? printJson)({ ...job, ...missed, results: results ?? exported, applied, table });
-      exitFor(job);
+      if (options.json === true)
+        (options.onJson ?? printJson)({ ...job, ...missedField(missed), results: results ?? exported, applied, table });
+      if (options.partial !== true || project !== undefined) exitFor(job);
+      reportMissed(missed);
       // A result was replaced before the job was sealed. Saved files are the final ones, but printed output cannot be taken back.
       if (prints && followed instanceof ResultsChanged) {
         printError(followed);

@@ -1,13 +1,14 @@
 import path from 'node:path';
 
 import { exportLine, resultsLines } from '#bin/terminal/job-summary.ts';
-import { showMissed } from '#bin/terminal/missed-lines.ts';
+import { missedField, reportMissed } from '#bin/terminal/missed-lines.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { findJob, newest, newestFailedOrCancelled, newestDone } from '#sdk/client/find-one.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { missedBy } from '#sdk/client/missed/job-misses.ts';
 import { notFinalError } from '#sdk/client/results/fetch-results.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
@@ -39,13 +40,12 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
   if (wait || options.apply === true || (out === undefined && table === undefined)) {
     const job = await lastRepairOf(client, await findJob(client, given, newest, note));
     const applying = options.apply === true ? await import('./apply-results.ts') : undefined;
-    if (applying && table === undefined && (job.session || !wait)) return applying.applyResults(client, job, options);
+    const mayApply = async (): Promise<boolean> => !wait && (await missedBy(client, job)).warnings.length === 0;
+    if (applying && table === undefined && (job.session || (await mayApply()))) return applying.applyResults(client, job, options);
     if (!wait && !isOver(job)) throw notFinalError(job);
     checkWritable(options, job.hasOutputs === true && applying === undefined);
     if (!isOver(job)) note(`following job ${shortId(job.id)}; Ctrl-C leaves it running`);
-    await deliver(client, job, { ...options, project: await applying?.projectFolder(client, job.id), cancels: false });
-    if (partial && applying === undefined && process.exitCode === EXIT.failed) process.exitCode = EXIT.done;
-    return;
+    return deliver(client, job, { ...options, project: await applying?.projectFolder(client, job.id), cancels: false });
   }
   const completed = partial ? newestFailedOrCancelled : newestDone;
   const found = await lastRepairOf(
@@ -67,12 +67,13 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
       ...(exported ? [exportLine(exported)] : []),
       ...(written ? tableLines(written) : []),
     ];
-    const missed = await showMissed(client, found);
-    if (options.json === true) printJson({ job: id, ...missed, ...files, ...exported, table: written });
+    const missed = await missedBy(client, found, signal);
+    if (options.json === true) printJson({ job: id, ...missedField(missed), ...files, ...exported, table: written });
     else for (const line of lines) (table === TO_STDOUT ? note : print)(line);
     // A job that failed only because it could not write to its bucket has all its results.
     const isExported = exported !== undefined && job?.counts.failed === 0;
     const isIncomplete = job === undefined ? files?.missing !== undefined : job.state !== 'done' && !isExported;
     if (isIncomplete && !partial) process.exitCode = EXIT.failed;
+    reportMissed(missed);
   });
 }

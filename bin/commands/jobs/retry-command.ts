@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { withMissed } from '#bin/terminal/missed-lines.ts';
+import { reportMissed, withMissed } from '#bin/terminal/missed-lines.ts';
 import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor } from '#bin/terminal/job-summary.ts';
@@ -67,9 +67,11 @@ export async function retryCommand(ids: readonly string[], options: RetryOptions
       continue;
     }
     const job = wait ? await showJobProgress(client, started.id) : started;
-    jobs.push(...(await withMissed(client, [job])));
+    const [checked] = await withMissed(client, [job]);
+    jobs.push(checked ?? job);
     if (!json) await printOutcome(client, job);
     exitFor(job);
+    reportMissed(checked?.missed);
   }
   if (json) printJson(ids.length === 1 ? jobs[0] : jobs);
 }

@@ -11,12 +11,13 @@ import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { missingProgramAdvice } from '#bin/advice/missing-program.ts';
 import { movedLines } from '#bin/terminal/job-summary.ts';
-import { missedLines } from '#bin/terminal/missed-lines.ts';
+import { missedField, reportMissed } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import { usageOf } from '#contract/agent/attempt-report.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { inputLabel, resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
+import { localViewIn } from '#contract/environments/capture.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { hasRandomIds, mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -24,7 +25,7 @@ import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
-import { type JobWatchRecord, recordOfShard, type WatchRecord } from '#contract/agent/watch-record.ts';
+import { recordOfShard, type WatchRecord } from '#contract/agent/watch-record.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { equalTimesWarning, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 import { OWN_SANDBOX_BARS } from '#contract/pools/own-sandbox.ts';
@@ -34,10 +35,8 @@ import { readFileSet } from '#runtime/files/file-set.ts';
 import { realHost } from '#runtime/host.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import { capturedMisses, checkMerged } from '#sdk/client/capture/check-job.ts';
-import { compareRecord, withDetails } from '#sdk/client/missed/compare-record.ts';
 import type { Missed } from '#sdk/client/missed/miss.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
-import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import type { OpenOutput } from '#sdk/client/results/shard-output.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
@@ -81,7 +80,8 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const place = { folder, outputPath: path.join(folder, 'output'), failedPath: path.join(folder, 'failed'), signal, grid };
       const attachmentPath = path.join(folder, 'attachment');
       const stdoutLog = stdoutLogOf(job, options);
-      const result = await withLocalEnvironment(job, { ...place, relocates: found.sandbox.own !== undefined }, (environment) => {
+      const relocates = found.sandbox.own !== undefined;
+      const { result, missed } = await withLocalEnvironment(job, { ...place, relocates }, (environment) => {
         note(`running shard ${index} of ${count}${label === '' ? '' : ` (${label})`} on this machine`);
         return runShard(job, shard, { ...place, attachmentPath, stdoutLog, found, environment, shell: options.shell?.(signal) });
       });
@@ -104,13 +104,11 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       }
       if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, place.outputPath, table, signal))) note(line);
       if (!result.ok) note(`shard ${index} failed: ${result.reason}`);
-      const advice =
-        result.ok || job.origin?.captureList !== undefined
-          ? null
-          : missingProgramAdvice(result.facts ?? {}, undefined, job.origin?.mayCapture);
+      const advice = result.ok || missed.warnings.length > 0 ? null : missingProgramAdvice(result.facts ?? {});
       if (advice !== null) note(onOneLine(advice));
-      if (json === true) printJson(report);
+      if (json === true) printJson({ ...report, ...missedField(missed) });
       if (!result.ok) process.exitCode = EXIT.failed;
+      reportMissed(missed);
     });
   } finally {
     await removeTree(folder);
@@ -165,7 +163,7 @@ interface LocalPlace extends EnvironmentPlace {
   readonly shell: PreparedProcess['shell'];
 }
 
-async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<DriverResult> {
+async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<{ result: DriverResult; missed: Missed }> {
   const { folder, outputPath, attachmentPath, failedPath, stdoutLog, environment, shell, signal, grid } = place;
   const { limits, okExitCodes = [0], resources = {} } = job.spec;
   const { sandbox, problem } = place.found;
@@ -219,24 +217,23 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       explain: (more) => void Object.assign(facts, more),
       signal,
     });
-    if (record !== undefined && job.origin !== undefined && !signal.aborted)
-      for (const line of missedLines(missedLocally(recordOfShard(index, watched, result.seconds ?? 0), job.origin))) note(line);
+    const missed = missedLocally(job, index, watched, result.seconds ?? 0);
     const given = job.spec.fileTimes === undefined && result.ok ? layers.flatMap(({ entries }) => entries) : [];
     const check = staleOutputCheck(job.spec, given)(order.outputs ?? [], []);
     const unchanged = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
     const stale = unchanged ?? equalTimesWarning(job.spec);
     if (stale !== null) note(onOneLine(`warning: ${stale}`));
-    return result.ok ? result : { ...result, facts };
+    return { result: result.ok ? result : { ...result, facts }, missed };
   } finally {
     await seat.worker?.close();
     await driver.close?.();
   }
 }
 
-function missedLocally(record: JobWatchRecord, origin: JobOrigin): Missed {
-  return origin.captureList === undefined
-    ? withDetails(compareRecord(record, origin))
-    : capturedMisses(record, checkMerged(record, origin), origin);
+function missedLocally({ spec, origin }: PackedJob, shard: number, watched: WatchRecord | undefined, seconds: number): Missed {
+  if (spec.watch === false || origin === undefined || localViewIn(spec.env) === undefined) return { warnings: [], notes: [] };
+  const record = recordOfShard(shard, watched, seconds);
+  return capturedMisses(record, checkMerged(record, origin), origin);
 }
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {

@@ -9,7 +9,6 @@ import { commandText } from '#contract/jobs/command-text.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { callsText, jobFacts } from '#sdk/client/job-facts.ts';
-import { withDetails } from '#sdk/client/missed/compare-record.ts';
 import { missedBy, recallOrigin } from '#sdk/client/missed/job-misses.ts';
 
 const MAX_COMMAND_LENGTH = 2_000;
@@ -56,5 +55,5 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   for (const line of [title, ...(description === null ? [] : descriptionLines(description, job)), ...state, ...failures]) print(line);
   // Another machine's files say nothing about the job.
   if (isOver(job) && recallOrigin(id) !== undefined && job.repairedBy === undefined)
-    for (const line of missedLines(withDetails(await missedBy(client, job)))) print(`  ${line}`);
+    for (const line of missedLines(await missedBy(client, job))) print(`  ${line}`);
 }

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, jobLines } from '#bin/terminal/job-summary.ts';
+import { jobLines } from '#bin/terminal/job-summary.ts';
 import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -14,7 +14,7 @@ import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { notifyOf } from '#sdk/client/run-flags/job-of-flags.ts';
 
 import { type BackgroundUpload, whileUploading } from './background-upload.ts';
-import { finishPipeline, type PipelineDelivery } from './finish-pipeline.ts';
+import { concludeJobs, finishPipeline, type PipelineDelivery } from './finish-pipeline.ts';
 import { finishRun } from './finish-run.ts';
 import { interruptible } from '../interruptible.ts';
 import { printStreams, type StreamOptions } from './print-streams.ts';
@@ -136,8 +136,7 @@ export async function followJobs(
       if (files !== undefined) say(`  ${files}`);
     }
   }
-  noteFields(summaries.flatMap((job) => [job.failure?.message ?? [], job.missed?.warnings ?? []].flat()));
-  for (const summary of summaries) exitFor(summary);
+  concludeJobs(summaries);
 }
 
 /** These jobs stay on the grid, so a second submission of the file would run them twice. */

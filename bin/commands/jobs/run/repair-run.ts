@@ -16,13 +16,11 @@ import { type KnownChecks, rememberOrigin } from '#sdk/client/missed/job-misses.
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
 import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
-import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
 
 const MAX_ROUNDS = 3;
-const MAX_REPEATED_SECONDS = 600;
 
-/** Repairs the marked shards of a captured job that this command has submitted (decision 0113). */
+/** Repairs the marked shards of a job that this command has submitted (decision 0113). */
 export class Repairer {
   /** The checks of the last job for which `next` has returned nothing. */
   known: KnownChecks | undefined;
@@ -89,25 +87,15 @@ export class Repairer {
 
   async #obstacleOf(job: JobSummary, marked: readonly CheckedShard[]): Promise<string | undefined> {
     if (marked.length > MAX_REPAIRED_SHARDS) return `they are more than ${MAX_REPAIRED_SHARDS}`;
-    const isLong = ({ seconds }: Pick<ShardReport, 'seconds'>): boolean => (seconds ?? 0) > MAX_REPEATED_SECONDS;
-    let long: Pick<ShardReport, 'shard'> | undefined = marked.find(isLong);
-    for await (const page of job.state === 'failed' ? shardReportsOf(this.#client, job) : [])
-      long ??= page.find((each) => each.output === null && isLong(each));
-    if (long !== undefined) return `shard ${long.shard} ran for over ten minutes`;
     const steps = await this.#client.pipeline(job.id);
     return steps.some(({ from = [], needs = [] }) => [...from, ...needs].includes(job.id)) ? 'later steps use the job' : undefined;
   }
 
   async #repair(job: JobSummary, marked: readonly CheckedShard[], signal: AbortSignal): Promise<JobSummary | string | undefined> {
     const client = this.#client;
-    // Otherwise the machines cannot watch, and a repetition would have no record either.
-    const mayBeLost = this.#rounds === 0 && marked.filter(({ gap }) => gap === 'unrecorded').length < job.shards;
     note(onOneLine(printable(`repairing job ${shortId(job.id)}: ${describeMarks(marked, this.#origin)}`)));
     try {
-      const repair = await this.#packed.repair?.(
-        marked.filter(({ gap }) => gap !== 'unrecorded' || mayBeLost),
-        signal,
-      );
+      const repair = await this.#packed.repair?.(marked, signal);
       if (typeof repair !== 'object') return repair;
       for (const text of repair.warnings) note(onOneLine(`warning: ${text}`));
       await step((update) =>

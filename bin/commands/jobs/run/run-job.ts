@@ -6,7 +6,6 @@ import { finishRun } from '#bin/commands/jobs/finish-run.ts';
 import { prefixOf } from '#bin/commands/jobs/way-back.ts';
 import { clientOf } from '#bin/commands/settings.ts';
 import { showPacking, showSubmission } from '#bin/commands/jobs/submit-packed.ts';
-import { canAsk, confirm } from '#bin/terminal/confirm.ts';
 import { note, printJson } from '#bin/terminal/print.ts';
 import { isBucketUrl } from '#contract/data/buckets.ts';
 import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
@@ -59,7 +58,6 @@ export async function runJob(operands: readonly string[], typed: readonly string
   const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options, options.clean !== true);
   // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
-  let needsCapture = false;
   try {
     if (options.local === true) {
       const { runLocally } = await import('#bin/commands/jobs/run-locally.ts');
@@ -85,7 +83,6 @@ export async function runJob(operands: readonly string[], typed: readonly string
             upload,
             repairer: await repairerOf(summary),
             localCommand: (shard) => (ports === undefined ? localCommand(typed, shard) : undefined),
-            onNeedsCapture: () => (needsCapture = true),
           }),
         );
     });
@@ -94,12 +91,6 @@ export async function runJob(operands: readonly string[], typed: readonly string
   } finally {
     ports?.close();
   }
-  // A second run of a job with a network or secrets could repeat its effects.
-  const mayOffer = needsCapture && !json && (job.network ?? job.secrets ?? job.publish) === undefined && canAsk();
-  if (!mayOffer || (await confirm('Run it again with --capture?')) !== true) return;
-  process.exitCode = undefined;
-  const { bring: _bring, environment: _environment, ...others } = options;
-  await runJob(operands, typed.toSpliced(typed.indexOf('--'), 0, '--capture'), { ...others, capture: true });
 }
 
 /** A shard's new files are usually beside its input, so that must be in the project. */

@@ -7,7 +7,7 @@ import type { Repairer } from './repair-run.ts';
 type RepairerOf = (submitted: JobSummary) => Promise<Repairer | undefined>;
 
 /**
- * Calls `submit` with the jobs, and a function that gives the repairer of a single captured one. That job stays open until `submit` has
+ * Calls `submit` with the jobs, and a function that gives the repairer of a single one. That job stays open until `submit` has
  * settled, because later trials need its rows and files.
  */
 export async function withRepairer<T>(
@@ -19,7 +19,7 @@ export async function withRepairer<T>(
   const origin = job?.origin;
   if (jobs.length > 1 || job?.repair === undefined || origin === undefined || origin.isUnwatched || job.spec.publish)
     return submit(jobs, async () => undefined);
-  const repairerOf: RepairerOf = async ({ isCaptured }) =>
-    isCaptured && new (await import('./repair-run.ts')).Repairer(client, job, origin);
+  const repairerOf: RepairerOf = async ({ session }) =>
+    session ? undefined : new (await import('./repair-run.ts')).Repairer(client, job, origin);
   return submit([{ ...job, close: () => undefined }], repairerOf).finally(() => job.close());
 }
