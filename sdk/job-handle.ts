@@ -41,15 +41,17 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
   const missed: Job['missed'] = async ({ signal } = {}) => {
     const { missedBy } = await import('./client/missed/job-misses.ts');
     const { withFieldsOfFlags } = await import('./client/run-flags/job-of-flags.ts');
-    const { withDetails } = await import('./client/missed/compare-record.ts');
-    const found = withDetails(await missedBy(client, await untilOver(signal), signal));
+    const found = await missedBy(client, await untilOver(signal), signal);
     hasCheckedMissed = true;
     return { warnings: found.warnings.map(withFieldsOfFlags), notes: found.notes.map(withFieldsOfFlags) };
   };
 
-  async function warnOfMissed(signal: AbortSignal | undefined): Promise<void> {
+  /** A program that has called `missed` knows what it reads. */
+  async function requireLocalResult(signal: AbortSignal | undefined): Promise<void> {
     if (hasCheckedMissed) return;
-    for (const text of (await missed(signal && { signal })).warnings) process.emitWarning(text, 'CorpGridWarning');
+    const { warnings } = await missed(signal && { signal });
+    hasCheckedMissed = warnings.length === 0;
+    if (!hasCheckedMissed) throw new GridError('CONFLICT', warnings.join('; '), { fix: 'to read the results anyway, call `missed()` first' });
   }
 
   return {
@@ -76,16 +78,17 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
       ),
     async results({ signal } = {}) {
       const reports = await finalReports(signal);
-      await warnOfMissed(signal);
+      await requireLocalResult(signal);
       return resultsOf(client, id, reports);
     },
     async *stream({ signal } = {}) {
       for await (const { reports } of jobUpdates(client, id, { reports: true, signal })) yield* resultsOf(client, id, reports);
-      await warnOfMissed(signal);
+      await requireLocalResult(signal);
     },
     async apply(folder, options = {}) {
       refuseUrl(folder, 'folder');
       const job = await untilOver(options.signal);
+      await requireLocalResult(options.signal);
       return (await import('./client/results/apply-job.ts')).applyJob(client, job, path.resolve(folder), options);
     },
     async download(given, { signal } = {}) {
@@ -98,7 +101,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
           await staging.addEarly(reports, outputOpener(client, id, signal), signal);
         }
         const { outputs, missing = 0 } = await fetchResults(client, id, folder, { partial: true, signal, staging });
-        await warnOfMissed(signal);
+        await requireLocalResult(signal);
         return { folder, outputs, missing };
       } finally {
         await staging.remove();
@@ -107,7 +110,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     export: (prefix, { signal, prune } = {}) => untilOver(signal).then(() => client.exportResults(id, prefix, signal, prune)),
     async table({ signal } = {}) {
       await untilOver(signal);
-      await warnOfMissed(signal);
+      await requireLocalResult(signal);
       const table = (await json(bytesOf(await client.openTable(id, 'json', signal), signal))) as ResultTable;
       const columns = table.columns.map(({ name }) => name);
       return { columns, rows: table.rows.map((row) => Object.fromEntries(columns.map((name, n) => [name, row[n] ?? null]))) };

@@ -140,11 +140,7 @@ export function recordOfShard(shard: number, record: WatchRecord | undefined, se
 const NOTICEABLE_SECONDS = 0.25;
 
 /** The notes for the user that follow from the record alone. `off` is the option that disables watching in the user's client. */
-export function recordNotes({ observations, unwatched, watchSeconds, seconds }: JobWatchRecord, off = '--watch off'): string[] {
-  const incomplete = (why: string): JobObservation | undefined =>
-    observations.find(({ kind, subject }) => kind === 'incomplete' && subject === why);
-  const bounded = incomplete('bound');
-  const hidden = incomplete('hidden');
+export function recordNotes({ observations, watchSeconds, seconds }: JobWatchRecord, off = '--watch off'): string[] {
   const refused = observations.filter(({ kind, failed }) => kind === 'refused' && failed);
   const denied = observations.filter(({ kind, failed }) => kind === 'denied' && failed);
   const isSlowed = watchSeconds >= NOTICEABLE_SECONDS && watchSeconds > (seconds - watchSeconds) / 10;
@@ -155,10 +151,6 @@ export function recordNotes({ observations, unwatched, watchSeconds, seconds }: 
       'a program built with -fsanitize=address needs ptrace only to find leaks. Add --env ASAN_OPTIONS=detect_leaks=0',
     denied[0] &&
       `shard ${denied[0].shard} failed after the sandbox grade "own" refused to write ${subjects(denied, 3)}. \`corpgrid doctor\` on its machine says how to get the full sandbox`,
-    unwatched > 0 &&
-      `${unwatched === 1 ? '1 shard was' : `${unwatched} shards were`} not watched for missing files, or a restart lost the record. Watching needs Linux 5.8 and permission to use ptrace, and fails with WSL’s mirrored networking: \`corpgrid doctor\` on the machine names the cause`,
-    bounded && `shard ${bounded.shard} used too many paths to check them all, so it may have missed a file without a warning`,
-    hidden && `a process of shard ${hidden.shard} could not be watched, so the files that it missed are not named`,
     isSlowed &&
       `watching for missing files took ${watchSeconds.toFixed(1)} s of the shards' ${seconds.toFixed(1)} s; ${off} saves that time`,
   ].filter((note) => typeof note === 'string');

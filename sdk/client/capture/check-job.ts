@@ -1,19 +1,16 @@
-import { type JobWatchRecord, recordNotes } from '#contract/agent/watch-record.ts';
+import { type JobWatchRecord, type Observation, recordNotes } from '#contract/agent/watch-record.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { groupBy } from '#contract/group-by.ts';
 
 import type { GridClient } from '../grid-client.ts';
-import { printable } from '../missed/compare-record.ts';
-import type { Missed } from '../missed/miss.ts';
+import { type Missed, printable } from '../missed/miss.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { shardReportsOf } from '../results/fetch-results.ts';
 import { ShardChecker } from './check-shards.ts';
-import type { CheckedShard } from './checked-shard.ts';
+import { type CheckedShard, type Difference, isRemarkable } from './checked-shard.ts';
 import { describeChecks } from './describe-checks.ts';
 
-/** Checks a captured job that has ended. */
-
-export const NOT_CHECKED = 'the job was not checked for missing files, because of --watch off, so its results may differ from a local run';
+/** Checks a job that has ended. */
 
 export async function checkShards(
   client: GridClient,
@@ -27,30 +24,37 @@ export async function checkShards(
   return shards;
 }
 
-/** For a local run, whose merged record names only the first shard with each observation. */
+/** Says what each shard needs besides its own observations. */
+const SHARED_KINDS = ['checked', 'source', 'packages'];
+
+/** A merged record names only the first shard with each observation. */
 export function checkMerged({ observations, unwatched }: JobWatchRecord, origin: JobOrigin): CheckedShard[] {
   const checker = new ShardChecker(origin);
+  const shared = observations.filter(({ kind }) => SHARED_KINDS.includes(kind));
   const shards = Array.from(
     groupBy(observations, ({ shard }) => shard),
     ([shard, own]) => {
-      const failed = own.some((each) => each.failed);
-      const record = {
-        device: '',
-        failed: true,
-        observations: own.map(({ kind, subject, detail }): [string, string, string] => [kind, subject, detail]),
-      };
-      return { ...checker.check({ shard, seconds: null, output: null, device: null }, [record]), failed, isPartial: false };
+      const all = [...own, ...shared].map(({ kind, subject, detail }): Observation => [kind, subject, detail]);
+      const checked = checker.check({ shard, seconds: null, output: null, device: null }, [{ device: '', failed: true, observations: all }]);
+      return { ...checked, failed: own.some((each) => each.failed) };
     },
   );
-  return unwatched === 0
-    ? shards
-    : [...shards, { shard: 0, seconds: null, failed: false, misses: [], withheld: [], gap: 'unrecorded', isPartial: false }];
+  const unrecorded = { shard: 0, seconds: null, failed: false, misses: [], withheld: [], gap: 'unrecorded' };
+  return [...shards.filter(isRemarkable), ...(unwatched === 0 ? [] : [unrecorded])];
 }
 
-/** The messages about a captured job. `obstacle` says why its marked shards were not repaired. */
-export function capturedMisses(record: JobWatchRecord, shards: readonly CheckedShard[], origin: JobOrigin, obstacle?: string): Missed {
-  const { warnings, notes } = describeChecks(shards, origin, new ShardChecker(origin).disk, obstacle);
-  // The marks say what is incomplete.
-  const others = recordNotes({ ...record, unwatched: 0, observations: record.observations.filter(({ kind }) => kind !== 'incomplete') });
-  return { warnings: warnings.map(printable), notes: [...notes, ...others].map(printable) };
+/** The messages about a job of `total` shards. `obstacle` says why its marked shards were not repaired. */
+export function capturedMisses(
+  record: JobWatchRecord,
+  shards: readonly CheckedShard[],
+  origin: JobOrigin,
+  obstacle?: string,
+  total = 1,
+): Missed {
+  const isUntouched = ({ kind }: Difference): boolean => kind === 'untouched';
+  // A command may choose among the files by itself.
+  const hasTouched = shards.filter(({ failed, withheld }) => !failed && withheld.some(isUntouched)).length < total;
+  const judged = shards.map((each) => (hasTouched ? { ...each, withheld: each.withheld.filter((one) => !isUntouched(one)) } : each));
+  const { warnings, notes } = describeChecks(judged, origin, new ShardChecker(origin).disk, obstacle);
+  return { warnings: warnings.map(printable), notes: [...notes, ...recordNotes(record)].map(printable) };
 }

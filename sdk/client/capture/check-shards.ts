@@ -1,4 +1,4 @@
-import { accessSync, constants } from 'node:fs';
+import { accessSync, constants, type Stats } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 
@@ -11,30 +11,46 @@ import type { Mounts } from '#runtime/os/mounts.ts';
 
 import { retrying } from '../follow.ts';
 import type { GridClient } from '../grid-client.ts';
+import { counts } from '../missed/counted-paths.ts';
+import { isProgramPath, mayAnswer, programOnPath, systemModules } from '../missed/local-system.ts';
+import { UsedSources } from '../missed/used-sources.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
-import { type CheckedShard, type Difference, isMarked } from './checked-shard.ts';
+import { type CheckedShard, type Difference, isRemarkable, REPAIRABLE } from './checked-shard.ts';
 import { besideOriginal, movedFile } from './moved-files.ts';
 import { SecretFiles } from './secret-files.ts';
 import { isOrdinary, UserDisk } from './user-disk.ts';
 
 /**
- * Compares the records of captured shards with the user's disk. Every difference marks its shard, except for what belongs to the machine and
- * what the client withholds (decision 0113).
+ * Compares the records of shards with the user's machine. Every difference counts, except for what belongs to the machine and what is
+ * outside the job's scope (decision 0113).
  */
 
 type CheckedReport = Pick<ShardReport, 'shard' | 'seconds' | 'output' | 'device'>;
+
+/** `remote`: the path is on a network drive, and was not compared. */
+type Found = Difference | 'remote' | undefined;
+
+const PATH_KINDS = ['missing', 'created', 'replaced', 'unsent', 'listing'];
+
+const differenceAt = (kind: Difference['kind'], location: string): Difference => ({ kind, location, named: location });
 
 export class ShardChecker {
   readonly disk: UserDisk;
   readonly #origin: JobOrigin;
   readonly #originals: ReadonlyMap<string, string>;
   readonly #secrets = new SecretFiles([], []);
-  readonly #known = new Map<string, Difference | undefined>();
+  readonly #known = new Map<string, Found>();
+  readonly #home: string;
+  readonly #sources: UsedSources;
+  #systemModules: ReadonlyMap<string, string> | undefined;
 
   constructor(origin: JobOrigin, home = homedir(), mounts?: Mounts) {
     this.#origin = origin;
     this.#originals = new Map(origin.moved);
-    this.disk = new UserDisk(origin.root, home, origin.outFolders, mounts);
+    this.#home = home;
+    this.disk = new UserDisk(origin.root, home, origin.outFolders, mounts, origin.exclude);
+    this.#sources = new UsedSources(origin, this.disk);
   }
 
   /** Returns those of these consecutive shards of which there is something to say. */
@@ -57,66 +73,130 @@ export class ShardChecker {
         ),
       );
     }
-    return checked.filter((shard) => isMarked(shard) || shard.withheld.length > 0 || shard.isPartial);
+    return checked.filter(isRemarkable);
   }
 
   /** A shard with a result is judged by its successful attempts, and any other by its failed ones. */
   check({ shard, seconds, output, device }: CheckedReport, records: readonly Omit<ShardRecord, 'shard'>[]): CheckedShard {
     const failed = output === null;
-    const counted = records.filter((record) => record.failed === failed);
+    const counted = records.filter((record) => record.failed === failed && record.observations.some(([kind]) => kind === 'checked'));
     const observations = counted.flatMap((record) => record.observations);
-    const differences = [...new Set(observations.flatMap((each) => this.#differenceOf(each) ?? [])), ...this.#beside(shard, observations)];
-    const isWithheld = ({ kind }: Difference): boolean => !['entry', 'listing', 'remote'].includes(kind);
+    const found = new Set(observations.map((each) => this.#differenceOf(each)));
+    const differences = [
+      ...[...found].filter((each) => typeof each === 'object'),
+      ...this.#beside(shard, observations),
+      ...(counted.length === 0 && failed ? [] : this.#named(observations)),
+    ];
+    const isRepairable = ({ kind }: Difference): boolean => REPAIRABLE.some((each) => each === kind);
     const isRecorded = failed || counted.some((record) => record.device === device);
+    const incomplete = observations.find(([kind]) => kind === 'incomplete')?.[1] ?? (found.has('remote') ? 'remote' : undefined);
     return {
       shard,
       seconds,
       failed,
-      misses: differences.filter((each) => !isWithheld(each)),
-      withheld: differences.filter(isWithheld),
-      gap: isRecorded ? observations.find(([kind]) => kind === 'incomplete')?.[1] : 'unrecorded',
-      isPartial: counted.some((record) => !record.observations.some(([kind]) => kind === 'checked')),
+      misses: differences.filter(isRepairable),
+      withheld: differences.filter((each) => !isRepairable(each)),
+      gap: isRecorded ? incomplete : 'unrecorded',
     };
+  }
+
+  /** The withheld variables and the system's Python packages that the command or its sources name, and that the shard lacked. */
+  #named(observations: readonly Observation[]): Difference[] {
+    const subjectsOf = (wanted: string): string[] => observations.flatMap(([kind, subject]) => (kind === wanted ? subject : []));
+    const packages = this.#origin.scope === 'user' && this.#origin.software === 'machine' ? subjectsOf('packages') : [];
+    if (packages.length === 0 && !this.#origin.withheldVariables?.length) return [];
+    const { variables, modules } = this.#sources.needsOf(subjectsOf('source'));
+    const present = new Set(packages.flatMap((subject) => subject.slice(subject.indexOf('\n') + 1).split('/')));
+    const absent = packages.length === 0 ? [] : modules.filter((name) => !present.has(name));
+    const software = absent.flatMap((name) => (this.#systemModules ??= systemModules(this.disk)).get(name) ?? []);
+    return [...variables.map((name) => differenceAt('variable', name)), ...software.map((location) => differenceAt('software', location))];
   }
 
   /** No repair can put these where the shard looks for them. */
   #beside(shard: number, observations: readonly Observation[]): Difference[] {
+    const { root, shardFiles, inputs, scope } = this.#origin;
+    const own = shardFiles[shard];
+    const names = [own ?? [], scope === undefined ? [] : inputs].flat().filter((name) => name === own || this.#originals.has(name));
     const lookups = observations.filter(([kind]) => kind === 'missing' || kind === 'listing');
-    const name = lookups.length === 0 ? undefined : this.#origin.shardFiles[shard];
-    if (name === undefined) return [];
-    const placed = path.join(this.#origin.root, name);
-    const moved = movedFile(placed, this.#originals.get(name) ?? placed);
-    return lookups.flatMap(([kind, named, detail]): Difference[] => {
-      const location = moved && this.disk.find(named) === undefined ? besideOriginal(moved, named) : undefined;
-      const isMissed = location !== undefined && this.#differenceOf([kind, location, detail]) !== undefined;
-      return isMissed ? [{ kind: 'beside', location, named }] : [];
+    return (lookups.length === 0 ? [] : names).flatMap((name) => {
+      const placed = path.join(root, name);
+      const moved = movedFile(placed, this.#originals.get(name) ?? placed);
+      return (moved === undefined ? [] : lookups).flatMap(([kind, subject]): Difference[] => {
+        const named = this.#locate(subject);
+        const location = moved && named && this.disk.find(named) === undefined ? besideOriginal(moved, named) : undefined;
+        if (named === undefined || location === undefined || location === moved?.real) return [];
+        // Of a shared input, only an index or the like counts, because its folder may be any.
+        if (name !== own && !named.startsWith(path.join(path.dirname(placed), `${path.parse(placed).name}.`))) return [];
+        const isMissed = kind === 'listing' ? this.disk.namesIn(location).length > 1 : this.disk.find(location) !== undefined;
+        return isMissed ? [{ kind: 'beside', location, named }] : [];
+      });
     });
   }
 
-  #differenceOf(observation: Observation): Difference | undefined {
+  #differenceOf(observation: Observation): Found {
     const key = observation.join('\0');
     if (!this.#known.has(key)) this.#known.set(key, this.#compare(observation));
     return this.#known.get(key);
   }
 
-  #compare([kind, subject, detail]: Observation): Difference | undefined {
-    if (!['missing', 'created', 'replaced', 'unsent', 'listing'].includes(kind)) return undefined;
-    const named = path.resolve(this.#origin.root, subject);
-    const entry = belongsToMachine(named) ? undefined : this.disk.entryAt(named);
-    if (entry === 'remote') return { kind: 'remote', location: named, named };
-    if (entry === undefined) return kind === 'unsent' ? { kind: 'entry', location: named, named } : undefined;
+  #compare([kind, subject, detail]: Observation): Found {
+    const { scope, needsOwnFile } = this.#origin;
+    if (kind === 'input') return differenceAt(kind, '');
+    if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
+    if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
+    if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
+    const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
+    if (named === undefined || belongsToMachine(named) || this.disk.isExcluded(named)) return undefined;
+    // A stand-in shows that the user had the file.
+    if (kind === 'unsent') return this.#compareEntry(kind, named, '') ?? differenceAt('entry', named);
+    return counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
+  }
+
+  /** The local path of one in a record. */
+  #locate(subject: string): string | undefined {
+    if (path.sep !== '/' && /^\/|[\\:]/.test(subject)) return undefined;
+    return /^~(\/|$)/.test(subject) ? path.join(this.#home, subject.slice(1)) : path.resolve(this.#origin.root, subject);
+  }
+
+  #softwareAt(subject: string): Found {
+    const location = path.posix.resolve('/', subject);
+    if (belongsToMachine(location)) return undefined;
+    // An image has its own libraries, and so has another system.
+    const isComparable = process.platform === 'linux' && (this.#origin.software !== 'image' || isProgramPath(location));
+    const program = isProgramPath(location) ? programOnPath(location, this.disk) : undefined;
+    // The search of the user's PATH has then reported the program as a missing file.
+    if (program !== undefined && process.platform === 'linux' && counts(program, this.#origin, this.#home)) return undefined;
+    const found = program ?? (isComparable && this.disk.find(location) !== undefined ? location : undefined);
+    return found === undefined ? undefined : differenceAt('software', found);
+  }
+
+  #compareEntry(kind: string, named: string, detail: string): Found {
+    const entry = this.disk.entryAt(named);
+    if (typeof entry !== 'object') return entry;
     const { real: location, stats } = entry;
     if (belongsToMachine(location) || !isOrdinary(stats)) return undefined;
-    if (kind === 'listing') {
-      const names = this.disk.entriesIn(location)?.map(({ name }) => name);
-      return names === undefined || sha256Of(comparedListing(location, names)) === detail ? undefined : { kind, location, named };
-    }
+    if (kind === 'listing') return this.#listsEqually(location, detail) ? undefined : { kind, location, named };
     // Locally too, the command would have replaced the file.
     if (kind === 'replaced' && stats.isFile()) return undefined;
-    if ((kind === 'created' || kind === 'replaced') && this.disk.isWrittenByCli(location))
-      return stats.isDirectory() && stats.birthtimeMs < this.#origin.packedAt ? { kind: 'results', location, named } : undefined;
-    if (this.#secrets.hasAt(location)) return { kind: 'secret', location, named };
+    if ((kind === 'created' || kind === 'replaced') && this.disk.isWrittenByCli(location)) return undefined;
+    if (kind !== 'unsent' && this.#isNew(stats)) return undefined;
+    const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;
+    if (this.#secrets.hasAt(location)) return isInHome ? undefined : { kind: 'secret', location, named };
+    if (isInHome && kind === 'created' && stats.isDirectory() && this.disk.namesIn(location).length === 0) return undefined;
     const isUnreadable = stats.isFile() && ifPossible(() => (accessSync(location, constants.R_OK), true)) === undefined;
     return { kind: isUnreadable ? 'unreadable' : 'entry', location, named };
+  }
+
+  /** An entry that has appeared since the job was packed is no answer that the local command would have got. */
+  #isNew({ birthtimeMs, mtimeMs }: Stats): boolean {
+    return (birthtimeMs || mtimeMs) > this.#origin.packedAt + 1;
+  }
+
+  #listsEqually(folder: string, digest: string): boolean {
+    const names = this.disk.entriesIn(folder)?.map(({ name }) => name);
+    const fits = (listing: readonly string[]): boolean => sha256Of(comparedListing(folder, listing)) === digest;
+    if (names === undefined || fits(names)) return true;
+    const hadExisted = (entry: ReturnType<UserDisk['entryAt']>): boolean => typeof entry === 'object' && !this.#isNew(entry.stats);
+    return fits(names.filter((name) => hadExisted(this.disk.entryAt(path.join(folder, name)))));
   }
 }

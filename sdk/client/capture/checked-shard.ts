@@ -2,26 +2,15 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 
 /** What check-shards.ts has found. */
 
+/** `entry`: the shard lacked it. `listing`: it lacked entries of this folder. `software`: its machine lacks it. `input`: it read the unsent standard input. */
+export const REPAIRABLE = ['entry', 'listing', 'software', 'input'] as const;
+
 export interface Difference {
   /**
-   * `entry`: the shard lacked it. `listing`: it lacked entries of this folder. `remote`: it is on a network drive, and was not compared.
-   * `beside`: it is beside the original of the shard's own file. `results`: the shard has created a folder in which the user has earlier downloads.
-   * `software`: its machine lacks this program, library or package. `input`: it read the standard input, which was not sent.
-   * `connection`, `variable`: it needed this address or this withheld variable. `untouched`: it has ignored its own file.
+   * `beside`: it is beside the original of an input that has another path in the shard. `connection` and `variable` have an address or a
+   * name as their location. `untouched`: no shard has used its own file.
    */
-  readonly kind:
-    | 'entry'
-    | 'listing'
-    | 'software'
-    | 'input'
-    | 'remote'
-    | 'secret'
-    | 'unreadable'
-    | 'beside'
-    | 'results'
-    | 'connection'
-    | 'variable'
-    | 'untouched';
+  readonly kind: (typeof REPAIRABLE)[number] | 'secret' | 'unreadable' | 'beside' | 'connection' | 'variable' | 'untouched';
   /** The real path, and the one that the shard has reported, which may lead through links that it lacked. */
   readonly location: string;
   readonly named: string;
@@ -33,12 +22,15 @@ export interface CheckedShard extends Pick<ShardReport, 'shard' | 'seconds'> {
   readonly misses: readonly Difference[];
   /** What no repair provides. */
   readonly withheld: readonly Difference[];
-  /** Why its record may lack a miss: the subject of an `incomplete` observation, or `unrecorded`. */
+  /** Why it may have a further miss: the subject of an `incomplete` observation, `unrecorded`, or `remote` for a path on a network drive. */
   readonly gap: string | undefined;
-  /** Its stored record is from version 0.4.0, and has no listings. */
-  readonly isPartial: boolean;
 }
 
-export function isMarked({ misses, gap }: CheckedShard): boolean {
-  return misses.length > 0 || gap !== undefined;
+export function isMarked({ misses }: CheckedShard): boolean {
+  return misses.length > 0;
+}
+
+/** Whether there is something to say of a shard. */
+export function isRemarkable(shard: CheckedShard): boolean {
+  return isMarked(shard) || shard.withheld.length > 0 || shard.gap !== undefined;
 }

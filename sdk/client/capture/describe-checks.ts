@@ -1,124 +1,85 @@
 import { homedir } from 'node:os';
-import path from 'node:path';
 
 import { groupBy } from '#contract/group-by.ts';
-import { shellWord } from '#runtime/os/shell-word.ts';
 
-import { sharedReason } from '../installed/installation-folder.ts';
-import { contentsOf, MAX_NAMED_FILES, MAX_OPTIONS } from '../missed/describe-misses.ts';
+import { fixingOptions, MAX_NAMED_FILES } from '../missed/fixing-options.ts';
 import type { Missed } from '../missed/miss.ts';
 import { counted, listed } from '../pack/amounts.ts';
-import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
-import { readCaptureList, tryNext } from './capture-list.ts';
+import { tryNext } from './capture-list.ts';
 import { shortPath } from './capture-summary.ts';
 import { type CheckedShard, type Difference, isMarked } from './checked-shard.ts';
 import type { UserDisk } from './user-disk.ts';
 
-/** Says how captured shards differed from the user's disk, and which options repair that. */
+/** Says how shards differed from the local command, and which options repair that. */
 
 const GAPS: Readonly<Record<string, string>> = {
-  bound: 'used too many paths to check them all',
+  bound: 'used too many paths',
   hidden: 'had a process that could not be watched',
   name: 'used a path that cannot be reported',
-  resumed: 'continued from a checkpoint, and the work before that was not checked',
-  unrecorded: 'was not watched, or a restart lost the record',
+  remote: 'looked for a path on one of your network drives',
+  resumed: 'continued from a checkpoint',
+  unrecorded: 'ran on a machine that cannot watch commands, or a restart lost the record',
 };
 
 export const INSTEAD_OF_EACH = 'so the results may differ from a local run. Put the paths into a table, instead of using --each';
 
-const MISSES = {
-  entry: (names: string) => `looked for ${names}, which the capture lacks`,
-  listing: (names: string) => `listed ${names} without some entries`,
-  remote: (names: string) => `did not find ${names} on a network drive, which is not compared`,
-  secret: (names: string) =>
-    `tried to read ${names}, which was withheld because it looks secret. If the program needs credentials, use --secret`,
-  beside: (names: string) => `lacked ${names} beside the copy of its file, ${INSTEAD_OF_EACH}`,
-  results: (names: string) => `created ${names} as a new folder, without the results of earlier jobs that you have there`,
-  unreadable: (names: string) => `looked for ${names}, which you may not read, and which was not sent`,
+const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string) => string>> = {
+  entry: (names) => `lacked ${names}`,
+  listing: (names) => `listed ${names} without some entries`,
+  software: (names) => `ran on a machine without ${names}`,
+  input: () => 'read the standard input, which was not sent',
+  secret: (names) => `tried to read ${names}, which was withheld because it looks secret`,
+  unreadable: (names) => `looked for ${names}, which you may not read`,
+  beside: (names) => `lacked ${names} beside the copy of its input`,
+  connection: (names) => `could not connect to ${names}, because the job has no network`,
+  variable: (names) => `needed the variable ${names}, which was withheld because it looks secret`,
+  untouched: () => 'never opened the file of --each, because the command does not name it',
+};
+
+/** What else the user can do than to add the options that send it. */
+const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
+  input: 'If the command needs no input, run it with < /dev/null',
+  secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
+  unreadable: '--exclude hides it from the command',
+  connection: 'Shards cannot reach the servers on your own loopback or sockets; --clean accepts a connection that fails',
+  variable: '--secret gives a job a stored credential instead',
+  untouched: 'Put {file} into the command',
 };
 
 function who(shards: readonly CheckedShard[]): string {
   return `shard ${shards[0]?.shard}${shards.length > 1 ? ` and ${counted(shards.length - 1, 'other')}` : ''}`;
 }
 
-/** One clause for each kind of the differences that `pick` returns. */
-function clausesOf(shards: readonly CheckedShard[], pick: (shard: CheckedShard) => readonly Difference[], { root }: JobOrigin): string[] {
-  return Object.entries(MISSES).flatMap(([kind, text]) => {
-    const ofKind = (shard: CheckedShard): string[] => pick(shard).flatMap((each) => (each.kind === kind ? each.location : []));
+const differencesOf = ({ misses, withheld }: CheckedShard): Difference[] => [...misses, ...withheld];
+
+/** What these shards have lacked, as one sentence without its end. */
+export function describeMarks(shards: readonly CheckedShard[], { root }: JobOrigin): string {
+  const nameOf = (location: string): string => (location === root ? '.' : shortPath(location, { workdir: root, home: homedir() }));
+  const clauses = Object.entries(DIFFERENCES).flatMap(([kind, text]) => {
+    const ofKind = (shard: CheckedShard): string[] => differencesOf(shard).flatMap((each) => (each.kind === kind ? each.location : []));
     const affected = shards.filter((shard) => ofKind(shard).length > 0);
-    const names = [...new Set(affected.flatMap(ofKind))].map((location) =>
-      location === root ? '.' : shortPath(location, { workdir: root, home: homedir() }),
-    );
-    return affected.length === 0 ? [] : `${who(affected)} ${text(listed(names, MAX_NAMED_FILES))}`;
+    return affected.length === 0 ? [] : `${who(affected)} ${text(listed([...new Set(affected.flatMap(ofKind))].map(nameOf), MAX_NAMED_FILES))}`;
   });
-}
-
-/** What marked shards have lacked, as one sentence without its end. */
-export function describeMarks(marked: readonly CheckedShard[], origin: JobOrigin): string {
-  const gaps = Array.from(
-    groupBy(marked, ({ gap }) => gap),
-    ([gap, shards]) => (gap === undefined ? [] : `${who(shards)} ${GAPS[gap] ?? 'has an incomplete record'}`),
-  );
-  return [...clausesOf(marked, ({ misses }) => misses, origin), ...gaps.flat()].join('; ');
-}
-
-/** The `--input` options that send what the shards have missed: for each path its folder, or else the path itself. */
-function optionsFor(marked: readonly CheckedShard[], origin: JobOrigin, disk: UserDisk): string[] {
-  const known = new Map<string, boolean>();
-  // No machine has chosen these folders, so they may be hidden.
-  const used = (origin.captureList === undefined ? undefined : readCaptureList(origin.captureList))?.used ?? [];
-  const hasUsedFile = (folder: string): boolean => used.some((each) => path.dirname(each) === folder && disk.find(each)?.stats.isFile());
-  function mayBeSent(location: string): boolean {
-    const isAllowed = (): boolean =>
-      disk.find(location) !== undefined &&
-      sharedReason(location) === undefined &&
-      ((pathBelow(origin.root, location) === null && hasUsedFile(location)) ||
-        contentsOf(location, { origin: { ...origin, mayCapture: false }, disk, home: homedir() }) !== null);
-    if (!known.has(location)) known.set(location, isAllowed());
-    return known.get(location) === true;
-  }
-  const misses = [...new Set(marked.flatMap((shard) => shard.misses))].filter(({ kind }) => kind !== 'remote');
-  const candidates = ({ location }: Difference): string[] =>
-    disk.find(location)?.stats.isDirectory() === true ? [location] : [path.dirname(location), location];
-  let chosen = [...new Set(misses.flatMap((miss) => candidates(miss).find(mayBeSent) ?? []))];
-  // Each shard may have a folder of its own.
-  for (let count = Infinity; chosen.length > MAX_NAMED_FILES && chosen.length < count;) {
-    count = chosen.length;
-    const parents = [...new Set(chosen.map((location) => (mayBeSent(path.dirname(location)) ? path.dirname(location) : location)))];
-    if (parents.length < count) chosen = parents;
-  }
-  const first = chosen.slice(0, MAX_OPTIONS);
-  return first
-    .filter((location) => !first.some((other) => pathBelow(other, location)))
-    .map((location) => `--input ${shellWord(pathBelow(origin.folder, location)?.replace(/^-/, './-') ?? location)}`);
+  return clauses.join('; ');
 }
 
 /** For marked shards, it also chooses the next run's trial. `obstacle` says why they were not repaired. */
 export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigin, disk: UserDisk, obstacle?: string): Missed {
-  const marked = shards.filter(isMarked);
-  const next = marked.find(({ misses, gap }) => misses.length > 0 || gap === 'bound')?.shard;
-  const isTriedNext = next !== undefined && origin.captureList !== undefined && tryNext(origin.captureList, next, origin.packedAt);
-  const options = optionsFor(marked, origin, disk);
+  const notes = Array.from(
+    groupBy(shards, ({ gap }) => gap),
+    ([gap, own]) => (gap === undefined ? [] : `not checked: ${who(own)} ${GAPS[gap] ?? 'has an incomplete record'}`),
+  ).flat();
+  const differences = [...new Set(shards.flatMap(differencesOf))];
+  if (differences.length === 0) return { warnings: [], notes };
+  const next = shards.find(isMarked)?.shard;
+  if (next !== undefined && origin.captureList !== undefined) tryNext(origin.captureList, next, origin.packedAt);
+  const options = fixingOptions(differences, origin, disk);
   const sentences = [
-    `${describeMarks(marked, origin)}, so the results may differ from a local run`,
-    obstacle === undefined ? [] : `They were not repeated, because ${obstacle}`,
-    isTriedNext ? `The next run with --capture tries shard ${next}` : [],
+    `the result is not the local one: ${describeMarks(shards, origin)}`,
+    obstacle === undefined || next === undefined ? [] : `The shards were not repeated, because ${obstacle}`,
+    [...new Set(differences.map(({ kind }) => kind))].flatMap((kind) => ALTERNATIVES[kind] ?? []),
     options.length === 0 ? [] : `Add ${options.join(' ')}`,
   ];
-  const partial = shards.filter(({ isPartial }) => isPartial);
-  const matters = ({ failed }: CheckedShard, { kind, location }: Difference): boolean =>
-    kind === 'beside' || (kind === 'secret' && (failed || pathBelow(origin.root, location) !== null));
-  const withheld = (isWarning: boolean): string[] =>
-    clausesOf(shards, (shard) => shard.withheld.filter((each) => matters(shard, each) === isWarning), origin);
-  return {
-    warnings: [
-      marked.length === 0 ? [] : sentences.flat().join('. '),
-      withheld(true),
-      partial.length === 0
-        ? []
-        : `${who(partial)} ran with version 0.4.0 of the agent or the CLI, and so the job was checked only in part: a listed folder may have lacked entries`,
-    ].flat(),
-    notes: withheld(false),
-  };
+  return { warnings: [sentences.flat().join('. ')], notes };
 }

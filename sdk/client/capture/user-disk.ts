@@ -7,6 +7,7 @@ import { type Mounts, mountsOfSystem } from '#runtime/os/mounts.ts';
 import { clientCache } from '#runtime/programs/locations.js';
 
 import { LocalDisk } from '../missed/local-disk.ts';
+import { excludedBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
 
@@ -17,18 +18,31 @@ export function isOrdinary(entry: Dirent | Stats): boolean {
   return entry.isFile() || entry.isDirectory() || entry.isSymbolicLink();
 }
 
-/** The disk whose answers a captured shard must get: all local drives, and those of the project and the home folder. */
+/** The disk whose answers a shard must get: all local drives, and those of the project and the home folder. */
 export class UserDisk extends LocalDisk {
   #written: readonly string[];
+  readonly #workdir: string;
+  readonly #excludes: ((name: string) => boolean) | undefined;
 
-  /** @param written the folders and files to which the CLI writes */
-  constructor(workdir: string, home: string, written: readonly string[] = [], mounts: Mounts = mountsOfSystem()) {
+  /**
+   * @param written the folders and files to which the CLI writes
+   * @param exclude the job's patterns
+   */
+  constructor(workdir: string, home: string, written: readonly string[] = [], mounts: Mounts = mountsOfSystem(), exclude?: readonly string[]) {
     const own = [workdir, ifPossible(() => realpathSync(home)) ?? home];
     super(
       workdir,
       new Map(Array.from(mounts, ([point, isLocal]) => [point, isLocal || own.some((each) => pathBelow(point, each) !== null)])),
     );
     this.#written = [...written.filter((location) => pathBelow(workdir, location)), SCANS];
+    this.#workdir = workdir;
+    this.#excludes = exclude && excludedBy(exclude);
+  }
+
+  /** Whether the user has hidden this path from shards. */
+  isExcluded(location: string): boolean {
+    const name = this.#excludes && pathBelow(this.#workdir, location);
+    return Boolean(name) && this.#excludes?.(isFolder(location) ? `${name}/` : `${name}`) === true;
   }
 
   /** Whether this path is in the CLI's own results in the project, or in its cache. Neither is captured. */
@@ -52,6 +66,7 @@ export class UserDisk extends LocalDisk {
       isOrdinary(entry) &&
       !belongsToMachine(location) &&
       !isClientRecord(entry.name) &&
+      !this.isExcluded(location) &&
       (!this.isWrittenByCli(location) || this.isWrittenByCli(folder));
     return ifPossible(() => readdirSync(folder, { withFileTypes: true }))?.filter((entry) => isCompared(entry));
   }

@@ -1,3 +1,4 @@
+import { type JobWatchRecord, recordNotes } from '#contract/agent/watch-record.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
@@ -6,8 +7,9 @@ import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import type { CheckedShard } from '../capture/checked-shard.ts';
 import type { GridClient } from '../grid-client.ts';
+import { listed } from '../pack/amounts.ts';
 import { JobOrigin } from '../pack/job-origin.ts';
-import { compareRecord, type Compared } from './compare-record.ts';
+import { type Missed, printable } from './miss.ts';
 
 /**
  * Compares the paths that a job's shards looked for with its origin: the local folder from which it was submitted. The origin is cached on
@@ -29,50 +31,44 @@ export function recallOrigin(job: string): JobOrigin | undefined {
   return recent.get(job) ?? ifPossible(() => JobOrigin.parse(JSON.parse(readScan(`origin-${job}`) ?? '')));
 }
 
-/** A job from another machine is compared with the current folder, which may have nothing to do with it. */
-function assumedOrigin(): JobOrigin {
-  const root = process.cwd();
-  return {
-    root,
-    folder: root,
-    inputs: [],
-    shardFiles: [],
-    moved: [],
-    outFolders: [],
-    outputs: [],
-    isBare: true,
-    software: 'machine',
-    packedAt: Infinity,
-  };
-}
-
-/** What a command that has tried to repair a captured job knows already. */
+/** What a command that has tried to repair a job knows already. */
 export interface KnownChecks {
   readonly shards: readonly CheckedShard[];
   readonly obstacle?: string | undefined;
 }
 
-type MissingJob = Pick<JobSummary, 'id' | 'session' | 'state' | 'shards' | 'isCaptured' | 'from'>;
+type MissingJob = Pick<JobSummary, 'id' | 'session' | 'state' | 'shards' | 'repairedBy' | 'from'>;
 
-async function compareJob(
-  client: GridClient,
-  job: MissingJob,
-  recalled: JobOrigin | undefined,
-  signal?: AbortSignal,
-  known?: KnownChecks,
-): Promise<Compared> {
-  const record = await client.watchRecord(job.id, signal);
-  const origin = recalled ?? assumedOrigin();
-  const { isCaptured } = job;
-  if (isCaptured !== true) return compareRecord(record, origin);
-  const { capturedMisses, checkShards, NOT_CHECKED } = await import('../capture/check-job.ts');
-  if (origin.isUnwatched ?? (recalled === undefined && record.unwatched + record.observations.length === 0))
-    return { warnings: [], notes: [NOT_CHECKED] };
-  const checked = known?.shards ?? (await checkShards(client, job, origin, signal));
-  return capturedMisses(record, checked, origin, known?.obstacle);
+const notChecked = (why: string): string => `not checked: ${why}`;
+
+/** Without the user's disk, only the use of a stand-in is known to be a miss. */
+function withoutOrigin(record: JobWatchRecord): Missed {
+  const { observations } = record;
+  const unsent = observations.filter(({ kind }) => kind === 'unsent');
+  const names = listed(unsent.map(({ subject }) => subject));
+  const fix = 'Send each with --input, or hide it with --exclude';
+  const isChecked = observations.some(({ kind }) => kind === 'checked');
+  return {
+    warnings: unsent.slice(0, 1).map(({ shard }) => printable(`the result is not the local one: shard ${shard} lacked ${names}. ${fix}`)),
+    notes: [...(isChecked ? [notChecked('the job was not submitted from here')] : []), ...recordNotes(record).map(printable)],
+  };
 }
 
-/** A marked result stays marked in the jobs that use it. */
+async function compareJob(client: GridClient, job: MissingJob, signal?: AbortSignal, known?: KnownChecks): Promise<Missed> {
+  const origin = recallOrigin(job.id);
+  if (origin?.isUnwatched) return { warnings: [], notes: [notChecked('the job has --watch off')] };
+  const record = await client.watchRecord(job.id, signal);
+  if (origin === undefined) return withoutOrigin(record);
+  // A user has seen the results of an interactive job, and JupyterLab looks for settings that it does not need.
+  if (job.session) return { warnings: [], notes: recordNotes(record).map(printable) };
+  const { capturedMisses, checkMerged, checkShards } = await import('../capture/check-job.ts');
+  // The merged record shows at once that most jobs have missed nothing. An input that has moved is compared for each shard.
+  const isClean = (): boolean => origin.moved.length + checkMerged(record, origin).length === 0;
+  const checked = known?.shards ?? (isClean() ? [] : await checkShards(client, job, origin, signal));
+  return capturedMisses(record, checked, origin, known?.obstacle, job.shards);
+}
+
+/** A result that is not the local one stays so in the jobs that use it. */
 async function warningsOfSources(client: GridClient, { from = [] }: MissingJob, signal?: AbortSignal): Promise<string[]> {
   const warnings: string[] = [];
   for (const id of from) {
@@ -80,8 +76,8 @@ async function warningsOfSources(client: GridClient, { from = [] }: MissingJob, 
       if (!(error instanceof GridError) || error.code !== 'NOT_FOUND') throw error;
     });
     if (source === undefined) continue;
-    const { isCaptured, repairedBy } = source;
-    const own = isCaptured ? (await missedBy(client, source, signal)).warnings : await warningsOfSources(client, source, signal);
+    const { repairedBy } = source;
+    const own = (await missedBy(client, source, signal)).warnings;
     const repaired =
       repairedBy === undefined || own.length === 0 ? undefined : [`shards lacked files. Use its repair, job ${shortId(repairedBy)}`];
     warnings.push(...(repaired ?? own).map((text) => `in job ${shortId(id)}, whose results this job uses, ${text}`));
@@ -90,16 +86,12 @@ async function warningsOfSources(client: GridClient, { from = [] }: MissingJob, 
 }
 
 /** Its requests do not depend on the files of this machine. */
-export async function missedBy(client: GridClient, job: MissingJob, signal?: AbortSignal, known?: KnownChecks): Promise<Compared> {
-  const { id, session, state } = job;
-  const origin = recallOrigin(id);
+export async function missedBy(client: GridClient, job: MissingJob, signal?: AbortSignal, known?: KnownChecks): Promise<Missed> {
   try {
-    const own = await compareJob(client, job, origin, signal, known);
-    const missed = { ...own, warnings: [...own.warnings, ...(await warningsOfSources(client, job, signal))] };
-    // An interactive job gets only notes: its user has seen the results, and JupyterLab looks for settings that it does not need.
-    return session && state === 'done' ? { ...missed, warnings: [], notes: [...missed.warnings, ...missed.notes] } : missed;
+    const own = await compareJob(client, job, signal, known);
+    return { ...own, warnings: [...own.warnings, ...(await warningsOfSources(client, job, signal))] };
   } catch (error) {
     if (!(error instanceof GridError) || signal?.aborted === true) throw error;
-    return { warnings: [], notes: [`the files that the shards missed are not known: ${error.message}`] };
+    return { warnings: [], notes: [notChecked(`the records could not be read: ${error.message}`)] };
   }
 }

@@ -45,10 +45,6 @@ export class LocalDisk {
     return typeof stats === 'object' ? { real, stats } : stats;
   }
 
-  isRemote(location: string): boolean {
-    return this.#resolve(location, 0) === 'remote';
-  }
-
   namesIn(location: string): string[] {
     const found = this.find(location);
     return (found && ifPossible(() => readdirSync(found.real))) ?? [];

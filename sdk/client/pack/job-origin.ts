@@ -1,15 +1,14 @@
 import { z } from 'zod';
 
-import { Capture, captureIn, localViewIn } from '#contract/environments/capture.ts';
+import { Capture, localViewIn } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { path, sha256Of } from '#runtime/files/file-platform.ts';
+import { placeholdersIn } from '#contract/jobs/placeholders.ts';
+import { path } from '#runtime/files/file-platform.ts';
 
-import { sharedPattern } from '../file-rules/patterns.ts';
 import { captureObstacle } from './capture-obstacle.ts';
 import { placeOf } from './find-inputs.ts';
 import type { Packing } from './packing.ts';
-import { unsentSettings } from './shell-differences.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
 /** The most shard files that are recorded. For further ones, a warning cannot say that the file belongs to another shard. */
@@ -33,10 +32,12 @@ export const JobOrigin = z.object({
   isBare: z.boolean(),
   /** Where the shards' programs come from. Packages are added to those of the machine. */
   software: z.enum(['machine', 'packages', 'image', 'brought']),
-  /** The settings of the user's shell that the shards lack, and that no warning has named. `timeZone` is `TZ`, or '' for the machine's. */
-  unsent: z.object({ variables: z.array(z.string()), timeZone: z.string().optional() }).optional(),
-  /** The hash of the command, unless its text appears to use the local time. */
-  commandHash: z.string().optional(),
+  /** The job names its environment. `npm`: that has the Node packages. */
+  declares: z.enum(['npm', 'other']).optional(),
+  /** The text of the command, which may name variables and Python modules. */
+  command: z.string().optional(),
+  /** Each shard has its own file, which no placeholder names. */
+  needsOwnFile: z.boolean().optional(),
   /** As in `Capture`. Absent for a captured job. */
   scope: Capture.shape.scope,
   /** The job's `exclude`. */
@@ -45,7 +46,7 @@ export const JobOrigin = z.object({
   withheldVariables: z.array(z.string()).optional(),
   /** For a captured job: the name of its list in the client's cache. */
   captureList: z.string().optional(),
-  /** For a captured job with `watch: false`. */
+  /** The job has `watch: false`. */
   isUnwatched: z.literal(true).optional(),
   /** Whether the job could be submitted with `capture`. */
   mayCapture: z.boolean().optional(),
@@ -59,6 +60,9 @@ export function outerInputsOf({ root, folder, isBare, moved }: JobOrigin): Set<s
   return new Set(moved.flatMap(([name, location]) => (location === path.join(isBare ? folder : root, name) ? [] : name)));
 }
 
+/** Braces of awk or a shell. */
+const isForeign = (written: string): boolean => !/^\w+$/.test(written);
+
 function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['software'] {
   if (environment === undefined) return builtEnvironment === undefined ? 'machine' : 'brought';
   return 'image' in environment && environment.image !== undefined ? 'image' : 'packages';
@@ -68,6 +72,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
   const { workdir, inputs = [], outputs = [], environment } = job;
   const { folder, written, startedAt } = packing;
   const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
+  const command = [job.run].flat().join(' ');
   const own = shardFiles.slice(0, MAX_FILES);
   const shared = inputs.map((given) => path.resolve(folder, given)).map((location) => ({ path: placeOf(packing, location), location }));
   return {
@@ -82,10 +87,11 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     software: softwareOf(spec),
     scope: localViewIn(spec.env)?.scope,
     exclude: job.exclude,
-    unsent: captureIn(spec.env) ? undefined : unsentSettings(packing, spec),
-    ...(!sharedPattern('usesLocalTime').test(String(job.run)) && { commandHash: sha256Of(Buffer.from(String(job.run))) }),
+    declares: environment && environment.capture !== true ? (environment.npm === undefined ? 'other' : 'npm') : undefined,
+    command,
+    needsOwnFile: own.length > 0 && placeholdersIn([command, ...Object.values(job.env ?? {})].join(' ')).every(isForeign),
     mayCapture: captureObstacle(packing, job) === undefined && (!environment || (environment.bring ?? environment.capture) !== undefined),
-    ...(captureIn(spec.env) && spec.watch === false && { isUnwatched: true }),
+    ...(spec.watch === false && { isUnwatched: true }),
     packedAt: startedAt,
   };
 }

@@ -1,0 +1,28 @@
+import path from 'node:path';
+
+import { isHomeCache, isSystemPath } from '#contract/environments/machine-paths.ts';
+
+import { isSecretPath } from '../file-rules/secrets.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
+import type { JobOrigin } from '../pack/job-origin.ts';
+
+/** What running programs keep in /tmp for each other. */
+const OF_PROCESSES = /^\/tmp\/(hsperfdata_[^/]+|\.X11-unix|\.X\d+-lock|pytest-of-[^/]+|node-compile-cache|v8-compile-cache-\d+)(\/|$)/;
+/** Python compares each of these files with its source. */
+const BYTECODE = /(^|[/\\])__pycache__([/\\]|$)/;
+
+/** Whether a plain job must get the user's answer for this path. docs/jobs/local-result.md has the list of what does not count. */
+export function counts(location: string, origin: JobOrigin, home: string): boolean {
+  const { scope, root, isBare, declares } = origin;
+  if (scope === undefined) return true;
+  if (BYTECODE.test(location) || OF_PROCESSES.test(location)) return false;
+  if (declares === 'npm' && location.split(path.sep).includes('node_modules')) return false;
+  const inHome = pathBelow(home, location);
+  const isHidden = inHome !== null && /(^|\/)\./.test(inHome);
+  // If the project is the home folder, its hidden paths are still the user's settings.
+  if (pathBelow(root, location) !== null && !(isHidden && pathBelow(root, home) !== null)) return !isBare;
+  if (scope === 'project') return false;
+  if (inHome === null) return !isSystemPath(location);
+  if (isHomeCache(inHome) || (isHidden && isSecretPath(`${inHome}/`))) return false;
+  return !isHidden || (declares === undefined && process.platform === 'linux');
+}

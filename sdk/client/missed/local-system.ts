@@ -1,0 +1,50 @@
+import { globSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { ifPossible } from '#runtime/errors.ts';
+
+import { searchedFolders } from '../installed/locate-program.ts';
+import type { LocalDisk } from './local-disk.ts';
+
+/** Finds on this machine the software and the servers that a shard has lacked. It starts nothing and connects to nothing. */
+
+const PACKAGE_FOLDERS = '/usr/{local/,}lib{,64}/python3*/{site,dist}-packages';
+const LOOPBACK = /^(127\.[\d.]+|0\.0\.0\.0|\[?::1?\]?|\[?::ffff:127\.[\d.]+\]?):(\d+)$/;
+const LISTENING = '0A';
+
+export const isProgramPath = (location: string): boolean => /^\/(.+\/)?s?bin\/[^/]+$/.test(location);
+
+export const isLoopback = (address: string): boolean => LOOPBACK.test(address);
+
+/** The file that the user's shell would start for the last name of this path. */
+export function programOnPath(location: string, disk: LocalDisk): string | undefined {
+  const folders = searchedFolders(process.env).filter((folder) => path.isAbsolute(folder));
+  const candidates = folders.map((folder) => path.join(folder, path.posix.basename(location)));
+  return candidates.find((each) => ((disk.find(each)?.stats.mode ?? 0) & 0o111) !== 0 && disk.find(each)?.stats.isFile());
+}
+
+/** The files and folders of the modules in the system's folders of Python packages, by the modules' names. */
+export function systemModules(disk: LocalDisk): Map<string, string> {
+  const modules = new Map<string, string>();
+  for (const folder of globSync(PACKAGE_FOLDERS))
+    for (const entry of disk.namesIn(folder)) {
+      const [, name] = /^(\w+)(\.py|(\.[\w-]+)?\.so)?$/.exec(entry) ?? [];
+      if (name !== undefined) modules.set(name, `${folder}/${entry}`);
+    }
+  return modules;
+}
+
+/** False if a connection to this address or socket would have failed here too. */
+export function mayAnswer(address: string, disk: LocalDisk): boolean {
+  if (address.startsWith('/')) {
+    const entry = disk.entryAt(path.resolve(address));
+    return typeof entry === 'object' && entry.stats.isSocket();
+  }
+  const port = LOOPBACK.exec(address)?.[2];
+  if (port === undefined || process.platform !== 'linux') return true;
+  const rows = ['tcp', 'tcp6'].flatMap((table) => ifPossible(() => readFileSync(`/proc/net/${table}`, 'utf8').split('\n')) ?? []);
+  return rows.some((row) => {
+    const [, local = '', , state] = row.trim().split(/\s+/);
+    return state === LISTENING && Number.parseInt(local.split(':')[1] ?? '', 16) === Number(port);
+  });
+}

@@ -1,0 +1,91 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { ifPossible } from '#runtime/errors.ts';
+import { pathProblem } from '#runtime/files/relative-path.ts';
+
+import { sharedPattern } from '../file-rules/patterns.ts';
+import { isPackageFile } from '../file-rules/secrets.ts';
+import type { JobOrigin } from '../pack/job-origin.ts';
+import type { LocalDisk } from './local-disk.ts';
+
+/** No sandbox sees a program read a variable, or Python pass over a module. So the command and the sources that a shard used are searched. */
+
+const MAX_SOURCE_BYTES = 8_000_000;
+const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
+const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
+/** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
+const EXPANDS_VARIABLES = /(\.(sh|bash|mk|ya?ml)|[Mm]akefile)$|^#!.*sh\b/;
+const IMPORT = /(?:^|[;:"'])[ \t]*(?:from +(\w+)[\w.]* +import|import +([\w., ]+))|(?:import_module|find_spec|__import__)\(["'](\w+)| -m +(\w+)/gm;
+
+export interface Needs {
+  /** Of the job's withheld variables. */
+  readonly variables: readonly string[];
+  /** The top-level Python modules that are imported. */
+  readonly modules: readonly string[];
+}
+
+export class UsedSources {
+  readonly #origin: JobOrigin;
+  readonly #disk: LocalDisk;
+  readonly #known = new Map<string, Needs>();
+
+  constructor(origin: JobOrigin, disk: LocalDisk) {
+    this.#origin = origin;
+    this.#disk = disk;
+  }
+
+  /** What the command and these files of the project name. */
+  needsOf(sources: readonly string[]): Needs {
+    const own = sources.filter((name) => pathProblem(name) === null && !/[\\:]/.test(name) && !isPackageFile(name));
+    const all = ['', ...own].map((name) => this.#needsOfFile(name));
+    const ownModules = new Set(own.flatMap((name) => name.replace(/\.py$/, '').split('/')));
+    return {
+      variables: [...new Set(all.flatMap(({ variables }) => variables))],
+      modules: [...new Set(all.flatMap(({ modules }) => modules))].filter((name) => !ownModules.has(name)),
+    };
+  }
+
+  /** The empty name stands for the command. */
+  #needsOfFile(name: string): Needs {
+    const known = this.#known.get(name);
+    if (known !== undefined) return known;
+    const { command = '', withheldVariables = [] } = this.#origin;
+    const text = name === '' ? command : this.#textOf(name);
+    const mentioned = withheldVariables.filter((variable) => /^\w+$/.test(variable) && text.includes(variable));
+    // A command may set a variable for the script that it starts.
+    const unset = mentioned.filter((variable) => !new RegExp(String.raw`\b${variable}=(?!["']?\$\{?${variable}\b)`).test(command));
+    const variables =
+      name === '' ? unset.filter((variable) => new RegExp(String.raw`\b${variable}\b`).test(text)) : variablesReadBy(name, text, unset);
+    const needs = { variables, modules: name === '' || name.endsWith('.py') ? modulesImportedBy(text) : [] };
+    this.#known.set(name, needs);
+    return needs;
+  }
+
+  #textOf(name: string): string {
+    const file = this.#disk.find(path.join(this.#origin.root, name));
+    return (file && file.stats.size <= MAX_SOURCE_BYTES ? ifPossible(() => readFileSync(file.real, 'latin1')) : undefined) ?? '';
+  }
+}
+
+const withoutComments = (text: string): string => text.replaceAll(/^[ \t]*(#|\/\/).*/gm, '');
+
+function modulesImportedBy(text: string): string[] {
+  const lists = Array.from(withoutComments(text).matchAll(IMPORT), (match) => match.slice(1).join(''));
+  return lists.flatMap((list) => list.split(',')).flatMap((each) => /\w+/.exec(each)?.[0] ?? []);
+}
+
+function variablesReadBy(name: string, text: string, mentioned: readonly string[]): string[] {
+  if (mentioned.length === 0) return [];
+  if (text.startsWith('\x7fELF')) return text.includes('getenv\0') ? mentioned.filter((variable) => text.includes(`\0${variable}\0`)) : [];
+  const code = withoutComments(text);
+  const read = new Set(USES_ENVIRONMENT.test(code) ? code.match(VARIABLE_READ) : []);
+  const expands = EXPANDS_VARIABLES.test(name) || EXPANDS_VARIABLES.test(text.split('\n', 1)[0] ?? '');
+  return mentioned.filter((variable) => read.has(variable) || (expands && isExpanded(variable, code)));
+}
+
+/** A script that assigns the variable without using its old value does not depend on the environment. */
+function isExpanded(variable: string, script: string): boolean {
+  const use = String.raw`\$[{(]?${variable}\b`;
+  return new RegExp(use).test(script) && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(script);
+}
