@@ -51,7 +51,8 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     if (hasCheckedMissed) return;
     const { warnings } = await missed(signal && { signal });
     hasCheckedMissed = warnings.length === 0;
-    if (!hasCheckedMissed) throw new GridError('CONFLICT', warnings.join('; '), { fix: 'to read the results anyway, call `missed()` first' });
+    if (!hasCheckedMissed)
+      throw new GridError('CONFLICT', warnings.join('; '), { fix: 'to read the results anyway, call `missed()` first' });
   }
 
   return {

@@ -35,7 +35,9 @@ export function checkMerged({ observations, unwatched }: JobWatchRecord, origin:
     groupBy(observations, ({ shard }) => shard),
     ([shard, own]) => {
       const all = [...own, ...shared].map(({ kind, subject, detail }): Observation => [kind, subject, detail]);
-      const checked = checker.check({ shard, seconds: null, output: null, device: null }, [{ device: '', failed: true, observations: all }]);
+      const checked = checker.check({ shard, seconds: null, output: null, device: null }, [
+        { device: '', failed: true, observations: all },
+      ]);
       return { ...checked, failed: own.some((each) => each.failed) };
     },
   );

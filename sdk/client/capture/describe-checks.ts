@@ -59,7 +59,9 @@ export function describeMarks(shards: readonly CheckedShard[], { root }: JobOrig
   const clauses = Object.entries(DIFFERENCES).flatMap(([kind, text]) => {
     const ofKind = (shard: CheckedShard): string[] => differencesOf(shard).flatMap((each) => (each.kind === kind ? each.location : []));
     const affected = shards.filter((shard) => ofKind(shard).length > 0);
-    return affected.length === 0 ? [] : `${who(affected)} ${text(listed([...new Set(affected.flatMap(ofKind))].map(nameOf), MAX_NAMED_FILES))}`;
+    return affected.length === 0
+      ? []
+      : `${who(affected)} ${text(listed([...new Set(affected.flatMap(ofKind))].map(nameOf), MAX_NAMED_FILES))}`;
   });
   return clauses.join('; ');
 }

@@ -28,7 +28,13 @@ export class UserDisk extends LocalDisk {
    * @param written the folders and files to which the CLI writes
    * @param exclude the job's patterns
    */
-  constructor(workdir: string, home: string, written: readonly string[] = [], mounts: Mounts = mountsOfSystem(), exclude?: readonly string[]) {
+  constructor(
+    workdir: string,
+    home: string,
+    written: readonly string[] = [],
+    mounts: Mounts = mountsOfSystem(),
+    exclude?: readonly string[],
+  ) {
     const own = [workdir, ifPossible(() => realpathSync(home)) ?? home];
     super(
       workdir,

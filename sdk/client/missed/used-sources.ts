@@ -16,7 +16,8 @@ const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
 const EXPANDS_VARIABLES = /(\.(sh|bash|mk|ya?ml)|[Mm]akefile)$|^#!.*sh\b/;
-const IMPORT = /(?:^|[;:"'])[ \t]*(?:from +(\w+)[\w.]* +import|import +([\w., ]+))|(?:import_module|find_spec|__import__)\(["'](\w+)| -m +(\w+)/gm;
+const IMPORT =
+  /(?:^|[;:"'])[ \t]*(?:from +(\w+)[\w.]* +import|import +([\w., ]+))|(?:import_module|find_spec|__import__)\(["'](\w+)| -m +(\w+)/gm;
 
 export interface Needs {
   /** Of the job's withheld variables. */

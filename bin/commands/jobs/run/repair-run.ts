@@ -11,7 +11,7 @@ import { ShardChecker } from '#sdk/client/capture/check-shards.ts';
 import { type CheckedShard, isMarked } from '#sdk/client/capture/checked-shard.ts';
 import { describeMarks } from '#sdk/client/capture/describe-checks.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { printable } from '#sdk/client/missed/compare-record.ts';
+import { printable } from '#sdk/client/missed/miss.ts';
 import { type KnownChecks, rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';

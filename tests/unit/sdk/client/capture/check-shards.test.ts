@@ -21,7 +21,7 @@ async function disk() {
   const top = realpathSync(await temporaryFolder('checks'));
   writeTree(top, {
     'p/.git/HEAD': '',
-    'p/.env': '',
+    'p/.env': 'PASSWORD=made-up-4711',
     'p/results/old': '',
     'p/__pycache__/a.pyc': '',
     'data/a': '',
@@ -32,7 +32,15 @@ async function disk() {
     alias: '-> data',
     'nfs/there': '',
   });
-  const origin = { root: `${top}/p`, folder: `${top}/p`, outFolders: [`${top}/p/results`], shardFiles: [], moved: [], packedAt: 0 };
+  const origin = {
+    root: `${top}/p`,
+    folder: `${top}/p`,
+    outFolders: [`${top}/p/results`],
+    shardFiles: [],
+    inputs: [],
+    moved: [],
+    packedAt: Infinity,
+  };
   const checker = new ShardChecker(origin, top, new Map([[`${top}/nfs`, false]]));
   const recordOf = (lines: readonly string[], device = 'a') => ({
     device,
@@ -54,9 +62,6 @@ describe('a captured shard', () => {
     ['replaced ~/dangling', true],
     ['unsent ~/data/deleted', true],
     ['listing ~/data 0', true],
-    ['missing ~/nfs/there', true],
-    ['missing ~/nfs/absent', true],
-    ['incomplete bound', true],
     ['missing ~/data/b', false],
     ['replaced ~/data/a', false],
     ['created ~/p/results/old', false],
@@ -68,21 +73,29 @@ describe('a captured shard', () => {
     expect(isMarked((await disk()).check(line))).toBe(expected);
   });
 
-  it('is marked by the record of any vote, and by the lack of the accepted one’s', async () => {
+  it('is marked by the record of any vote, and not checked without the accepted one’s', async () => {
     const { checkAll, recordOf } = await disk();
     const cases = [
       [recordOf([]), recordOf(['missing ~/data/a'], 'b')],
       [recordOf([], 'b')],
       [recordOf([]), { ...recordOf(['missing ~/data/a']), failed: true }],
     ];
-    expect(cases.map((records) => isMarked(checkAll(records)))).toEqual([true, true, false]);
+    expect(cases.map((records) => isMarked(checkAll(records)) || checkAll(records).gap)).toEqual([true, 'unrecorded', undefined]);
   });
 
-  it('gets a warning for a withheld file of the project, and a note for another', async () => {
+  it.each(['missing ~/nfs/there', 'missing ~/nfs/absent', 'incomplete bound'])('that reports "%s" is not checked', async (line) => {
+    const { check, origin, checker } = await disk();
+    expect(describeChecks([check(line)], origin, checker.disk)).toEqual({
+      warnings: [],
+      notes: [expect.stringMatching(/^not checked: shard 3/)],
+    });
+  });
+
+  it('fails for a withheld file of the project, but not for one of the home folder', async () => {
     const { check, origin, checker } = await disk();
     expect(describeChecks([check('unsent ~/p/.env', 'missing ~/.ssh/config')], origin, checker.disk)).toEqual({
-      warnings: [expect.stringContaining('shard 3 tried to read .env')],
-      notes: [expect.stringContaining('.ssh/config')],
+      warnings: [expect.stringMatching(/shard 3 tried to read .env, .*--exclude.*Add --input .env$/)],
+      notes: [],
     });
   });
 
@@ -101,7 +114,7 @@ describe('a captured shard', () => {
       { ...origin, captureList },
       checker.disk,
     );
-    expect([warnings, readCaptureList(captureList)]).toEqual([[expect.stringMatching(/tries shard 3$/)], { ...list, nextShard: 3 }]);
+    expect([warnings, readCaptureList(captureList)]).toEqual([[expect.not.stringContaining('--input')], { ...list, nextShard: 3 }]);
   });
 });
 

@@ -1,0 +1,126 @@
+import { once } from 'node:events';
+import { realpathSync } from 'node:fs';
+import { createServer } from 'node:net';
+
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+
+import { NO_RECORD } from '#contract/agent/watch-record.ts';
+import { capturedMisses } from '#sdk/client/capture/check-job.ts';
+import { ShardChecker } from '#sdk/client/capture/check-shards.ts';
+import { writeTree } from '#tests/support/environments.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+afterEach(() => void vi.unstubAllEnvs());
+
+const FILES = {
+  'p/data/a.csv': '',
+  'p/data/b.csv': '',
+  'p/mixed/a.csv': '',
+  'p/mixed/id_rsa': '',
+  'p/__pycache__/a.pyc': '',
+  'p/node_modules/x/index.js': '',
+  'rates/a': '',
+  '.gitconfig': '',
+  '.cache/tool/a': '',
+  '.aws/credentials': '',
+};
+
+/** The home folder has the project `p`. Each shard is a list of observations, as a kind and a subject. */
+async function judge(shards: string[][], settings: object = {}, files: object = {}) {
+  const home = realpathSync(await temporaryFolder('plain'));
+  writeTree(home, { ...FILES, ...files });
+  vi.stubEnv('HOME', home);
+  const places = { root: `${home}/p`, folder: `${home}/p`, outFolders: [], shardFiles: [], inputs: [], moved: [] };
+  const origin = { ...places, scope: 'user', software: 'machine', packedAt: Infinity, mayCapture: true, ...settings };
+  const checker = new ShardChecker(origin);
+  const checked = shards.map((lines, shard) => {
+    const observations = ['checked', ...lines].map((line) => [...line.split(' '), '', ''].slice(0, 3));
+    return checker.check({ shard, seconds: 1, output: { size: 0 }, device: 'a' }, [{ device: 'a', failed: false, observations }]);
+  });
+  return capturedMisses(NO_RECORD, checked, origin, undefined, shards.length).warnings.join('\n');
+}
+
+describe.runIf(process.platform === 'linux')('a plain job', () => {
+  it.each([
+    ['missing data/a.csv', {}, '--input data'],
+    ['listing data 0', { scope: 'project' }, '--input data'],
+    ['missing mixed/a.csv', {}, '--input mixed/a.csv'],
+    ['unsent mixed/id_rsa', {}, '--input mixed/id_rsa'],
+    ['missing node_modules/x/index.js', {}, '--capture'],
+    ['missing ~/.gitconfig', {}, '--capture'],
+    ['unfound /usr/bin/env', {}, '--capture'],
+    ['unfound /usr/bin/env', { mayCapture: false }, '--bring /usr/bin/env'],
+    ['connection db.example:5432', {}, '--allow-host db.example:5432'],
+    ['input', {}, '--stdin'],
+  ])('that reports "%s" with %j is told to add %s', async (line, settings, options) => {
+    expect((await judge([[line]], settings)).split('. Add ')[1]).toBe(options);
+  });
+
+  it.each([
+    ['missing data/c.csv', {}],
+    ['missing data/a.csv', { packedAt: 0 }],
+    ['missing data/a.csv', { exclude: ['*.csv'] }],
+    ['missing data/a.csv', { isBare: true }],
+    ['missing __pycache__/a.pyc', {}],
+    ['missing node_modules/x/index.js', { declares: 'npm' }],
+    ['missing /usr/bin/env', {}],
+    ['missing ~/.cache/tool/a', {}],
+    ['missing ~/.aws', {}],
+    ['missing ~/.aws/credentials', {}],
+    ['missing ~/.gitconfig', { declares: 'other' }],
+    ['missing ~/rates/a', { scope: 'project' }],
+    ['unfound /usr/bin/no-such-program', {}],
+    ['unfound /usr/bin/env', { scope: 'project' }],
+    ['connection db.example:5432', { scope: 'project' }],
+    ['connection /tmp/no-such-socket', {}],
+    ['untouched', {}],
+  ])('that reports "%s" with %j is right', async (line, settings) => {
+    expect(await judge([[line]], settings)).toBe('');
+  });
+
+  it('has lacked a server on loopback only while the user has one', async () => {
+    const server = createServer().listen(0, '127.0.0.1');
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    const shards = [[`connection 127.0.0.1:${server.address().port}`]];
+    expect(await judge(shards)).toMatch(/could not connect to 127.0.0.1:\d+.*--clean/);
+    await once(server.close(), 'close');
+    expect(await judge(shards)).toBe('');
+  });
+
+  it('without a placeholder fails only if no shard has touched its file', async () => {
+    expect(await judge([['untouched'], ['untouched']], { needsOwnFile: true })).toMatch(/Put \{file\} into the command$/);
+    expect(await judge([['untouched'], []], { needsOwnFile: true })).toBe('');
+  });
+
+  it('cannot write to the terminal', async () => {
+    expect(await judge([['missing \x1b[2J']], {}, { 'p/\x1b[2J': '' })).toContain('lacked \ufffd[2J');
+  });
+
+  const reading = (name: string, text: string, command = 'true') =>
+    judge([[`source ${name}`]], { withheldVariables: ['API_KEY'], command }, { [`p/${name}`]: text });
+
+  it.each([
+    ['settings.py', 'import os\nkey = os.environ.get("API_KEY")\n'],
+    ['a.R', "Sys.getenv('API_KEY')"],
+    ['b.js', 'const { RATE, API_KEY } = process.env;'],
+    ['a.pl', 'print $ENV{API_KEY};'],
+    ['lib.sh', 'API_KEY=${API_KEY:-1}'],
+    ['Makefile', 'all:\n\techo $(API_KEY)'],
+    ['solver', '\x7fELF\0getenv\0API_KEY\0'],
+    ['empty.sh', '', 'echo $API_KEY'],
+  ])('fails for a withheld variable that %s reads', async (name, text, command) => {
+    expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*Add --env API_KEY$/);
+  });
+
+  it.each([
+    ['a.py', 'import os\nAPI_KEY = os.environ.get("OTHER")\n# os.environ["API_KEY"]'],
+    ['b.py', 'print(row["API_KEY"])'],
+    ['a.sh', 'API_KEY=3\necho $API_KEY'],
+    ['b.sh', 'echo $API_KEY', 'API_KEY=test sh b.sh'],
+    ['node_modules/a/index.js', 'process.env.API_KEY'],
+    ['../outside.js', 'process.env.API_KEY'],
+  ])('finds no such variable in %s', async (name, text, command) => {
+    expect(await reading(name, text, command)).toBe('');
+  });
+});
