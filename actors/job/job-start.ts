@@ -95,9 +95,8 @@ export function createJobStart({
       if (!(await job.move(['queued'], 'queued', 'reads its inputs from a bucket'))) return;
     }
     const onProgress = (text: string): void => job.showProgress('queued', text);
-    const warn = (texts: readonly string[]): void => job.warn('unverified', ...texts);
     try {
-      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress, warn });
+      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress });
       if (reception.type === 'broken') return void (await job.move(['queued'], 'failed', reception.reason));
       if (!(await replaceSpec(reception.spec))) return await reload();
     } finally {

@@ -36,6 +36,8 @@ export interface Received {
   readonly sources: readonly SealedSource[];
   /** The files that all shards get. */
   readonly bundles: readonly Bundle[];
+  /** Replaces the job's own `bundles` if a source has deleted some of their files. */
+  readonly uploaded?: readonly Bundle[] | undefined;
   /** The patterns that the job's shard table has replaced. */
   readonly each?: readonly string[] | undefined;
   /** The size of the largest shard's own input, in bytes. */
@@ -77,5 +79,5 @@ export function bucketsProblem({ buckets, shards, merge }: Fields & { readonly s
 
 /** The file sets that every shard finds. The sources' files come last, so they replace uploaded files with the same path. */
 export function bundlesOf({ bundles = [], received }: Fields): Bundle[] {
-  return [...bundles, ...(received?.bundles ?? [])];
+  return [...(received?.uploaded ?? bundles), ...(received?.bundles ?? [])];
 }

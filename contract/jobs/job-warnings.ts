@@ -18,8 +18,7 @@ export type WarningCode =
   | 'system'
   | 'times'
   | 'unchecked'
-  | 'unreliable'
-  | 'unverified';
+  | 'unreliable';
 
 /** Something that a job's submitter should know, whatever the job's state. */
 export interface JobWarning {

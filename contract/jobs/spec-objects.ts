@@ -32,6 +32,8 @@ export function sharedObjectsOf(spec: JobSpec): NamedObject[] {
   }
   for (const [i, { object }] of (spec.received?.bundles ?? []).entries())
     named.push({ path: `received.bundles[${i}].object`, ref: object });
+  for (const [i, { object, parts }] of (spec.received?.uploaded ?? []).entries())
+    if (parts === undefined) named.push({ path: `received.uploaded[${i}].object`, ref: object });
   if (spec.received?.imported) named.push({ path: 'received.imported', ref: spec.received.imported });
   for (const [name, ref] of Object.entries(spec.received?.times ?? {})) named.push({ path: `received.times.${name}`, ref });
   if (spec.builtEnvironment) named.push({ path: 'builtEnvironment.archive', ref: spec.builtEnvironment.archive });

@@ -203,6 +203,31 @@ it.each([
   expect((await stat(path.join(folder, 'results/priv'))).mode & 0o777).toBe(0o700);
 });
 
+it('gives a later job the deletions and the private folders of its sources, and no stray stdout', async () => {
+  const { corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b', 'emptied/x': '', 'gone/y': '' });
+  const script = 'rm -r emptied/x gone; mkdir -m 700 priv; mv b.txt priv/b; touch priv/c';
+  await corpgrid('run', '--name', 'moves', '--', 'sh', '-c', script);
+  const listing = ': {file}; cat *.txt; echo; echo * priv/*; ls -ld priv | cut -c1-10; rm priv/c';
+  const second = await corpgrid(
+    'run',
+    '--name',
+    'lists',
+    '--from',
+    'moves',
+    '--each',
+    'priv/b',
+    '--output',
+    'priv',
+    '--',
+    'sh',
+    '-c',
+    listing,
+  );
+  expect(second.stdout, second.stderr).toBe('a\na.txt emptied priv priv/b priv/c\ndrwx------\n');
+  const third = await corpgrid('run', '--from', 'moves', '--from', 'lists', '--each', 'priv/', '--', 'sh', '-c', 'ls {file}; ls -ld priv');
+  expect(third.stdout, third.stderr).toMatch(/^b\ndrwx------/);
+});
+
 it('saves the stdout that --json does not print, beside --apply', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a' });
   await corpgrid('run', '--apply', '--json', '--', 'sh', '-c', 'printf b >> a.txt; printf answer');

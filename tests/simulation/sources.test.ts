@@ -254,14 +254,13 @@ describe('a source without `outputs`', () => {
       expect(files).toEqual([Object.keys(PRINTED), ['a.up', 'b.up']]);
     }));
 
-  it('passes on no files that differ between the votes of a quorum, and the later job says so', () =>
+  it('fails the later job if its files differ between the votes of a quorum', () =>
     withScene(async (scene) => {
       await scene.addDevice();
       await scene.submit(A, [{ a: '1' }, { b: '2', noise: '' }], { ...CHANGES, trust: { quorum: 2 } });
       await scene.submit(B, [{ c: '3' }], { from: [A] });
       await scene.finish();
-      expect(await sharedOf(scene, B)).toBe(String(fileSetOf({ a: '1', b: '2', ...PRINTED })));
-      const warnings = [{ code: 'unverified', text: expect.stringContaining('did not get those files of shard 1 of job step1') }];
-      expect(await scene.grid.store.findJob(B)).toMatchObject({ state: 'done', warnings });
+      const reason = expect.stringMatching(/files of shard 1 of job step1 .* differ between the votes.*`outputs`/);
+      expect(await scene.grid.store.findJob(B)).toMatchObject({ state: 'failed', reason });
     }));
 });

@@ -63,6 +63,10 @@ export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
       fix: 'leave out `table`, or submit a new job for other files',
     });
   }
+  if (spec.received?.uploaded !== undefined && !isDeepStrictEqual(bundles, spec.bundles)) {
+    const message = 'bundles: a retry cannot replace this job’s files, because a job in its `from` has deleted some of them';
+    throw new GridError('BAD_SPEC', message, { path: 'bundles', fix: 'submit a new job for other files' });
+  }
   const { bundles: _bundles, fileTimes: _fileTimes, autoMemory, ...rest } = spec;
   const given = Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
   const changed: JobSpec = {

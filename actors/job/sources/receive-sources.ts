@@ -11,13 +11,15 @@ import { MIB, OBJECT_LIMIT, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts'
 import { GridError } from '#runtime/errors.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import type { JobServices } from '../job.store.ts';
 import { type Import, importObjects } from './bucket-files.ts';
-import { SourceBytes, UnusableSources } from './source-bytes.ts';
+import { bundleWithout } from './deleted-files.ts';
+import { LostOutput, SourceBytes, UnusableSources } from './source-bytes.ts';
 import { listSourceFiles, type SourceFile } from './source-files.ts';
-import { bytesOf, groupBySize, matchSources, sizeOf, tableOf } from './source-shards.ts';
+import { bytesOf, groupBySize, matchSources, sizeOf, tableOf, withFolders } from './source-shards.ts';
 import { storeTimes } from './source-times.ts';
 
 /** Gives a job the files of its buckets and sources (the jobs in `from`). A match of `each` goes to one shard, other files to all. */
@@ -36,7 +38,7 @@ const MAX_BUNDLE_BYTES = SINGLE_UPLOAD_LIMIT - LISTING_BYTES;
 export async function receiveSources(
   services: JobServices,
   { id: jobId, spec, tenant, submittedBy }: JobRow,
-  { warn, ...options }: Pick<Import, 'at' | 'signal' | 'onProgress'> & { readonly warn: (texts: readonly string[]) => void },
+  options: Pick<Import, 'at' | 'signal' | 'onProgress'>,
 ): Promise<Reception> {
   const { store, objects } = services;
   const { at } = options;
@@ -55,8 +57,9 @@ export async function receiveSources(
   await admitBytes({ store }, tenant, 0, at);
   const bytes = new SourceBytes(objects, (source, size) => keepListed(services, tenant, source, at, size));
   try {
-    const { files, warnings } = await listSourceFiles(services, bytes, jobs);
-    warn(warnings);
+    const { files, deleted } = await listSourceFiles(services, bytes, jobs);
+    const uploaded = await mapBounded(spec.bundles ?? [], 1, (bundle) => bundleWithout(bytes, bundle, deleted));
+    const hasLostFiles = uploaded.some((bundle, n) => bundle !== spec.bundles?.[n]);
     const read = hasUrls
       ? await importObjects({ ...options, services, tenant, submittedBy, id: jobId, bytes }, spec.buckets ?? {})
       : undefined;
@@ -64,7 +67,9 @@ export async function receiveSources(
     const keys = spec.buckets?.each?.map((url) => splitBucketUrl(url).key);
     const items = each === undefined ? [] : matchSources(keys && read ? read.each : files, keys ?? each);
     const own = new Set(items.flatMap((item) => item.files));
-    const shared = files.filter((file) => !own.has(file));
+    // If the shards are a command's files, its standard output would only be a stray file beside each of them.
+    const divided = new Set(files.flatMap((file) => (own.has(file) && file.output.kind === 'changes' ? file.output.job : [])));
+    const shared = files.filter((file) => !own.has(file) && !(file.output.kind === 'stdout' && divided.has(file.output.job)));
     const inputs: Bundle[] = [];
     for (const group of groupBySize(read?.inputs ?? [], bytesOf, OBJECT_LIMIT - LISTING_BYTES))
       inputs.push({ object: await bytes.putFileSet(group), readOnly: true });
@@ -72,14 +77,15 @@ export async function receiveSources(
     const shards = each === undefined ? spec.shards : { table: await tableOf(bytes, items) };
     const largestInput = items.reduce((largest, item) => Math.max(largest, sizeOf(item)), 0);
     const received = { sources, bundles, ...(each && { each, largestInput }), ...(read && { imported: read.imported }) };
-    const resolved = { ...spec, shards, received };
+    const resolved = { ...spec, shards, received: { ...received, ...(hasLostFiles && { uploaded }) } };
     if (!takesFileTimes(spec) || spec.cache === true) return { type: 'received', spec: resolved };
     const times = await storeTimes(bytes, spec, [...shared, ...(read?.inputs ?? []), ...own]);
-    return { type: 'received', spec: { ...resolved, received: { ...received, times } } };
+    return { type: 'received', spec: { ...resolved, received: { ...resolved.received, times } } };
   } catch (error) {
     if (error instanceof BucketError || (error instanceof GridError && error.code === 'BAD_SPEC'))
       return { type: 'broken', reason: reasonOf(error) };
     if (error instanceof UnusableSources) return { type: 'broken', reason: error.message };
+    if (error instanceof LostOutput) return { type: 'broken', reason: 'its uploaded files are missing in the store: submit it again' };
     if (error instanceof FileSetError) return { type: 'broken', reason: `the files of its sources cannot be combined: ${error.message}` };
     throw error;
   }
@@ -100,6 +106,6 @@ async function bundlesFrom(bytes: SourceBytes, files: readonly SourceFile[], roo
     );
   }
   const objects = whole.map(({ ref }) => ref);
-  for (const group of groups) objects.push(await bytes.putFileSet(group));
+  for (const group of groups) objects.push(await bytes.putFileSet(withFolders(group)));
   return objects.map((object) => ({ object, ...(total > MAX_WRITABLE_BYTES && { readOnly: true }) }));
 }

@@ -2,16 +2,18 @@ import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { entryCollisions, lastStepFolders, shardFolder, stdoutName } from '#contract/jobs/results-layout.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
-import { FileSetError, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
-import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
+import { folderModesOf } from '#runtime/files/file-entry.ts';
+import { FileSetError, readFileSet } from '#runtime/files/file-set.ts';
+import { comparePaths, foldedName, parentsOf } from '#runtime/files/relative-path.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import { agreedPaths, attachmentsIn } from '../evidence/attachments.ts';
+import { attachmentsIn } from '../evidence/attachments.ts';
 import { provingVotes } from '../evidence/proving-votes.ts';
 import { type EvidenceSource, groupsByComparator } from '../evidence/read-evidence.ts';
 import { outputsIn } from '../small-outputs.ts';
+import { withoutDeleted } from './deleted-files.ts';
 import { LostOutput, type SourceBytes, type StoredEntry, UnusableSources } from './source-bytes.ts';
 
 /** Lists the output files of a job's sources (the jobs in `from`), and finds the paths that clash. */
@@ -33,11 +35,13 @@ export interface PlacedFile extends StoredEntry {
   readonly path: string;
   /** Wall clock, ms. */
   readonly modifiedAt: number;
+  /** The modes of the folders above it, from the top. */
+  readonly folderModes?: readonly number[];
 }
 
 export interface SourceFile extends PlacedFile {
   readonly output: SourceOutput;
-  /** It has another path in its output. */
+  /** Its output does not have it at this path. */
   readonly isMoved?: true;
 }
 
@@ -50,8 +54,8 @@ const CONCURRENT_READS = 16;
 export interface SourceListing {
   /** In path order, each path once. */
   readonly files: readonly SourceFile[];
-  /** One for each source whose unverified changes are left out. */
-  readonly warnings: readonly string[];
+  /** The paths that any source has deleted. */
+  readonly deleted: ReadonlySet<string>;
 }
 
 /** @throws UnusableSources */
@@ -64,11 +68,12 @@ export async function listSourceFiles(source: EvidenceSource, bytes: SourceBytes
     else if (JSON.stringify(other.entry) !== JSON.stringify(file.entry)) throw clash(other, file);
   };
   const changes: SourceFile[] = [];
-  const warnings: string[] = [];
+  const deletedBy = new Map<JobRow, ReadonlySet<string>>();
   for (const job of sources) {
-    const unverified: number[] = [];
+    const deleted = new Set<string>();
+    deletedBy.set(job, deleted);
     for (let from = job.spec.merge ? mapShardCount(job.spec) : 0; from < shardCount(job.spec); from += WINDOW) {
-      for await (const file of filesIn(source, bytes, job, { from, to: from + WINDOW }, unverified)) {
+      for await (const file of filesIn(source, bytes, job, { from, to: from + WINDOW }, deleted)) {
         if (file.output.kind === 'changes') changes.push(file);
         else add(file);
         if (byPath.size + changes.length <= MAX_SOURCE_FILES) continue;
@@ -77,9 +82,13 @@ export async function listSourceFiles(source: EvidenceSource, bytes: SourceBytes
         );
       }
     }
-    if (unverified.length > 0) warnings.push(unverifiedWarning(job, unverified));
   }
-  for (const file of placeChanges(changes, [...byPath.values()])) add(file);
+  // A source can delete the files of its own sources.
+  const isDeleted = (path: string, { output }: SourceFile): boolean =>
+    sources.some((job) => job.spec.from?.includes(output.job.id) === true && deletedBy.get(job)?.has(path));
+  const declared = withoutDeleted([...byPath.values()], isDeleted);
+  byPath.clear();
+  for (const file of [...declared, ...placeChanges(withoutDeleted(changes, isDeleted), declared)]) add(file);
   for (const file of byPath.values()) {
     for (const parent of parentsOf(file.path)) {
       const other = byPath.get(parent);
@@ -87,7 +96,8 @@ export async function listSourceFiles(source: EvidenceSource, bytes: SourceBytes
       throw new UnusableSources(`${writerOf(other)} wrote the file ${parent}, and ${writerOf(file)} a folder of that name: rename one`);
     }
   }
-  return { files: sortEntries(Array.from(byPath.values(), ({ entry }) => entry)).flatMap(({ path }) => byPath.get(path) ?? []), warnings };
+  const files = [...byPath.values()].sort((a, b) => comparePaths(a.path, b.path));
+  return { files, deleted: new Set([...deletedBy.values()].flatMap((paths) => [...paths])) };
 }
 
 /** As in a download, a change whose path is taken goes below its shard's folder. With several sources, that has a folder for each. */
@@ -99,18 +109,20 @@ function placeChanges(changes: readonly SourceFile[], others: readonly SourceFil
   const folders = lastStepFolders(Array.from(jobs, ({ id, spec }) => ({ id, name: spec.name })));
   return changes.map((file) => {
     if (!collides(file.entry)) return file;
-    const path = [shardFolder(file.output.shard, true), folders.get(file.output.job.id), file.path].filter(Boolean).join('/');
-    return { ...file, path, entry: { ...file.entry, path }, isMoved: true };
+    const prefix = [shardFolder(file.output.shard, true), folders.get(file.output.job.id)].filter(Boolean).join('/');
+    const path = `${prefix}/${file.path}`;
+    const folderModes = [...prefix.split('/').map(() => 0o755), ...(file.folderModes ?? [])];
+    return { ...file, path, entry: { ...file.entry, path }, folderModes, isMoved: true };
   });
 }
 
-/** Adds the shards whose changes differ between their votes to `unverified`, and leaves those files out. */
+/** Adds the paths that the shards have deleted to `allDeleted`. */
 async function* filesIn(
   { store, objects }: EvidenceSource,
   bytes: SourceBytes,
   job: JobRow,
   range: { readonly from: number; readonly to: number },
-  unverified: number[],
+  allDeleted: Set<string>,
 ): AsyncGenerator<SourceFile> {
   const [shards, votes] = await Promise.all([store.shardsOf(job.id, range), provingVotes(store, job, range)]);
   const inline = outputsIn(votes);
@@ -124,11 +136,10 @@ async function* filesIn(
     if (ref === null) throw new Error(`shard ${shard} of job ${job.id} has no output`);
     return { shard, ref, kind: job.spec.outputs === undefined ? 'stdout' : 'outputs', inVote: inline.get(ref.sha256) };
   });
-  const agreed = new Map<number, ReadonlySet<string>>();
   if (job.spec.changes === true) {
     const groups = await groupsByComparator(objects, job, votes);
     for (const [shard, delivered] of attachmentsIn({ shards, votes, ...(groups && { groups }) })) {
-      if (delivered.isUnverified) agreed.set(shard, new Set(await agreedPaths(objects, delivered)));
+      if (delivered.isUnverified) throw unverified(job, shard);
       parts.push({ shard, ref: delivered.ref, kind: 'changes', inVote: delivered.vote.attachmentBytes });
     }
   }
@@ -156,18 +167,19 @@ async function* filesIn(
     );
     const output = { job, shard, ref, kind, entries: entries.length + deleted.length };
     let offset = start + listingBytes;
+    const modes = folderModesOf(entries);
+    for (const path of deleted) allDeleted.add(path);
     for (const entry of entries) {
-      if (agreed.get(shard)?.has(entry.path) !== false) yield { path: entry.path, entry, object, offset, modifiedAt, output };
-      else if (unverified.at(-1) !== shard) unverified.push(shard);
+      const folderModes = parentsOf(entry.path).map((parent) => modes.get(parent) ?? 0o755);
+      yield { path: entry.path, entry, object, offset, modifiedAt, folderModes, output };
       if (entry.type === 'file') offset += entry.size;
     }
   }
 }
 
-function unverifiedWarning(job: JobRow, [first, ...others]: readonly number[]): string {
-  const shards = `shard ${first}${others.length === 0 ? '' : ` and ${others.length} more`} of ${nameOf(job)}`;
-  const fix = 'name the files that it needs in that job’s `outputs`, or set `outputs: none`';
-  return `it did not get those files of ${shards} that differ between the votes: ${fix}`;
+function unverified(job: JobRow, shard: number): UnusableSources {
+  const fix = 'name the files that are needed in that job’s `outputs`, or set `outputs: none` to pass on only its standard output';
+  return new UnusableSources(`the files of shard ${shard} of ${nameOf(job)} differ between the votes of its quorum: ${fix}`);
 }
 
 function nameOf({ spec, id }: JobRow): string {

@@ -2,6 +2,7 @@ import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
+import { foldersAbove } from '#runtime/files/file-entry.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
@@ -30,7 +31,7 @@ export function matchSources(files: readonly (PlacedFile & Partial<SourceFile>)[
   const items = new Map<string, SourceItem>();
   for (const pattern of patterns) {
     const matches = globMatcher([pattern]);
-    const ofFolders = [...folders].filter(([path]) => matches(path)).map(([path, below]) => ({ path, isFolder: true, files: below }));
+    const ofFolders = [...folders].flatMap(([path, below]) => (matches(path) ? { path, isFolder: true, files: withFolders(below) } : []));
     const matching = files.filter(({ path, entry }) => entry.type === 'file' && matches(path));
     // A pattern such as `*` makes one shard for each stdout, whatever files those commands have also left.
     const isForStdout = matching.some(({ output }) => output?.kind === 'stdout');
@@ -42,6 +43,12 @@ export function matchSources(files: readonly (PlacedFile & Partial<SourceFile>)[
     for (const item of found) items.set(item.path, item);
   }
   return [...items.values()].sort((a, b) => comparePaths(a.path, b.path));
+}
+
+/** Adds the folders above the files that have a mode, because a shard's folder has the mode from the last file set with files in it. */
+export function withFolders(files: readonly PlacedFile[]): PlacedFile[] {
+  const folders = files.flatMap((file) => foldersAbove(file.path, file.folderModes).map((entry) => ({ ...file, path: entry.path, entry })));
+  return [...new Map([...folders, ...files].map((file) => [file.path, file])).values()].sort((a, b) => comparePaths(a.path, b.path));
 }
 
 function noMatch(pattern: string, files: readonly PlacedFile[], matchesOtherKind: boolean): UnusableSources {
@@ -85,9 +92,10 @@ export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]):
   }
   function* lines(): Generator<Uint8Array> {
     for (const item of items) {
-      const entry = item.files[0]?.entry;
+      const { entry, folderModes } = item.files[0] ?? {};
       const { executable = false, mode } = !item.isFolder && entry?.type === 'file' ? entry : {};
       const row: TableRow = { path: item.path, ...(executable && { executable }), mode, ...(item.isFolder && { extract: true }) };
+      if (!item.isFolder && foldersAbove(item.path, folderModes).length > 0) row.folderModes = folderModes?.slice();
       yield Buffer.from(`${JSON.stringify({ ...row, data: data.get(item) })}\n`);
     }
   }

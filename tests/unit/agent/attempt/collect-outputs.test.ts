@@ -56,7 +56,9 @@ it.runIf(process.platform === 'linux')('an output folder that cannot be listed f
   let now = performance.now();
   using _clock = vi.spyOn(performance, 'now').mockImplementation(() => (now += 10));
   const prepare = (workdir: string) => mkdir(Buffer.from(`${workdir}/out/\xff`, 'latin1'));
-  expect(await collect(['out/*'], { 'out/a': 'x' }, { prepare })).toContain('too long or not UTF-8');
+  expect(await collect(['out/*'], { 'out/a': 'x' }, { prepare })).toBe(
+    'the output "out/\uFFFD" has a name that is too long or not UTF-8: rename it',
+  );
 });
 
 it('does not deliver the original of a declared output that the program deleted', async () => {
