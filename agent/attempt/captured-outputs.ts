@@ -1,13 +1,13 @@
 import { splitCaptured } from '#agent/drivers/process/captured-layers.ts';
-import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { type Capture, OUTER_OUTPUTS, WORK_PATH } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
 
 /**
- * The searches for the outputs of a captured command: in its working directory, and in the folder `outside` with its other writes. `prefix`
+ * The searches for the outputs of a command with a local view: in its working directory, and in the folder `outside` with its other writes. `prefix`
  * precedes the found names in the result.
  */
-export function capturedSearches(search: Search, capture: Capture, outside: string): { search: Search; prefix: string }[] {
+export function capturedSearches(search: Search, capture: Capture, outside: string | undefined): { search: Search; prefix: string }[] {
   const { layers, work, links, standIns } = splitCaptured(search.layers, capture, true);
   const prefix = `${OUTER_OUTPUTS}/`;
   const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];
@@ -15,10 +15,14 @@ export function capturedSearches(search: Search, capture: Capture, outside: stri
     ...search,
     layers: [...work, links],
     patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
-    captured: { workdir: capture.workdir, hidden: standIns },
+    captured: { workdir: outside === undefined ? WORK_PATH : capture.workdir, hidden: standIns },
   };
+  if (outside === undefined || outer.length === 0) return [{ search: inner, prefix: '' }];
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));
   // An input that is missing in `outside` has only not been written to.
   const beside: Search = { workdir: outside, layers, patterns, captured: { workdir: '', hidden: layers } };
-  return [{ search: inner, prefix: '' }, ...(outer.length === 0 ? [] : [{ search: beside, prefix }])];
+  return [
+    { search: inner, prefix: '' },
+    { search: beside, prefix },
+  ];
 }

@@ -22,7 +22,7 @@ import { type OutputEntry, writeFileSet } from './write-file-set.ts';
 
 export interface Collection extends Search, Partial<Collecting> {
   readonly maxBytes: number;
-  /** For a captured command. See `TreeFiles.outside`. */
+  /** For a command with a local view. See `TreeFiles.outside`. */
   readonly capture?: Capture | undefined;
   readonly outside?: string | undefined;
   /** The program has not succeeded, or a workspace has its files too. So outputs may be missing, and what cannot be returned is left out. */
@@ -82,9 +82,7 @@ export async function collectPartialOutputs(collection: Collection): Promise<voi
 async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]> {
   const { capture, outside, isPartial } = collection;
   const all: Found[] = [];
-  for (const { search, prefix } of capture && outside
-    ? capturedSearches(collection, capture, outside)
-    : [{ search: collection, prefix: '' }]) {
+  for (const { search, prefix } of capture ? capturedSearches(collection, capture, outside) : [{ search: collection, prefix: '' }]) {
     const { found, missing, caches } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
     if (caches.length > 0 && prefix === '') collection.warn?.({ code: 'caches', text: cachesNote(caches) });
     if (isPartial !== true && missing[0] !== undefined) {

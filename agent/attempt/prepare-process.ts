@@ -14,7 +14,7 @@ import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { RestoredSession } from '#agent/sessions/restore-session.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
-import { captureIn } from '#contract/environments/capture.ts';
+import { localViewIn } from '#contract/environments/capture.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { MIB } from '#contract/primitives.ts';
 import { foldersAbove } from '#runtime/files/file-entry.ts';
@@ -131,7 +131,7 @@ export function preparedProcessOf(
 ): PreparedProcess {
   const maxBytes = session?.maxBytes ?? limits.outputMiB * MIB;
   const restored = session?.restored;
-  const search = { layers, restored, patterns, capture: captureIn(env), keepsCaches: session !== undefined, maxBytes, outgoing };
+  const search = { layers, restored, patterns, capture: localViewIn(env), keepsCaches: session !== undefined, maxBytes, outgoing };
   const collectTo =
     (target: string): PreparedProcess['collect'] =>
     (files, collecting) => {

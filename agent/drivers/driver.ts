@@ -281,8 +281,8 @@ export interface Layer {
   readonly snapshot?: FileSnapshot;
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;
-  /** The layer is a folder of another one, with which it gets its times and modes. */
-  readonly isPrepared?: boolean;
+  /** The layer is a folder of this one, with which it gets its times and modes. */
+  readonly partOf?: Layer;
   /** The layer is one of the job's `inputs`. */
   readonly isInput?: boolean | undefined;
   /** The modification time of a file or folder, as in `WorkFile.time`. Attempts with the same times get the same function. */

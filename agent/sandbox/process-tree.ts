@@ -124,8 +124,6 @@ export interface CapturedFiles {
   readonly entries: ReadonlyMap<string, WorkEntry>;
   /** The machine has no overlays. Otherwise the files must be prepared like those of `TreeOptions.overlay`. */
   readonly isCopied: boolean;
-  /** The sandbox refuses stand-ins, and observes as calls/capture.pl does. It needs `TreeOptions.isWatched`. */
-  readonly isChecked: boolean;
 }
 
 /** Commands see this machine's own files, and cannot change them. It needs `Sandbox.overlays` and `TreeOptions.isWatched`. */
@@ -159,6 +157,8 @@ export interface TreeOptions {
   readonly randomIds?: boolean | undefined;
   /** Where the machine can do so, the sandbox calls `TreeCommand.observed`. */
   readonly isWatched?: boolean | undefined;
+  /** With `isWatched`, on Linux unless `Sandbox.cannotWatch`: the sandbox refuses stand-ins, and observes as calls/capture.pl does. */
+  readonly isChecked?: boolean | undefined;
   /** Processes and threads together. The kernel refuses to start more than one beyond this number. */
   readonly tasks: number;
   /** What the working directory of every command starts with. */

@@ -88,6 +88,7 @@ export function captureIn(env: Readonly<Record<string, string>> | undefined): Ca
   return view?.scope === undefined ? view : undefined;
 }
 
+/** Whether these sorted entries are a bundle of captured files. That of a plain job may have only stand-ins and the index. */
 export function isCapturedRoot([first]: readonly { readonly path: string }[]): boolean {
-  return first?.path.startsWith(`${CAPTURED_ROOT}/`) === true;
+  return first?.path === CAPTURE_INDEX || [CAPTURED_ROOT, STAND_INS].some((folder) => first?.path.startsWith(`${folder}/`));
 }

@@ -11,11 +11,15 @@ import { planLayers, type WorkPlan } from './working-directory.ts';
 
 const MAX_INDEX_BYTES = 32 * MIB;
 
-/** What all shards of a job get from its bundle of captured files. */
+/** Stands for the bundle of a plain job that has nothing unsent. */
+const NO_BUNDLE: Layer = { folder: '', entries: [], isOwn: false };
+const EMPTY_INDEX: CaptureIndex = { complete: [], importable: [], absent: [], links: [] };
+
+/** What all shards of a job with a local view get from its bundle of captured files. Absolute paths are those of the user. */
 export interface CapturedRoot {
   /** That bundle, with the times of its stand-ins. */
   readonly bundle: Layer;
-  /** The layers that stand for the root, their union, and the links in it that get other targets than the bundle has. */
+  /** The layers that stand for the root (none if `hasRoot` is false), their union, and the links in it that get other targets than the bundle has. */
   readonly layers: readonly Layer[];
   readonly plan: WorkPlan;
   readonly restoredLinks: readonly string[];
@@ -23,13 +27,14 @@ export interface CapturedRoot {
   readonly standIns: readonly Layer[];
   /** The links in the working directory that its own bundles cannot have. */
   readonly links: Layer;
-  /** The working directory itself, with its time. */
-  readonly workFolder: WorkEntry;
+  /** The working directory itself, if it has a time. */
+  readonly workFolder: readonly WorkEntry[];
   /** Present if the command is checked. */
   readonly known: Readonly<Record<'complete' | 'importable' | 'absent', ReadonlySet<string>>> | undefined;
 }
 
 export interface CapturedLayers extends CapturedRoot {
+  readonly view: Capture;
   /** The layers of the working directory, apart from `links`. */
   readonly work: readonly Layer[];
 }
@@ -47,7 +52,12 @@ function below(layer: Layer, prefix: string, timeOf: Layer['timeOf'] = (name) =>
   const entries = layer.entries.flatMap((entry) =>
     entry.path.startsWith(`${prefix}/`) ? { ...entry, path: entry.path.slice(prefix.length + 1) } : [],
   );
-  return { folder: path.join(layer.folder, prefix), entries, isOwn: false, isPrepared: true, timeOf };
+  return { folder: path.join(layer.folder, prefix), entries, isOwn: false, partOf: layer, timeOf };
+}
+
+/** Whether the job brings files from outside its working directory. */
+export function hasRoot({ scope, hasOuterFiles }: Capture): boolean {
+  return scope === undefined || hasOuterFiles === true;
 }
 
 /** Why no machine can run this captured command. */
@@ -67,8 +77,9 @@ function readIndex({ folder, entries }: Layer): CaptureIndex | undefined {
   return CaptureIndex.safeParse(parseJson(readFileSync(path.join(folder, CAPTURE_INDEX), 'utf8'))).data;
 }
 
-function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatched: boolean): CapturedRoot {
-  const index = readIndex(given);
+function planRoot(given: Layer, work: readonly Layer[], view: Capture, isWatched: boolean): CapturedRoot {
+  const { workdir } = view;
+  const index = given === NO_BUNDLE ? EMPTY_INDEX : readIndex(given);
   const standInFiles = new Set(
     given.entries.flatMap(({ type, path: name }) => (type === 'file' && name.startsWith(`${STAND_INS}/`) ? name : [])),
   );
@@ -86,7 +97,8 @@ function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatch
   const standInsBelow = (top: string): Layer[] =>
     [below(bundle, STAND_INS + top)].filter(({ entries }) => isWatched && index && entries.length > 0);
   const files = withTargets(below(bundle, CAPTURED_ROOT), '');
-  const layers = [...standInsBelow(''), files];
+  const layers = hasRoot(view) ? [...standInsBelow(''), files] : [];
+  const time = given.timeOf?.(CAPTURED_ROOT + workdir);
   const inWork = below(bundle, CAPTURED_ROOT + workdir, given.timeOf);
   const restored = work.flatMap(({ entries, isOwn }) =>
     isOwn ? [] : entries.filter(({ path: name }) => isRestored(`${workdir}/${name}`)),
@@ -98,7 +110,7 @@ function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatch
     restoredLinks: files.entries.flatMap(({ type, path: name }) => (type === 'link' && isRestored(`/${name}`) ? name : [])),
     standIns: standInsBelow(workdir),
     links: withTargets({ ...inWork, entries: [...inWork.entries, ...restored].filter(({ type }) => type === 'link') }, workdir),
-    workFolder: { kind: 'folder', path: '.', mode: 0o755, time: given.timeOf?.(CAPTURED_ROOT + workdir) },
+    workFolder: view.scope !== undefined && time === undefined ? [] : [{ kind: 'folder', path: '.', mode: 0o755, time }],
     known:
       index && isWatched
         ? { complete: new Set(index.complete), importable: new Set(index.importable), absent: new Set(index.absent) }
@@ -107,16 +119,15 @@ function planRoot(given: Layer, work: readonly Layer[], workdir: string, isWatch
 }
 
 /** Call it only if there is no `captureProblem`. A command that is not watched gets no stand-ins, because it would read them as empty. */
-export function splitCaptured(layers: readonly Layer[], { workdir }: Capture, isWatched: boolean): CapturedLayers {
-  const given = layers.findLast(({ entries }) => isCapturedRoot(entries));
-  if (given === undefined) throw new Error('the job has no captured files');
+export function splitCaptured(layers: readonly Layer[], view: Capture, isWatched: boolean): CapturedLayers {
+  const given = layers.findLast(({ entries }) => isCapturedRoot(entries)) ?? NO_BUNDLE;
   const work = layers.filter((layer) => layer !== given);
   const planned = isWatched ? PLANNED.watched : PLANNED.unwatched;
-  const key = [given.timeOf, workdir, ...work.flatMap(({ isOwn, folder }) => (isOwn ? [] : folder))];
+  const key = [given.timeOf, view.workdir, hasRoot(view), ...work.flatMap(({ isOwn, folder }) => (isOwn ? [] : folder))];
   let cached = planned.get(given.entries);
   if (cached?.key.length !== key.length || cached.key.some((each, n) => each !== key[n])) {
-    cached = { key, root: planRoot(given, work, workdir, isWatched) };
+    cached = { key, root: planRoot(given, work, view, isWatched) };
     planned.set(given.entries, cached);
   }
-  return { ...cached.root, work: [...cached.root.standIns, ...work] };
+  return { ...cached.root, view, work: [...cached.root.standIns, ...work] };
 }

@@ -32,7 +32,7 @@ const applied = new WeakMap<Layer['entries'], { readonly stamp: string; readonly
 export async function prepareOverlay(layers: readonly Layer[], owner: number | undefined): Promise<string[]> {
   // The kernel refuses a folder that is listed twice.
   const distinct = layers.filter((layer, n) => n === layers.findLastIndex(({ folder }) => folder === layer.folder));
-  for (const layer of distinct.filter(({ isPrepared }) => isPrepared !== true)) {
+  for (const layer of distinct.map((each) => each.partOf ?? each)) {
     const stamp = stampOf(layer);
     const known = applied.get(layer.entries);
     const done = known?.stamp === stamp ? known.done : setAttributes(layer, owner);

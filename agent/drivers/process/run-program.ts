@@ -257,7 +257,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     let end = await tree.run({
       ...commandOf(request),
       env: environmentOf(tree, request, gpus),
-      entries: [...borrowed.own.entries.values(), ...(borrowed.captured ? [borrowed.captured.workFolder] : [])],
+      entries: [...borrowed.own.entries.values(), ...(borrowed.captured?.workFolder ?? [])],
       deleted: session?.workspace.deleted,
       stdinPath: request.input === undefined ? request.inputPath : devNull,
       stdoutPath: output.stdoutPath,

@@ -5,13 +5,13 @@ import type { CapturedFiles, GpuAccess, ProcessTree, TreeOptions } from '#agent/
 import { PublicSettings } from '#agent/sandbox/public-settings.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
-import { type Capture, captureIn } from '#contract/environments/capture.ts';
+import { localViewIn } from '#contract/environments/capture.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
-import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
+import { type CapturedLayers, hasRoot, splitCaptured } from './captured-layers.ts';
 import { LinkLayers } from './link-layers.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -26,7 +26,7 @@ const IDLE_MS = 3000;
 /** Enough for two jobs that take turns on every slot. Many short jobs would otherwise leave one sandbox each. */
 const MAX_IDLE_SANDBOXES = Math.max(8, 2 * availableParallelism());
 
-export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pick<Sandbox, 'own'> {
+export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pick<Sandbox, 'own'>, Pick<TreeOptions, 'isChecked'> {
   readonly request: PreparedAttempt;
   readonly limits: ProgramLimits;
   readonly gpus: GpuAccess | undefined;
@@ -40,6 +40,7 @@ export interface BorrowedSandbox {
   /** The entries that the sandbox has in every working directory, and those that this attempt adds. */
   readonly shared: WorkPlan;
   readonly own: WorkPlan;
+  /** For every job with a local view. The stand-ins are among the `shared` entries. */
   readonly captured?: CapturedLayers;
   /** The captured files that the sandbox has copied into its scratch folders. */
   readonly copiedRoot?: WorkPlan;
@@ -69,9 +70,9 @@ interface OpenSandbox extends Pick<BorrowedSandbox, 'copied'> {
 }
 
 /** @param links the folder of the layer of links, which only an overlay needs */
-function filesOf({ layers, plan, known }: CapturedLayers, links: string | undefined): CapturedFiles {
+function filesOf({ layers, plan }: CapturedLayers, links: string | undefined): CapturedFiles {
   const folders = [...layers.map(({ folder }) => folder), ...(links === undefined ? [] : [links])];
-  return { folders, entries: plan.entries, isCopied: links === undefined, isChecked: known !== undefined };
+  return { folders, entries: plan.entries, isCopied: links === undefined };
 }
 
 export function createSandboxPool({
@@ -140,7 +141,7 @@ export function createSandboxPool({
   }
 
   async function open(
-    { request, limits, gpus, checkpointFolder }: SandboxNeeds,
+    { request, limits, gpus, checkpointFolder, isChecked }: SandboxNeeds,
     layers: readonly Layer[],
     shared: WorkPlan,
     key: string | null,
@@ -168,6 +169,7 @@ export function createSandboxPool({
       program,
       checkpointFolder,
       gpus,
+      isChecked,
       root,
     });
     const reserved = overlay ? undefined : room.reserve(shared);
@@ -175,46 +177,58 @@ export function createSandboxPool({
     return { tree, shared, key, copied, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
 
-  async function lendCaptured(needs: SandboxNeeds, capture: Capture): Promise<BorrowedSandbox> {
-    const { layers = [], trial, record } = needs.request.process ?? {};
-    if (trial !== undefined)
-      return lend(await open(needs, [], planLayers([]), null, { ...capture, files: trial }), planLayers(layers), false);
-    const captured = splitCaptured(layers, capture, record !== undefined && sandbox.cannotWatch !== true);
-    const { bundle, work, links, plan } = captured;
+  async function lendRooted(needs: SandboxNeeds, captured: CapturedLayers): Promise<BorrowedSandbox> {
+    const { view, bundle, work, links, plan } = captured;
     const isCopied = !(await hasOverlays());
     if (!isCopied) await prepareOverlay([bundle], sandbox.overlays?.owner);
     const copied = isCopied ? await room.reserve(plan) : undefined;
     const linkLayer = isCopied ? undefined : await linkLayers.acquire(captured);
     try {
-      const root = { ...capture, files: filesOf(captured, linkLayer?.folder) };
+      const root = { ...view, files: filesOf(captured, linkLayer?.folder) };
       const borrowed = lend(await open(needs, work, planLayers(work), null, root).finally(copied), planLayers([links]), false);
       const release: BorrowedSandbox['release'] = (how) => borrowed.release(how).finally(() => linkLayer?.release());
-      return { ...borrowed, release, captured, ...(isCopied && { copiedRoot: plan }) };
+      return { ...borrowed, release, ...(isCopied && { copiedRoot: plan }) };
     } catch (error) {
       linkLayer?.release();
       throw error;
     }
   }
 
+  /** @param links they are no files on the disk, so each command gets them with its own entries */
+  async function lendReusable(
+    needs: SandboxNeeds,
+    layers: readonly Layer[],
+    links: readonly Layer[],
+    mayBeWarm: boolean,
+  ): Promise<BorrowedSandbox> {
+    const own = planLayers([...layers.filter(({ isOwn }) => isOwn), ...links]);
+    const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
+    const common = layers.filter(({ isOwn }) => !isOwn);
+    const key = keyOf(needs);
+    const findWarm = (): OpenSandbox | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
+    const shared = findWarm()?.shared ?? planLayers(common);
+    if (!canAdd(own, shared, ownComeLast)) return lend(await open(needs, layers, planLayers(layers), null), planLayers(links), false);
+    // Another job may have changed the times of the files that an idle sandbox has mounted, so they are set again.
+    const hasOuterInputs = findWarm() !== undefined && outerInputsIn(needs.request.process?.env ?? {}).length > 0;
+    if (hasOuterInputs || findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
+    const warm = mayBeWarm ? findWarm() : undefined;
+    if (warm === undefined) return lend(await open(needs, common, shared, key), own, false);
+    removeFromIdle(warm);
+    return lend(warm, own, true);
+  }
+
   return {
-    async acquire(needs, mayBeWarm) {
-      const capture = captureIn(needs.request.process?.env);
-      if (capture !== undefined) return lendCaptured(needs, capture);
-      const layers = needs.request.process?.layers ?? [];
-      const own = planLayers(layers.filter(({ isOwn }) => isOwn));
-      const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
-      const common = layers.filter(({ isOwn }) => !isOwn);
-      const key = keyOf(needs);
-      const findWarm = (): OpenSandbox | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
-      const shared = findWarm()?.shared ?? planLayers(common);
-      if (!canAdd(own, shared, ownComeLast)) return lend(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
-      // Another job may have changed the times of the files that an idle sandbox has mounted, so they are set again.
-      const hasOuterInputs = findWarm() !== undefined && outerInputsIn(needs.request.process?.env ?? {}).length > 0;
-      if (hasOuterInputs || findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
-      const warm = mayBeWarm ? findWarm() : undefined;
-      if (warm === undefined) return lend(await open(needs, common, shared, key), own, false);
-      removeFromIdle(warm);
-      return lend(warm, own, true);
+    async acquire(given, mayBeWarm) {
+      const { layers = [], env, trial, record, session } = given.request.process ?? {};
+      const view = localViewIn(env);
+      if (view === undefined) return lendReusable(given, layers, [], mayBeWarm);
+      if (trial !== undefined)
+        return lend(await open(given, [], planLayers([]), null, { ...view, files: trial }), planLayers(layers), false);
+      const canCheck = process.platform === 'linux' && sandbox.cannotWatch !== true && session === undefined;
+      const captured = splitCaptured(layers, view, record !== undefined && canCheck);
+      const needs = { ...given, isChecked: captured.known !== undefined };
+      const borrowed = hasRoot(view) ? lendRooted(needs, captured) : lendReusable(needs, captured.work, [captured.links], mayBeWarm);
+      return { ...(await borrowed), captured };
     },
     closeIdle,
     async close() {
@@ -255,7 +269,7 @@ function boundsOf(
 }
 
 /** Everything that is fixed when a sandbox starts. */
-function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds): string | null {
+function keyOf({ request, limits, gpus, checkpointFolder, isChecked }: SandboxNeeds): string | null {
   const { job, modulePath, filesVersion, process } = request;
   if (job === undefined || checkpointFolder !== undefined || (process?.session ?? process?.server) !== undefined) return null;
   const layers = (process?.layers ?? []).flatMap(({ isOwn, folder }) => (isOwn ? [] : folder));
@@ -269,5 +283,6 @@ function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds): strin
     process?.environment?.folder,
     layers,
     process?.network?.hosts,
+    isChecked,
   ]);
 }

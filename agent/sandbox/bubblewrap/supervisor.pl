@@ -30,7 +30,7 @@ my (%shared, %own, %created);
 # By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
 my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
-# $root_kind is empty, or `captured`, `checked` or `trial` if the sandbox has a user's files at their own paths. It then runs one command.
+# $root_kind is empty, or `captured` or `trial` if the sandbox has a user's files at their own paths. It then runs one command.
 my ($workdir, $root_kind);
 # The state of overlay-calls.pl. $has_overlay is true if /work is an overlay, which the agent renews for each command.
 my ($has_overlay, @waiting_calls, $rebuilder);
@@ -41,7 +41,8 @@ sub take_entries {
   while (my ($kind, $path, $source, $time) = splice @$fields, 0, 4) {
     push @paths, "$workdir/$path";
     $entries->{"$workdir/$path"} = "$kind $source";
-    $times->{"$workdir/$path"} = $time if $time ne '';
+    # A file does not get the time of the one that it replaces, which may be a stand-in.
+    $times->{"$workdir/$path"} = $time eq '' ? $file_time * 1e6 : $time if $time ne '' || $kind ne 'folder';
   }
   return @paths;
 }
@@ -323,7 +324,7 @@ sub set_up {
   my (undef, @fields) = receive();
   (my $user, $file_time, my $channel, my $port, $has_overlay) = map { 0 + $_ } splice @fields, 0, 5;
   ($main_filter, $entered_filter) = map { pack 'H*', $_ } splice @fields, 0, 2;
-  ($workdir, $root_kind) = splice @fields, 0, 2;
+  ($workdir, $root_kind, my $is_checked) = splice @fields, 0, 3;
   my @listening = take_list(\@fields);
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
@@ -351,7 +352,7 @@ sub set_up {
   umask 022;
   $HANDLERS{overlay} = \&queue_call;
   set_up_listening(@listening);
-  set_up_checks($has_overlay && \&queue_call) if $root_kind eq 'checked';
+  set_up_checks($has_overlay && \&queue_call) if $is_checked;
   set_up_trial(splice @worker_pipes) if $root_kind eq 'trial';
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";

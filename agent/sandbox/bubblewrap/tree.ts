@@ -140,8 +140,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const limits = { ...RESOURCE_LIMITS, stack, ...(kernelLimitsTasks() && { nproc: tasks + 2 }) };
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
     const port = hasNetwork ? receivePort(child) : undefined;
-    const rootKind = rootKindOf(options);
-    const followsPaths = rootKind === 'trial' || rootKind === 'checked';
+    const followsPaths = trial !== undefined || options.isChecked === true;
     const filters = treeFilters(tools.arch, options, { listens, followsPaths, hasCgroup: cgroup !== undefined });
     const settings = [
       JOB_USER,
@@ -152,7 +151,8 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       filters.main,
       filters.entered,
       workdir,
-      rootKind,
+      root === undefined ? '' : trial === undefined ? 'captured' : 'trial',
+      Number(options.isChecked === true),
     ];
     const workerPipes = hasWorkerPipes ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
     const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
@@ -179,11 +179,6 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     await Promise.all([cgroup?.remove(), folder.remove()]);
     throw error;
   }
-}
-
-function rootKindOf({ root }: TreeOptions): '' | 'captured' | 'checked' | 'trial' {
-  if (root === undefined) return '';
-  return 'allows' in root.files ? 'trial' : root.files.isChecked ? 'checked' : 'captured';
 }
 
 /** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */

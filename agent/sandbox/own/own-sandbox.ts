@@ -104,7 +104,8 @@ export async function withOwnGrade(found: FoundSandbox, arch: FilteredArch, mach
     name: 'the grade "own"',
     subject: 'command',
   });
-  if (failure === null) return { ...found, sandbox, watchProblem: await listenerProblem(perl, arch) };
+  const watchProblem = await listenerProblem(perl, arch);
+  if (failure === null) return { ...found, sandbox: { ...sandbox, cannotWatch: watchProblem !== undefined }, watchProblem };
   if (failure.fix === FOLDER_FIX) return { ...found, problem: failure };
   return { ...found, problem: { ...found.problem, reason: `${found.problem?.reason}; ${failure.reason}` } };
 }
