@@ -21,7 +21,7 @@ export interface NewAttemptReport extends OfAttempt {
   readonly usage?: AttemptUsage | undefined;
   /** The output files that a failed attempt left, sent only together with `usage`. The object is kept as long as the job. */
   readonly failedFiles?: ObjectRef | undefined;
-  /** What the sandbox observed of the command, such as the files that it missed. Sent only together with `usage`. */
+  /** What the sandbox observed of the command, such as the files that it missed. Without `usage`, it is partial. */
   readonly record?: WatchRecord | undefined;
 }
 
@@ -88,7 +88,7 @@ export interface AttemptReportMethods {
    * on a job that does not exist are dropped.
    */
   recordAttemptReports(reports: readonly NewAttemptReport[]): Promise<void>;
-  /** By shard, then by attempt. Attempts that reported neither progress nor usage are missing. */
+  /** By shard, then by attempt. Attempts that reported no progress, usage or record are missing. */
   attemptReports(job: string, range: { readonly from: number; readonly to: number }): Promise<readonly AttemptReportRow[]>;
   /** Each shard counts with its last attempt that was not stopped or lost. Null if none has reported its time. */
   shardTimes(job: string): Promise<ShardTimes | null>;
@@ -100,7 +100,7 @@ export interface AttemptReportMethods {
   shardRecords(job: string, range: { readonly from: number; readonly to: number }): Promise<readonly ShardRecord[]>;
 }
 
-/** Merges a report into an attempt's row. Fields that the report omits keep their values. */
+/** Merges a report into an attempt's row. Fields that the report omits keep their values, and a partial record never replaces a whole one. */
 export function mergeReport(
   before: StoredAttemptReport | undefined,
   { index, attempt, device, progress, usage, failedFiles = before?.failedFiles, record = before?.record }: NewAttemptReport,
@@ -112,7 +112,7 @@ export function mergeReport(
     progress: progress ?? before?.progress ?? null,
     ...usageOf(usage, before),
     ...(failedFiles && { failedFiles }),
-    ...(record && { record }),
+    ...(record && { record: before?.record && !before.record.isPartial && record.isPartial ? before.record : record }),
   };
 }
 

@@ -207,7 +207,7 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
     case 'attemptReport':
       if (message.sample) attempts.heldReports.sampled(message.fence, message.sample);
       // A report with only a sample has nothing to store.
-      return message.sample && message.logs.length === 0 ? undefined : attempts.relay(message);
+      return message.sample && message.logs.length === 0 && !message.record ? undefined : attempts.relay(message);
     case 'vote':
     case 'votes':
     case 'offer':

@@ -49,6 +49,8 @@ export interface AttemptReporter {
   warn(warning: ShardWarning): void;
   /** Adds the record of what the program did to the last report. */
   record(record: WatchRecord): void;
+  /** Sends the record of a command that still runs. It replaces one that has not been sent yet. */
+  recordSoFar(record: WatchRecord): void;
   /** Replaces a sample that has not been sent yet. */
   sample(sample: ResourceSample | undefined): void;
   /** Sends reports again after the link has started a new session, which drops the report that was waiting. */
@@ -65,6 +67,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
   let hasSent = false;
   let sample: ResourceSample | undefined;
   let record: WatchRecord | undefined;
+  let partial: WatchRecord | undefined;
   const warnings: ShardWarning[] = [];
 
   function progressOf(chunks: readonly LogChunk[]): { progress?: number } {
@@ -81,15 +84,17 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
   }
 
   function scheduleReport(): void {
-    if (state !== 'idle' || (buffers.stdout.isEmpty && buffers.stderr.isEmpty && sample === undefined)) return;
+    if (state !== 'idle' || (buffers.stdout.isEmpty && buffers.stderr.isEmpty && (sample ?? partial) === undefined)) return;
     state = 'planned';
     after(pauseMs, () => {
       if (state !== 'planned') return;
       state = 'sending';
       hasSent = true;
-      const message = { ...report(), ...(sample && { sample }) };
+      const message = { ...report(), ...(sample && { sample }), ...(partial && { record: partial }) };
       sample = undefined;
-      pauseMs = message.logs.some(({ bytes }) => bytes.length >= FLOOD.bytes) ? FLOOD.everyMs : REPORT_EVERY_MS;
+      partial = undefined;
+      const sizes = [recordBytes(message.record), ...message.logs.map(({ bytes }) => bytes.length)];
+      pauseMs = Math.max(...sizes) >= FLOOD.bytes ? FLOOD.everyMs : REPORT_EVERY_MS;
       send(message, resume);
     });
   }
@@ -110,6 +115,10 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
     },
     record(made) {
       record = made;
+    },
+    recordSoFar(made) {
+      partial = made;
+      scheduleReport();
     },
     sample(latest) {
       sample = latest;

@@ -177,6 +177,7 @@ export const attemptActor = defineActor({
         log: (stream, bytes) => reporter.log(stream, bytes),
         warn: (warning) => reporter.warn(warning),
         record: command.watch && ((record) => reporter.record(record)),
+        recordSoFar: command.watch && ((record) => reporter.recordSoFar(record)),
         started(process) {
           suspension.started(process);
           args.onStarted?.(process);

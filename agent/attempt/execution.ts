@@ -68,6 +68,7 @@ interface ExecutionContext extends Required<Pick<PreparedAttempt, 'buildCache' |
   readonly now: () => number;
   readonly warn: PreparedProcess['warn'];
   readonly record: PreparedProcess['record'];
+  readonly recordSoFar: PreparedProcess['recordSoFar'];
   readonly checkpoints: Pick<DriverCheckpoints, 'made' | 'started'>;
   readonly workspaceUpload: WorkspaceUpload;
   readonly possibleLosses: () => number;
@@ -100,7 +101,8 @@ export async function execute(args: ExecutionArgs, context: ExecutionContext): P
     try {
       if (seat?.vacated !== undefined) await seat.vacated;
       const { exactCores, randomIds } = command;
-      return await run(process && { ...process, record: context.record, exactCores, randomIds, worker: seat && workerIn(seat) });
+      const { record, recordSoFar } = context;
+      return await run(process && { ...process, record, recordSoFar, exactCores, randomIds, worker: seat && workerIn(seat) });
     } finally {
       seat?.leave();
     }

@@ -81,7 +81,7 @@ export const AttemptReportMessage = z.strictObject({
   failedFiles: ObjectRef.optional(),
   /** In the last report of a successful attempt. A vote in an agent's journal may have codes of an earlier release. */
   warnings: z.array(ShardWarning).max(16).optional().catch(undefined),
-  /** In the last report of an attempt whose command asked for it. An invalid record is left out, and does not end the session. */
+  /** If the command asked for it. Before the last report, it is partial. An invalid record is left out, and does not end the session. */
   record: WatchRecord.optional().catch(undefined),
 });
 export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;

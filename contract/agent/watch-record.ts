@@ -88,8 +88,10 @@ export const WatchRecord = z.object({
     .refine((all) => recordCharacters(all) <= MAX_RECORD_CHARACTERS),
   /** The time that watching took. */
   seconds: z.number().nonnegative().max(1e9),
-  /** The attempt failed. */
+  /** The attempt has not succeeded: it failed, or the record is partial. */
   failed: z.boolean(),
+  /** The attempt was still running. Its last record replaces this one. */
+  isPartial: z.literal(true).optional(),
 });
 export type WatchRecord = z.infer<typeof WatchRecord>;
 
@@ -100,7 +102,7 @@ export function recordBytes(record: WatchRecord | undefined): number {
 }
 
 /** The record of one attempt of a shard. */
-export interface ShardRecord extends Pick<WatchRecord, 'observations' | 'failed'> {
+export interface ShardRecord extends Pick<WatchRecord, 'observations' | 'failed' | 'isPartial'> {
   readonly shard: number;
   readonly device: string;
 }

@@ -45,6 +45,26 @@ export function storeWatchRecordsContract(open: OpenStore): void {
       expect((await store.measureStorage('acme', 5_000)).kinds.logs).toBeGreaterThan(100);
     });
 
+    it('keeps the latest partial record of an attempt, until the last record replaces it for good', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await scene.runningJob({ shards: { count: 1 } });
+      const partial = (path: string): NewAttemptReport => ({
+        ...report(0, 0),
+        usage: undefined,
+        record: { observations: [missing(path)], seconds: 0, failed: true, isPartial: true },
+      });
+      async function after(...reports: NewAttemptReport[]): Promise<unknown> {
+        await store.recordAttemptReports(reports);
+        return store.shardRecords(JOB, { from: 0, to: 1 });
+      }
+      await after(partial('a'));
+      expect(await after(partial('b'))).toEqual([{ shard: 0, device: 'a', observations: [missing('b')], failed: true, isPartial: true }]);
+      const last = [{ shard: 0, device: 'a', observations: [missing('c')], failed: false }];
+      expect(await after(report(0, 0, [missing('c')]), partial('late'))).toEqual(last);
+      expect(await after(partial('later'))).toEqual(last);
+    });
+
     it('keeps missing paths within its bounds, never a listing without its entries, and says that it left something out', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({ shards: { count: 3 } });

@@ -67,7 +67,7 @@ export class ReportRelay {
       usage,
       ...(usage && isPermitted && { failedFiles }),
       ...(warnings && { warnings }),
-      ...(usage && record && { record }),
+      ...(record && { record: usage ? record : { ...record, failed: true, isPartial: true } }),
     });
   }
 

@@ -1,7 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
-import { NO_RECORD, type ShardRecord } from '#contract/agent/watch-record.ts';
+import { NO_RECORD, type ShardRecord, type WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import {
@@ -53,12 +53,12 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
     watchRecord: async (job, bounds) => (isJobId(job) ? mergeRecords(db, job, bounds) : NO_RECORD),
     async shardRecords(job, { from, to }) {
       if (!isJobId(job)) return [];
-      const { rows } = await sql<ShardRecord>`
-        select shard_index as shard, device, record -> 'observations' as observations, record -> 'failed' as failed from attempt_reports
+      const { rows } = await sql<Pick<ShardRecord, 'shard' | 'device'> & { record: Omit<WatchRecord, 'seconds'> }>`
+        select shard_index as shard, device, record - 'seconds' as record from attempt_reports
         where job_id = ${job} and shard_index >= ${from}::bigint and shard_index < ${to}::bigint and record is not null
         order by shard_index, attempt
       `.execute(db);
-      return rows;
+      return rows.map(({ record, ...attempt }) => ({ ...attempt, ...record }));
     },
   };
 }
@@ -83,8 +83,8 @@ async function lockJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlySet<str
   return new Set(rows.map(({ id }) => id));
 }
 
-function hasUsage({ progress, usage }: NewAttemptReport): boolean {
-  return progress !== undefined || usage !== undefined;
+function hasUsage({ progress, usage, record }: NewAttemptReport): boolean {
+  return (progress ?? usage ?? record) !== undefined;
 }
 
 /** The statement that stores the progress and usage of these reports. Their jobs must be locked. */
@@ -102,7 +102,9 @@ export function upsertUsage(reports: readonly NewAttemptReport[], where: RawBuil
     on conflict (job_id, shard_index, attempt) do update set
       progress = coalesce(excluded.progress, r.progress), exit_code = coalesce(excluded.exit_code, r.exit_code),
       seconds = coalesce(excluded.seconds, r.seconds), peak_memory_bytes = coalesce(excluded.peak_memory_bytes, r.peak_memory_bytes),
-      failed_files = coalesce(excluded.failed_files, r.failed_files), record = coalesce(excluded.record, r.record)
+      failed_files = coalesce(excluded.failed_files, r.failed_files),
+      record = case when excluded.record -> 'isPartial' is not null and r.record -> 'isPartial' is null
+        then coalesce(r.record, excluded.record) else coalesce(excluded.record, r.record) end
   `;
 }
 

@@ -34,7 +34,7 @@ function record(tx: Transaction, tables: Tables, job: MemoryJob, reports: readon
   let { logs } = job;
   for (const report of reports) {
     logs = withLogs(tables, logs, report);
-    if (report.progress !== undefined || report.usage !== undefined)
+    if ((report.progress ?? report.usage ?? report.record) !== undefined)
       rows.set(report.attempt, mergeReport(rows.get(report.attempt), report));
   }
   tx.set<MemoryJob>(job, { logs, reports: rows });
@@ -93,7 +93,9 @@ export function attemptReportMethods(connection: Connection, tables: Tables): At
         [...(tables.jobs.get(id)?.reports.values() ?? [])]
           .sort((a, b) => a.index - b.index || a.attempt - b.attempt)
           .flatMap(({ index: shard, device, record }) =>
-            record && shard >= from && shard < to ? { shard, device, observations: record.observations, failed: record.failed } : [],
+            record && shard >= from && shard < to
+              ? { shard, device, observations: record.observations, failed: record.failed, ...(record.isPartial && { isPartial: true }) }
+              : [],
           ),
       ),
     readLogs: (job, { index, streams, after }) =>
