@@ -16,7 +16,7 @@ const FILES = {
   'p/data/a.csv': '',
   'p/data/b.csv': '',
   'p/mixed/a.csv': '',
-  'p/mixed/id_rsa': '',
+  'p/mixed/id_rsa': '-----BEGIN OPENSSH PRIVATE KEY-----\nmadeUpMadeUpMadeUpMadeUpMadeUpMadeUpMadeUpMadeUpMadeUp\n',
   'p/__pycache__/a.pyc': '',
   'p/node_modules/x/index.js': '',
   'rates/a': '',
