@@ -162,7 +162,7 @@ const rules = [
       pathNot: [
         ...BROWSER_PACKING,
         '^runtime/errors\\.ts$',
-        '^sdk/client/installed/installed-programs\\.ts$',
+        '^sdk/client/(installed/installed-programs|capture/job-view)\\.ts$',
         '^sdk/client/(api/|(open-exec|grid-api|transcription-stream)\\.ts$)',
         '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$',
       ],

@@ -4,10 +4,10 @@ import { PrefixUrl } from '../data/buckets.ts';
 import { Project } from '../exec/workspace.ts';
 import { FileTimesRef } from '../jobs/file-times.ts';
 import { Limits } from '../jobs/spec/limits.ts';
-import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
-import { Resources } from '../jobs/requirements.ts';
+import { Bundle, Env, MAX_BUNDLES, Run } from '../jobs/process-fields.ts';
+import { Constraints, Resources } from '../jobs/requirements.ts';
 import { ShardTable } from '../jobs/shard-table.ts';
-import { MAX_SHARDS, type ObjectRef } from '../primitives.ts';
+import { MAX_SHARDS, ObjectRef } from '../primitives.ts';
 
 /** What a retry does differently from its job. */
 export const RetryChanges = z.strictObject({
@@ -40,6 +40,11 @@ export const MAX_REPAIRED_SHARDS = 100_000;
 /** A repair is a retry of a captured job with more files. It repeats these shards and those without a result, and inherits the others. */
 export const RepairRequest = RetryChanges.pick({ bundles: true, fileTimes: true }).extend({
   shards: z.array(z.number().int().min(0).max(MAX_SHARDS)).min(1).max(MAX_REPAIRED_SHARDS),
+  /** These replace the fields of the job. If `env` makes it a whole capture, it loses its environment. */
+  env: Env.optional(),
+  run: Run.optional(),
+  stdin: ObjectRef.optional(),
+  constraints: Constraints.optional(),
 });
 export type RepairRequest = z.infer<typeof RepairRequest>;
 

@@ -19,6 +19,7 @@ import { GridError } from '#runtime/errors.ts';
 import { path, realpathSync } from '#runtime/files/file-platform.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
 
+import { startView } from './capture/job-view.ts';
 import { warnOfSecrets } from './file-rules/secret-warning.ts';
 import { listed } from './pack/amounts.ts';
 import { reviewCommand } from './pack/command-review.ts';
@@ -61,7 +62,7 @@ export interface PackedJob {
   readonly step?: string | undefined;
   /** All objects that the spec names, each once. They are readable until `close`. */
   readonly objects: readonly PackedObject[];
-  /** The same objects except the file times, grouped by what the user named. */
+  /** The same objects except the file times and stand-ins, grouped by what the user named. */
   readonly parts: readonly PackedPart[];
   /** The number of the shards' input files, and their total size in bytes. */
   readonly files: number;
@@ -76,7 +77,7 @@ export interface PackedJob {
   readonly timeReader?: string | undefined;
   /** Set only for a job with a command. */
   readonly origin?: JobOrigin | undefined;
-  /** For a captured job. It works until `close`. */
+  /** For a job with a view of this machine. It works until `close`. */
   readonly repair?: Captured['repair'] | undefined;
   /** Frees the temporary storage. The operating system does so too when the process ends. */
   close(): void;
@@ -241,7 +242,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const from = job.from && [...new Set(job.from.map((name, n) => idOf(name, `from[${n}]`)))];
     const { packEnvironment } = await import('./pack/environment/pack-environment.ts');
     const environment = await packEnvironment(packing, job);
-    const capture = environment?.capture;
+    const capture = environment?.capture ?? startView(packing, job);
     const earlierTrees = packing.treeFiles.length;
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files, capture?.withholds);
@@ -274,10 +275,10 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     };
     const captured = await capture?.complete(checked(JobSpec, draft), source.files);
     // Without their times, captured build results would look up to date.
-    const times = takesFileTimes(job) || captured !== undefined ? packTimes(packing) : undefined;
+    const times = takesFileTimes(job) || captureIn(captured?.changes.env) !== undefined ? packTimes(packing) : undefined;
     const packed = {
       ...draft,
-      ...(captured && { ...captured.changes, bundles: [...bundles, ...captured.bundles] }),
+      ...captured?.changes,
       ...(times && { fileTimes: times.ref }),
       ...recordRoles(packing, job, environment?.request !== undefined),
     };
@@ -290,7 +291,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       spec,
       notify,
       step: options.pipeline?.step,
-      objects: [...objects.values(), ...(times === undefined ? [] : [times])],
+      objects: [...objects.values(), ...(captured?.objects ?? []), ...(times === undefined ? [] : [times])],
       parts: packing.parts,
       files: source.files.length,
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
@@ -299,7 +300,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       warnings: [
         ...warnings,
         ...packing.warnings,
-        ...placeholderWarnings(captureIn(spec.env) ? { ...spec, env } : spec, fields, options),
+        ...placeholderWarnings(captured ? { ...spec, env } : spec, fields, options),
         ...(options.isScheduled ? fixedCopyWarnings(job) : []),
         ...commandWarnings,
       ],
@@ -309,7 +310,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
           ? undefined
           : {
               ...originOf(packing, capture?.work ?? job, source.files, spec),
-              ...(captured && { captureList: capture?.listName, outFolders: captured.outFolders }),
+              ...captured?.origin,
             },
       repair: captured?.repair,
       close: () => packing.close(),

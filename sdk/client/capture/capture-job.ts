@@ -17,16 +17,16 @@ import type { CaptureHost, Packing, TrialResult } from '../pack/packing.ts';
 import { type FoundFile, isFolder, REASONS } from '../pack/walk-files.ts';
 import { type CaptureList, readCaptureList, writeCaptureList } from './capture-list.ts';
 import { shortPath, summaryOf } from './capture-summary.ts';
-import { type CaptureBase, CapturedFiles, sentPaths } from './captured-files.ts';
+import { type CaptureBase, CapturedFiles } from './captured-files.ts';
 import type { CheckedShard } from './checked-shard.ts';
 import { chooseRepair } from './choose-repair.ts';
 import { INSTEAD_OF_EACH } from './describe-checks.ts';
+import { firstUploadOf } from './first-upload.ts';
 import { besideOriginal, type MovedFile, movedFile } from './moved-files.ts';
 import { outputPatternOf } from './outer-outputs.ts';
 import { renewList } from './renew-list.ts';
 import { SecretFiles } from './secret-files.ts';
 import { withFindings } from './trial-findings.ts';
-import { UserDisk } from './user-disk.ts';
 import { type UserSettings, userSettings } from './user-settings.ts';
 import { foldersToWiden } from './widen-folders.ts';
 
@@ -41,8 +41,6 @@ const SECRET = 'looks secret; --input FILE sends it';
 const SENT_IF_USED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.ignored, REASONS.outerLink]);
 
 interface Base extends CaptureBase {
-  /** The file or folder of each shard, if they have any. */
-  readonly shardFiles: readonly FoundFile[];
   /** Ends a trial. */
   readonly signal?: AbortSignal;
 }
@@ -127,19 +125,15 @@ class JobCapture implements Capturing {
     const packing = this.#packing;
     const { capture, variables } = this.#settings;
     const stillOut = packing.leftOut.filter(({ reason }) => !SENT_IF_USED.has(reason));
-    // The destinations that hold nothing of the user's. A job must not depend on its own earlier download.
-    const outFolders = (packing.options.outFolders ?? []).filter((location) => packing.written.has(location));
+    const spec = { ...given, env: { ...variables, ...given.env, ...captureVariable(capture) } };
     const base: Base = {
-      packing,
-      spec: { ...given, env: { ...variables, ...given.env, ...captureVariable(capture) } },
+      ...firstUploadOf({ packing, job: this.work, spec, workdir: capture.workdir, view: capture, shardFiles }, capture.home),
       capture,
       inputs: this.#inputs.outer,
       secrets: this.#secrets,
-      disk: new UserDisk(capture.workdir, capture.home, outFolders),
-      ...sentPaths(packing, shardFiles, capture.workdir),
       unsendable: stillOut.flatMap((entry) => (entry.reason === REASONS.webhook ? path.join(capture.workdir, entry.path) : [])),
-      shardFiles,
     };
+    const outFolders = base.disk.written;
     base.disk.treatAsInputs([
       ...(this.#earlier?.listed ?? []),
       ...(this.#earlier?.used ?? []).filter((each) => !outFolders.includes(each)),
@@ -162,9 +156,9 @@ class JobCapture implements Capturing {
     const env = { ...base.spec.env, ...captureVariable({ ...capture, cuda: given.resources?.gpu && files.cuda }) };
     const constraints = { ...given.constraints, arch: [process.arch] } as JobSpec['constraints'];
     return {
-      bundles: await files.pack(),
-      changes: { env, constraints },
-      outFolders: [...base.disk.written],
+      changes: { env, constraints, bundles: [...(given.bundles ?? []), ...(await files.pack())] },
+      objects: [],
+      origin: { captureList: this.listName, outFolders: [...base.disk.written], withheldVariables: [...this.#settings.withheld] },
       repair: async (marked, signal) => {
         const before = files;
         const tryShard = async (shard: CheckedShard, missed: readonly string[]): Promise<CapturedFiles['provides']> => {

@@ -1,56 +1,30 @@
 import path from 'node:path';
 
 import { type Capture, CAPTURED_ROOT } from '#contract/environments/capture.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { SystemTree } from '../installed/system-tree.ts';
 import { packTree } from '../pack/pack-tree.ts';
-import type { Packing } from '../pack/packing.ts';
-import type { FoundFile } from '../pack/walk-files.ts';
 import { bundleLimit } from '../pack/walk-tree.ts';
 import type { CaptureList } from './capture-list.ts';
 import { type CapturedTrees, selectFiles, treesOf } from './captured-tree.ts';
 import type { Difference } from './checked-shard.ts';
+import type { FirstUpload } from './first-upload.ts';
 import { lostAttributes } from './lost-attributes.ts';
 import type { SecretFiles } from './secret-files.ts';
-import { NO_STAND_INS, packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
+import { packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
 import type { UserDisk } from './user-disk.ts';
 
-/** What a job is without its capture, and what does not change between its repairs. */
-export interface CaptureBase {
-  readonly packing: Packing;
-  readonly spec: JobSpec;
+/** What a job is without its captured files. */
+export interface CaptureBase extends FirstUpload {
+  /** With this machine's paths. */
   readonly capture: Capture;
   /** The inputs outside the working directory. */
   readonly inputs: readonly string[];
   readonly secrets: SecretFiles;
-  readonly disk: UserDisk;
-  /** The files that its own bundles have at their local paths, and the folders above them. */
-  readonly sent: ReadonlySet<string>;
-  /** The other paths of those bundles, among which are their links. */
-  readonly others: readonly string[];
-  /** The files of those bundles, and each shard's own file. */
-  readonly ownFiles: readonly FoundFile[];
   /** Job files with the URL of a webhook. */
   readonly unsendable: readonly string[];
-}
-
-/** Call it before anything is captured. */
-export function sentPaths(
-  { treeFiles, times }: Packing,
-  shardFiles: readonly FoundFile[],
-  workdir: string,
-): Pick<CaptureBase, 'sent' | 'others' | 'ownFiles'> {
-  const own = new Set(shardFiles.map(({ location }) => location));
-  const sent = new Set<string>();
-  for (const { path: name, location } of treeFiles.flat()) {
-    const steps = parentsOf(`${location}/`);
-    if (location === path.join(workdir, name) && !steps.some((step) => own.has(step))) for (const step of steps) sent.add(step);
-  }
-  const others = Array.from(times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !own.has(each));
-  return { sent, others, ownFiles: [...treeFiles.flat(), ...shardFiles] };
 }
 
 /** The files and names that a list stands for at one moment. */
@@ -71,13 +45,11 @@ export class CapturedFiles {
   }
 
   private constructor(base: CaptureBase, list: CaptureList, tree: SystemTree) {
-    const { packing, spec, capture, sent } = base;
+    const { packing, capture, sent } = base;
     this.#base = base;
     this.list = list;
     this.tree = tree;
-    // Only a watched command is refused a stand-in, and a session would save one as an empty file.
-    const hasStandIns = spec.watch !== false && spec.publish === undefined;
-    this.standIns = hasStandIns ? selectStandIns(list, tree, { ...base, isCached: spec.cache === true }) : NO_STAND_INS;
+    this.standIns = selectStandIns(base, list, tree);
     this.#complete = new Set(this.standIns.complete);
     this.trees = treesOf(packing, tree, capture, (location) => tree.files.has(location) && sent.has(location));
     for (const { files, others } of [this.trees.project, this.trees.root]) bundleLimit('the capture')(files.length + others.length, 0);
@@ -120,7 +92,7 @@ export class CapturedFiles {
     const absent = this.list.absent.filter((location) => !disk.isWrittenByCli(location)).sort();
     const links = restoredLinks(new Set([...this.tree.links.keys(), ...others]), capture.workdir);
     const { length } = packing.locations;
-    const outside = await packTree(packing, 'captured files', root, [packStandIns(packing, this.standIns, { absent, links })]);
+    const outside = await packTree(packing, 'captured files', root, [packStandIns(this.#base, this.standIns, { absent, links })]);
     // These were checked for secrets.
     packing.locations.length = length;
     return [...inProject, { ...outside, readOnly: true }];

@@ -1,7 +1,7 @@
 import { type Dirent, lstatSync, readlinkSync } from 'node:fs';
+import path from 'node:path';
 
 import { CAPTURE_INDEX, type CaptureIndex, STAND_INS } from '#contract/environments/capture.ts';
-import { pathIn } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
@@ -9,14 +9,18 @@ import { encodeListing, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { SystemTree } from '../installed/system-tree.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import { bytesObject, type PackedObject } from '../pack/packed-object.ts';
-import type { Packing } from '../pack/packing.ts';
+import { isFolder } from '../pack/walk-files.ts';
 import type { CaptureList } from './capture-list.ts';
-import type { UserDisk } from './user-disk.ts';
+import type { FirstUpload } from './first-upload.ts';
 
-/** Gives each folder that a trial has listed the names of all its present entries, so that it lists in a shard as it does here. */
+/** Gives a folder the names of all its present entries, so that it lists in a shard as it does here. */
 
 const EMPTY = sha256Of(new Uint8Array());
+/** For a folder that no trial has listed. */
+const MAX_UNLISTED_NAMES = 1000;
 const MODULE_FILE = /^[^.]+\.(py|pyc|([\w-]+\.)?so)$/;
 
 export interface StandIns extends Pick<CaptureIndex, 'complete' | 'importable'> {
@@ -24,41 +28,63 @@ export interface StandIns extends Pick<CaptureIndex, 'complete' | 'importable'> 
   readonly entries: ReadonlyMap<string, 'file' | 'folder'>;
 }
 
-export const NO_STAND_INS: StandIns = { complete: [], importable: [], entries: new Map() };
-
 function isImportable(entry: Dirent): boolean {
   return MODULE_FILE.test(entry.name) || (!entry.isFile() && !entry.name.includes('.') && entry.name !== '__pycache__');
 }
 
+/** The path at which a shard has a local one. */
+function inShard({ workdir, view }: FirstUpload, location: string): string {
+  const name = view.workdir === workdir ? null : pathBelow(workdir, location);
+  return name === null ? location : path.posix.join(view.workdir, name);
+}
+
 /**
- * Adds the links of the listed folders to the tree, and returns the stand-ins for their other unsent entries. A folder whose names do not fit
- * a bundle is not complete, so a shard reports its listing.
- *
- * @param isCached the names are part of the cache's key, so those that Python's search for modules cannot find are left out
+ * Returns the stand-ins for the unsent entries of the listed folders, and of those that a plain job has in part. It may add their links to
+ * the tree. A folder whose names are too many is not complete, so a shard reports its listing.
  */
 export function selectStandIns(
-  { listed, imported }: CaptureList,
-  tree: SystemTree,
-  { disk, sent, isCached }: { readonly disk: UserDisk; readonly sent: ReadonlySet<string>; readonly isCached: boolean },
+  first: FirstUpload,
+  { listed, imported }: Pick<CaptureList, 'listed' | 'imported'> = { listed: [], imported: [] },
+  tree?: SystemTree,
 ): StandIns {
+  const { packing, job, spec, workdir, view, disk, sent, others, shardFiles, shardFolders, hides } = first;
   const found = { complete: [] as string[], importable: [] as string[], entries: new Map<string, 'file' | 'folder'>() };
+  // Only a watched command is refused a stand-in, and a session would save one as an empty file. Nothing repairs a scheduled job.
+  if (spec.watch === false || spec.publish !== undefined || packing.options.isScheduled === true) return found;
   // The stand-ins have folders of their own.
-  let room = (MAX_FILE_SET_ENTRIES - tree.files.size - tree.links.size - tree.folders.size) / 2;
-  const whole = new Set(isCached ? listed : [...listed, ...imported]);
-  for (const folder of [...new Set([...listed, ...imported])].sort()) {
-    const entries = folder === '/' || tree.folders.has(folder) ? disk.entriesIn(folder) : undefined;
-    const unsent = (entries ?? [])
-      .filter((entry) => whole.has(folder) || isImportable(entry))
-      .map((entry) => ({ entry, location: pathIn(folder, entry.name) }))
-      .filter(({ location }) => !tree.has(location) && !sent.has(location));
-    if (entries === undefined || unsent.length > room) continue;
-    if (unsent.some(({ location }) => location.includes('\ufffd') || pathProblem(STAND_INS + location) !== null)) continue;
+  let room = (MAX_FILE_SET_ENTRIES - (tree === undefined ? 0 : tree.files.size + tree.links.size + tree.folders.size)) / 2;
+  // The names are part of the cache's key, so a cached job gets only those that it is known to need.
+  const isCached = spec.cache === true;
+  const own = new Set(isCached ? shardFiles.map(({ location }) => location) : []);
+  const tried = new Set([...listed, ...imported].filter((folder) => folder === '/' || tree?.folders.has(folder)).sort());
+  const whole = new Set(isCached ? listed : tried);
+  const isBare = job.workdir === false || !isFolder(path.resolve(packing.folder, job.workdir ?? '.'));
+  const folders = new Set([...(isBare || isCapturedInAdvance(job) ? [] : [workdir]), ...tried]);
+  for (const folder of folders) {
+    const entries = disk.entriesIn(folder)?.map((entry) => ({ entry, location: path.join(folder, entry.name) }));
+    if (entries === undefined) continue;
+    const isGiven = (location: string): boolean => sent.has(location) || (others.has(location) && !shardFolders.has(location));
+    for (const { entry, location } of isCapturedInAdvance(job) || pathBelow(workdir, folder) === null ? [] : entries)
+      if (entry.isDirectory() && (isGiven(location) || shardFolders.has(location))) folders.add(location);
+    const hasPython = entries.some(({ entry }) => entry.name.endsWith('.py')) || (folder === workdir && /python/.test(String(job.run)));
+    if (isCached && !tried.has(folder) && !hasPython) continue;
+    const all = entries.filter(
+      ({ entry, location }) => !tree?.has(location) && !isGiven(location) && !hides(location, entry.isDirectory()),
+    );
+    const isWhole = whole.has(folder) || (!isCached && all.length <= MAX_UNLISTED_NAMES);
+    const unsent = isWhole ? all : all.filter(({ entry, location }) => isImportable(entry) && (entry.isFile() || !own.has(location)));
+    const isValid = (location: string): boolean =>
+      !location.includes('\ufffd') && pathProblem(STAND_INS + inShard(first, location)) === null;
+    if (unsent.length > (tried.has(folder) ? room : Math.min(room, MAX_UNLISTED_NAMES))) continue;
+    if (!unsent.every(({ location }) => isValid(location))) continue;
     room -= unsent.length;
+    // An unused link of the project is no reason to send files from outside it.
+    const hasLinks = tried.has(folder) && (view.scope === undefined || pathBelow(workdir, folder) === null);
     for (const { entry, location } of unsent) {
-      if (entry.isSymbolicLink()) tree.add(location);
-      else found.entries.set(location, entry.isDirectory() ? 'folder' : 'file');
+      if (entry.isSymbolicLink() && hasLinks) tree?.add(location);
+      else found.entries.set(location, (entry.isSymbolicLink() ? disk.find(location)?.stats : entry)?.isDirectory() ? 'folder' : 'file');
     }
-    (whole.has(folder) ? found.complete : found.importable).push(folder);
+    (isWhole ? found.complete : found.importable).push(folder);
   }
   return found;
 }
@@ -74,17 +100,20 @@ export function restoredLinks(locations: Iterable<string>, workdir: string): Cap
 
 /** The last part of the bundle of captured files. */
 export function packStandIns(
-  { times }: Packing,
-  { entries, complete, importable }: StandIns,
-  rest: Pick<CaptureIndex, 'absent' | 'links'>,
+  first: FirstUpload,
+  { entries, ...folders }: StandIns,
+  rest: Pick<CaptureIndex, 'absent' | 'links'> = { absent: [], links: [] },
 ): PackedObject {
+  const [complete = [], importable = []] = [folders.complete, folders.importable].map((all) =>
+    all.map((each) => inShard(first, each)).sort(),
+  );
   const index = Buffer.from(JSON.stringify({ complete, importable, ...rest } satisfies CaptureIndex));
-  const file = (path: string, size: number, sha256: string): Entry => ({ type: 'file', path, size, sha256, executable: false });
+  const file = (name: string, size: number, sha256: string): Entry => ({ type: 'file', path: name, size, sha256, executable: false });
   const listed = [file(CAPTURE_INDEX, index.length, sha256Of(index))];
   for (const [location, type] of entries) {
-    const path = STAND_INS + location;
-    listed.push(type === 'file' ? file(path, 0, EMPTY) : { type, path });
-    if (type === 'folder') times.set(path, ifPossible(() => lstatSync(location).mtimeMs) ?? 0);
+    const name = STAND_INS + inShard(first, location);
+    listed.push(type === 'file' ? file(name, 0, EMPTY) : { type, path: name });
+    if (type === 'folder') first.packing.times.set(name, ifPossible(() => lstatSync(location).mtimeMs) ?? 0);
   }
   return bytesObject(Buffer.concat([encodeListing(sortEntries(listed)), index]));
 }

@@ -16,3 +16,7 @@ export function captureObstacle(
     return 'a trial needs all inputs on this machine';
   return constraints?.os?.some((os) => os !== 'linux') === true ? 'captured programs run only on Linux' : undefined;
 }
+
+export function isCapturedInAdvance({ environment }: FileWork): boolean {
+  return environment !== false && environment?.capture === true;
+}

@@ -6,6 +6,7 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 
 import type { CheckedShard } from '../../capture/checked-shard.ts';
+import type { JobOrigin } from '../job-origin.ts';
 import type { PackedObject } from '../packed-object.ts';
 import type { FoundFile } from '../walk-files.ts';
 
@@ -14,21 +15,22 @@ export const DEFAULT_CUDA = '12';
 export interface Capturing {
   /** The job for the rest of the packing. Its inputs outside the working directory are captured at their own paths instead. */
   readonly work: FileWork;
-  /** The name of its list in the client's cache. */
-  readonly listName: string;
   /** Whether a file of the working directory is left out, because it looks secret. */
-  readonly withholds: (location: string) => boolean;
+  readonly withholds?: (location: string) => boolean;
   /** Runs a trial if one is due. @throws GridError BAD_CONFIGURATION if it cannot run, TOO_LARGE, or CONFLICT if the user declines */
   complete(spec: JobSpec, shardFiles: readonly FoundFile[]): Promise<Captured>;
 }
 
 export interface Captured {
-  readonly bundles: readonly Bundle[];
-  /** These replace the fields of the job. */
-  readonly changes: Pick<JobSpec, 'env' | 'constraints'>;
-  /** The destinations of the CLI that shards do not see. */
-  readonly outFolders: string[];
-  /** Tries marked shards of the job or its last repair. Returns the next repair, or why there is none. Throws like `complete`. */
+  /** These replace the fields of the job, and of its origin. */
+  readonly changes: Partial<Pick<JobSpec, 'env' | 'constraints' | 'bundles'>>;
+  readonly origin: Partial<JobOrigin>;
+  /** The objects of `changes` that are not among the packing's parts. */
+  readonly objects: readonly PackedObject[];
+  /**
+   * Tries marked shards of the job or its last repair, which may still run. It also sends the standard input for an `input` miss of the
+   * only shard. Returns the next repair, or why there is none. Throws like `complete`.
+   */
   readonly repair: (marked: readonly CheckedShard[], signal: AbortSignal) => Promise<Repair | string>;
 }
 
@@ -37,6 +39,8 @@ export interface Repair {
   /** To be uploaded first. */
   readonly objects: readonly PackedObject[];
   readonly warnings: readonly string[];
+  /** These replace the fields of the job's origin. A repair that sends system software ends its `scope`. */
+  readonly origin?: Partial<JobOrigin>;
 }
 
 export interface PackedEnvironment {
