@@ -254,6 +254,15 @@ describe('a source without `outputs`', () => {
       expect(files).toEqual([Object.keys(PRINTED), ['a.up', 'b.up']]);
     }));
 
+  it('has the current version of a file that it has changed after its own source', () =>
+    withScene(async (scene) => {
+      await scene.submit(A, [{ a: 'old', b: '1' }]);
+      await scene.submit(B, [{ a: 'new' }], { ...CHANGES, from: [A] });
+      await scene.submit(C, [{ c: '3' }], { from: [A, B] });
+      await scene.finish();
+      expect(await sharedOf(scene, C)).toBe(String(fileSetOf({ a: 'new', b: '1', 'shard-000000': PRINTED['shard-000000'] })));
+    }));
+
   it('fails the later job if its files differ between the votes of a quorum', () =>
     withScene(async (scene) => {
       await scene.addDevice();

@@ -86,9 +86,12 @@ export async function listSourceFiles(source: EvidenceSource, bytes: SourceBytes
   // A source can delete the files of its own sources.
   const isDeleted = (path: string, { output }: SourceFile): boolean =>
     sources.some((job) => job.spec.from?.includes(output.job.id) === true && deletedBy.get(job)?.has(path));
-  const declared = withoutDeleted([...byPath.values()], isDeleted);
+  // It can also change them, and then has the current version.
+  const changed = new Set(changes.flatMap(({ path, output }) => output.job.spec.from?.map((id) => `${id} ${path}`) ?? []));
+  const isCurrent = ({ path, entry, output }: SourceFile): boolean => entry.type === 'folder' || !changed.has(`${output.job.id} ${path}`);
+  const declared = withoutDeleted([...byPath.values()].filter(isCurrent), isDeleted);
   byPath.clear();
-  for (const file of [...declared, ...placeChanges(withoutDeleted(changes, isDeleted), declared)]) add(file);
+  for (const file of [...declared, ...placeChanges(withoutDeleted(changes.filter(isCurrent), isDeleted), declared)]) add(file);
   for (const file of byPath.values()) {
     for (const parent of parentsOf(file.path)) {
       const other = byPath.get(parent);
