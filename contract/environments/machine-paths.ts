@@ -1,4 +1,4 @@
-/** What belongs to the machine. A captured shard has its own machine's, so it is neither sent nor compared. docs/jobs/capture.md lists it. */
+/** What belongs to the machine. A captured shard has its own machine's, so it is neither sent nor compared. docs/jobs/local-result.md lists it. */
 
 const KERNEL_AND_SANDBOX = /^\/(proc|sys|dev|corpgrid|run(?!\/media\/))(\/|$)/;
 const IDENTITY =
