@@ -171,7 +171,7 @@ const rules = [
   {
     name: 'packing-uses-the-file-platform',
     comment: 'This code also runs in a browser. Add what it needs of Node to FilePlatform.',
-    from: { path: BROWSER_PACKING, pathNot: '/(file-platform|scan-cache|spool|tar-bundle)\\.ts$' },
+    from: { path: BROWSER_PACKING, pathNot: '/(file-platform|scan-cache|spool|tar-bundle|user-setup)\\.ts$' },
     to: { dependencyTypes: ['core'] },
   },
   {

@@ -3,7 +3,7 @@ import { defineConfig } from 'vite';
 
 /** The modules of the job packer that need Node, and their replacements. */
 const BROWSER_MODULES = [
-  ...['installed-programs', 'job-view', 'file-platform', 'scan-cache', 'spool', 'tar-bundle'].map((name) => ({
+  ...['installed-programs', 'job-view', 'file-platform', 'scan-cache', 'spool', 'tar-bundle', 'user-setup'].map((name) => ({
     find: new RegExp(`^.*/${name}\\.ts$`),
     replacement: `${import.meta.dirname}/src/platform/browser-${name}.ts`,
   })),

@@ -63,6 +63,7 @@ export interface JobFiles {
   /** Absent if the job runs a module. */
   readonly run?: Run | undefined;
   readonly outputs?: readonly string[] | undefined;
+  readonly exclude?: readonly string[] | undefined;
   /** The standard input that all shards share. A retry cannot replace it. */
   readonly stdin?: ObjectRef | undefined;
 }

@@ -20,11 +20,11 @@ import { path, realpathSync } from '#runtime/files/file-platform.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
 
 import { startView } from './capture/job-view.ts';
-import { warnOfSecrets } from './file-rules/secret-warning.ts';
 import { listed } from './pack/amounts.ts';
 import { reviewCommand } from './pack/command-review.ts';
 import type { Captured } from './pack/environment/packed-environment.ts';
 import { withRealParent } from './pack/find-inputs.ts';
+import { reportedLeftOut } from './pack/left-out.ts';
 import { packBundles } from './pack/pack-bundles.ts';
 import { packModules } from './pack/pack-module.ts';
 import { findShards } from './pack/pack-shards.ts';
@@ -36,7 +36,7 @@ import { type JobOrigin, originOf } from './pack/job-origin.ts';
 import { readBounded } from './pack/read-bounded.ts';
 import { recordRoles } from './file-rules/record-roles.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
-import { byPath, isFolder } from './pack/walk-files.ts';
+import { isFolder } from './pack/walk-files.ts';
 import { findWritten } from './pack/written-paths.ts';
 
 /** Settings that replace those of the job file. `root` is an absolute path. */
@@ -233,7 +233,8 @@ interface Context {
 
 async function packWork(given: JobFile, { folder, id, idOf, overrides, options, warnings }: Context): Promise<PackedJob> {
   const job = overrides.cache === true && given.run !== undefined ? { ...given, cache: given.cache ?? true } : given;
-  const packing = new Packing(realpathSync(folder), { ...options, outFolders: (options.outFolders ?? []).map(withRealParent) });
+  const outFolders = (options.outFolders ?? []).map(withRealParent);
+  const packing = new Packing(realpathSync(folder), { ...options, outFolders, exclude: job.exclude });
   try {
     await findWritten(packing);
     const { module, mergeModule, languages } = await packModules(packing, job);
@@ -243,10 +244,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const { packEnvironment } = await import('./pack/environment/pack-environment.ts');
     const environment = await packEnvironment(packing, job);
     const capture = environment?.capture ?? startView(packing, job);
-    const earlierTrees = packing.treeFiles.length;
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
-    const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files, capture?.withholds);
-    await warnOfSecrets(packing, [...packing.treeFiles.slice(earlierTrees), source.files].flat());
+    const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files);
     bundles.push(...(environment?.bundles ?? []));
     const { shards, fields = [] } = await source.pack();
     const stdin = await packStdin(packing, job);
@@ -296,7 +295,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       files: source.files.length,
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
       locations: [...packing.locations, ...source.files.map(({ location }) => location)],
-      leftOut: [...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()].sort(byPath),
+      leftOut: reportedLeftOut(packing.leftOut, packing.isChecked(job)),
       warnings: [
         ...warnings,
         ...packing.warnings,

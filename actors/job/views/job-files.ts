@@ -13,13 +13,20 @@ const CONCURRENT_READS = 4;
 /** Lists the files of a job. Only the listing at the start of each bundle is read. @throws GridError OBJECT_MISSING, BAD_BUNDLE */
 export async function readJobFiles(
   objects: Pick<ObjectReader, 'open'>,
-  { bundles = [], shards, run, outputs, stdin, from, buckets }: JobSpec,
+  { bundles = [], shards, run, outputs, stdin, from, buckets, fileRoles }: JobSpec,
 ): Promise<JobFiles> {
   const listed: JobFiles['bundles'][number][] = [];
   for (const bundle of bundles) listed.push({ ...bundle, entries: await listBundle(objects, bundle) });
   // The shard table is left out if the coordinator generated it from other jobs' outputs or a bucket, because it was not submitted.
   const isTableGenerated = (from ?? buckets?.each) !== undefined && 'table' in shards && shards.table.placeFiles === true;
-  return { bundles: listed, ...('table' in shards && !isTableGenerated && { table: shards.table }), run, outputs, stdin };
+  return {
+    bundles: listed,
+    ...('table' in shards && !isTableGenerated && { table: shards.table }),
+    run,
+    outputs,
+    stdin,
+    exclude: fileRoles?.exclude,
+  };
 }
 
 /** @throws GridError OBJECT_MISSING, BAD_BUNDLE */

@@ -43,6 +43,7 @@ export function runCommand(program: Command): void {
     )
     .option('--no-workdir', 'start with an empty working directory')
     .option('--input <path...>', 'a file, folder or s3://BUCKET/KEY for every shard; repeatable')
+    .option('--exclude <glob...>', 'never send these files, and hide them from shards; patterns as in .gitignore; repeatable')
     .option('--stdin', 'read standard input to its end, and give it to every shard')
     .option('--from <job>', 'start with the output files of this job, which --each then matches; waits for it; repeatable', repeated)
     .option('--output <glob>', 'return only these files, or none (default: all new and changed files); repeatable', repeated)

@@ -17,6 +17,8 @@ export const FileRoles = z.strictObject({
   csv: Name.optional(),
   jsonl: Name.optional(),
   stdin: Name.optional(),
+  /** The patterns of the files that are never sent. A retry keeps to them. */
+  exclude: RoleNames.optional(),
   /** The files that named the packages of the environment. */
   packages: RoleNames.optional(),
 });

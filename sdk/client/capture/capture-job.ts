@@ -97,12 +97,6 @@ class JobCapture implements Capturing {
     this.#secrets = new SecretFiles(this.#earlier?.cleared ?? [], this.#named);
   }
 
-  readonly withholds = (location: string): boolean => {
-    if (!this.#secrets.hasAt(location)) return false;
-    this.#packing.leftOut.push({ path: shortPath(location, this.#settings.capture), reason: SECRET });
-    return true;
-  };
-
   /** Returns whether the input is packed as in any job. */
   #addInput(name: string, field: string): boolean {
     const { folder } = this.#packing;

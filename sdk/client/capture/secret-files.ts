@@ -1,9 +1,8 @@
 import { lstatSync } from 'node:fs';
-import path from 'node:path';
 
 import { ifPossible } from '#runtime/errors.ts';
 
-import { isPackageFile, isSecretFile, startOf } from '../file-rules/secrets.ts';
+import { isPackageSource, isSecretFile, startOf } from '../file-rules/secrets.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 import { foundFile } from '../installed/system-tree.ts';
 
@@ -32,9 +31,8 @@ export class SecretFiles {
   }
 
   has({ location, inode, changedMs, executable }: FoundFile): boolean {
-    const isPackageSource = isPackageFile(location) && !path.basename(location).startsWith('.');
     const isNamed = this.#named.some((each) => (each.endsWith('/') ? location.startsWith(each) : location === each));
-    if (isPackageSource || DISTRIBUTED.test(location) || isNamed) return false;
+    if (isPackageSource(location) || DISTRIBUTED.test(location) || isNamed) return false;
     const version = `${inode} ${changedMs}`;
     if ((this.cleared.get(location) ?? this.#earlier.get(location)) !== version) {
       // In /etc, a file that not everyone may read is private, whatever it contains.

@@ -11,7 +11,7 @@ import type { Packing } from '../pack/packing.ts';
  * Names are relative to the working directory. Returns no field for a job that is no command, or has no such file.
  */
 export function recordRoles(packing: Packing, job: FileWork, hasEnvironment: boolean): { fileRoles?: FileRoles } {
-  const { shards, stdin, workdir } = job;
+  const { shards, stdin, workdir, exclude = [] } = job;
   const root = path.resolve(packing.folder, typeof workdir === 'string' ? workdir : '.');
   const nameOf = (given: string): string => pathBelow(root, path.resolve(packing.folder, given)) ?? OUTSIDE + path.basename(given);
   const each = RoleNames.safeParse(packing.shardPatterns).data;
@@ -21,6 +21,7 @@ export function recordRoles(packing: Packing, job: FileWork, hasEnvironment: boo
     ...('csv' in shards && { csv: nameOf(shards.csv) }),
     ...('jsonl' in shards && { jsonl: nameOf(shards.jsonl) }),
     ...(stdin !== undefined && stdin !== OWN_STDIN && { stdin: nameOf(stdin) }),
+    ...(exclude.length > 0 && { exclude }),
     ...(hasEnvironment && packages && { packages }),
   };
   return job.run === undefined || Object.keys(fileRoles).length === 0 ? {} : { fileRoles };

@@ -11,6 +11,7 @@ const decoder = new TextDecoder();
 
 const CREDENTIAL_FILE = sharedPattern('credentialFile');
 const MAYBE_SECRET_FILE = sharedPattern('maybeSecretFile');
+const VARIABLES_FILE = sharedPattern('variablesFile');
 const SECRET_WORD = sharedPattern('secretWord');
 const SETTINGS_FILE = sharedPattern('settingsFile');
 const PACKAGE_FILE = sharedPattern('packageFile');
@@ -28,7 +29,7 @@ const SETTING_MARKS = [':', '=', '<'];
 
 /** Whether a file may be secret by its path alone, for callers that do not inspect its contents. */
 export function isSecretPath(path: string): boolean {
-  return CREDENTIAL_FILE.test(path) || SECRET_WORD.test(path) || MAYBE_SECRET_FILE.test(path);
+  return CREDENTIAL_FILE.test(path) || SECRET_WORD.test(path) || MAYBE_SECRET_FILE.test(path) || VARIABLES_FILE.test(path);
 }
 
 /** Whether a file belongs to an installed package, such as one in `node_modules`. Its keys are public examples. */
@@ -36,13 +37,21 @@ export function isPackageFile(path: string): boolean {
   return PACKAGE_FILE.test(path);
 }
 
+/** Whether a file is never withheld, because it is a package's own. A hidden one may have been put there. */
+export function isPackageSource(path: string): boolean {
+  return isPackageFile(path) && !/\/\.[^/]*$/.test(path);
+}
+
+export function textOf(bytes: Uint8Array): string {
+  // Decoding a binary file as UTF-8 takes ten times as long as reading it.
+  return bytes.includes(0) ? Buffer.from(bytes).toString('latin1') : decoder.decode(bytes);
+}
+
 /** The first `START_BYTES` of a regular file, as text. */
 export function startOf(location: string): string {
   const file = openSync(location);
   try {
-    const bytes = buffer.subarray(0, file.read(buffer, START_BYTES, 0));
-    // Decoding a binary file as UTF-8 takes ten times as long as reading it.
-    return bytes.includes(0) ? Buffer.from(bytes).toString('latin1') : decoder.decode(bytes);
+    return textOf(buffer.subarray(0, file.read(buffer, START_BYTES, 0)));
   } finally {
     file.close();
   }
@@ -56,9 +65,11 @@ export function isSecretFile(path: string, start: string, isExecutable = false):
   const parts = path.split('/');
   const name = parts.at(-1) ?? '';
   const has = (mark: string): boolean => start.includes(mark);
-  if (CREDENTIAL_FILE.test(path) || (name.startsWith('.') && isSecretPath(name)) || PRIVATE_KEY.test(start)) return true;
+  if (CREDENTIAL_FILE.test(path) || PRIVATE_KEY.test(start)) return true;
+  const isHidden = name.startsWith('.');
+  if (VARIABLES_FILE.test(name) ? hasSecretVariable(start, isHidden) : isHidden && isSecretPath(name)) return true;
   if (!isPackageFile(path) && !start.includes('\0') && TOKEN_MARKS.some(has) && ACCESS_TOKEN.test(start)) return true;
-  if ((isExecutable && start.startsWith('#!')) || !SETTINGS_FILE.test(path)) return false;
+  if ((isExecutable && start.startsWith('#!')) || !(SETTINGS_FILE.test(path) || VARIABLES_FILE.test(name))) return false;
   // In the name of a table, a token is usually a unit of text.
   const isAboutText = /\.csv$/i.test(name) && !KEY_LIKE.test(start);
   const words = parts.slice(-2).join('/');
@@ -66,6 +77,16 @@ export function isSecretFile(path: string, start: string, isExecutable = false):
   if (!SETTING_MARKS.some(has)) return false;
   const settings = start.replaceAll(/<!--[^]*?(-->|$)/g, '').replaceAll(/^[ \t]*#.*/gm, '');
   return SECRET_SETTING.test(settings);
+}
+
+/** For a file such as `.env`. A variable counts in a comment too, and in a hidden file so does whatever cannot be judged. */
+function hasSecretVariable(text: string, isHidden: boolean): boolean {
+  if (isHidden && Buffer.byteLength(text) >= START_BYTES) return true;
+  return text.split(/\r?\n/).some((line) => {
+    const [, name, value = ''] = /^[#\s]*(?:export\s+)?([\w.-]{1,100})\s*=\s*(.*)$/.exec(line) ?? [];
+    if (name === undefined) return isHidden && !/^\s*(#|$)/.test(line);
+    return isSecretVariable(name, value.replace(/(^|\s+)#.*|\s+$/, '').replace(/^(["'])(.*)\1$/, '$2'));
+  });
 }
 
 /** Whether an environment variable looks secret, by its name or its value. */

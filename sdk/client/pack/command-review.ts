@@ -1,20 +1,15 @@
-import { isBucketUrl } from '#contract/data/buckets.ts';
 import { splitCmd } from '#contract/jobs/cmd-line.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { isShell, scriptPositions } from '#contract/jobs/nested-shell.ts';
 import { placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
-import { CRLF_PROBLEM, interpreterOf, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
+import { CRLF_PROBLEM, startProblem } from '#contract/jobs/script-start.ts';
 import { templatesOf } from '#contract/jobs/shard-command.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { openSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
-import { globMatcher, literalStartOf } from '#runtime/files/glob.ts';
-import { shellWord } from '#runtime/os/shell-word.ts';
 
 import { type FlagLabels, flagName, flagValues } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
-import { pathBelow, placeOf } from './find-inputs.ts';
-import { outerPathOf } from './pack-bundles.ts';
 import type { Packing } from './packing.ts';
 import { shellDifferences } from './shell-differences.ts';
 import { directiveWarnings, variableWarnings } from './slurm/warnings.ts';
@@ -39,9 +34,6 @@ const DIRECTIVE = /^#(PBS|BSUB|\$) +-/m;
 const TASK_VARIABLE = /\b(PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
 /** The placeholders of GNU parallel, Snakemake, HTCondor and Slurm. */
 const OTHER_PLACEHOLDER = /(?<!\$)\{(\d?(\.|\/|\/\.|\/\/)?|#|(wildcards|params|input|output)\.\w+)\}|\$\((Process|ProcId|Item)\)|%a\b/;
-/** An absolute path below one of these folders may refer to the shard's own file system. */
-const SHARD_FOLDERS = /^\/(work|tmp|usr(\/.*)?)?$/;
-const USER_PATH = new RegExp(`^(?:${USER_FOLDERS})/`);
 
 const TIME_READER = /\b(g?make|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
 
@@ -77,8 +69,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const isRepaired = /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' '));
   const ofSyntax = [
     ...values,
-    ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired, isCaptured, labels)) : []),
-    ...(isCaptured ? [] : unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})], programsOf(job.run, []))),
+    ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired, labels)) : []),
     ...foreignSyntaxWarnings(job, text, labels),
     ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start, labels)),
   ];
@@ -86,7 +77,6 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   return [
     ...ofSyntax,
     ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)], labels),
-    ...importWarnings(reviewed, shardFiles),
     ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels),
     ...shellDifferences(packing, job, {
       source: text,
@@ -175,102 +165,17 @@ function withNested(reviewed: ReviewedJob, scripts: readonly Script[]): Script[]
   return [...found.values()];
 }
 
-/** Python finds a module by listing its folder, so no record of missed paths shows that it is the file of another shard. */
-function importWarnings({ packing, job }: ReviewedJob, shardFiles: readonly FoundFile[]): string[] {
-  if (!/\b(pytest|unittest|python[\d.]*( -\w+)* "?\{file\})/.test([job.run].flat().join(' '))) return [];
-  const shared = new Set(packing.locations);
-  const modules = shardFiles.filter((file) => file.path.endsWith('.py') && file.isFolder !== true);
-  const unshared = new Map(modules.flatMap((file) => (shared.has(file.location) ? [] : [[path.basename(file.path).slice(0, -3), file]])));
-  const imported = modules.flatMap((file) => {
-    const lines = startOf(file.location).match(/^[ \t]*(from \S+ )?import [^#\n]*/gm) ?? [];
-    return lines.flatMap((line) => line.split(/\W+/).flatMap((name) => unshared.get(name) ?? [])).filter((other) => other !== file);
-  });
-  const names = [...new Set(imported.map((file) => file.path))];
-  if (names.length === 0) return [];
-  const { labels } = packing.options;
-  const inputs = flagValues(
-    names.flatMap((name) => ['--input', name]),
-    labels,
-  );
-  return [`other files import ${listed(names)}, but ${flagName('--each', labels)} gives a shard only its own file. Add ${inputs}`];
-}
-
 /** `isRepaired`: the command changes modes or line ends itself. */
-function scriptWarnings(
-  { name, startedBy, start, isExecutable: mayStart }: Script,
-  isRepaired: boolean,
-  isCaptured: boolean,
-  labels?: FlagLabels,
-): string[] {
-  const interpreter = startedBy === 'system' ? interpreterOf(start) : undefined;
+function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean, labels?: FlagLabels): string[] {
   const shellProblem = startedBy === 'shell' && /^[^\n]*\r\n/.test(start) ? CRLF_PROBLEM : null;
   const problem = isRepaired ? null : startedBy === 'system' ? startProblem(start, mayStart) : shellProblem;
   const directive = DIRECTIVE.exec(start)?.[1];
   const options = ['--array', '--cpus', '--gpus', '--memory'].map((flag) => flagName(flag, labels)).join(', ');
   return [
     problem !== null && `${name} ${problem}`,
-    !isCaptured &&
-      USER_PATH.test(interpreter ?? '') &&
-      `${name} starts with #!${interpreter}, which a shard does not have. Write #!/usr/bin/env and a program’s name`,
     directive !== undefined &&
       `the #${directive} lines of ${name} are ignored. The options for them are ${options} and ${flagName('--time', labels)}`,
   ].filter((warning) => warning !== false);
-}
-
-/**
- * Words that name a file or folder that exists here, but not in a shard. One of the `programs` may be built by the command, and otherwise
- * fails with its own advice.
- */
-function unsentWarnings(reviewed: ReviewedJob, words: readonly string[], programs: readonly string[]): string[] {
-  const { packing, job, root } = reviewed;
-  const names = [...new Set(words.map((word) => word.replace(/^-[\w-]+=/, '')))];
-  const input = packing.options.fromFlags === true ? flagName('--input', packing.options.labels) : '`inputs`';
-  const isOwn = (name: string): boolean => !SHARD_FOLDERS.test(root) && path.isAbsolute(name) && pathBelow(root, name) !== null;
-  const isInput = (name: string): boolean =>
-    path.isAbsolute(name) &&
-    !SHARD_FOLDERS.test(name) &&
-    (job.inputs ?? []).some((one) => path.isAbsolute(one) && pathBelow(one, name) !== null);
-  const isElsewhere = (name: string): boolean =>
-    name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name) || isInput(name);
-  // An image has its own folders, and an earlier job or a bucket may supply any file.
-  const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock ?? job.environment?.bring) !== undefined;
-  const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realPathOf(path.resolve(root, name)) !== null);
-  const isSupplied = job.from !== undefined || job.inputs?.some(isBucketUrl) === true;
-  const unsent = isSupplied ? [] : names.filter((name) => !programs.includes(name) && isUnsent(reviewed, name));
-  return [
-    ...outside.flatMap((name) => outsideWarning(reviewed, name) ?? []).slice(0, 3),
-    unsent.length > 0 && `the command names ${listed(unsent)}, which is not uploaded. If the command reads it, send it with ${input}`,
-  ].filter((warning) => warning !== false);
-}
-
-/** For a path outside the working directory. Null if an input is there. */
-function outsideWarning({ packing, job, root }: ReviewedJob, name: string): string | null {
-  const location = path.resolve(root, name);
-  const below = (input: string): string | null => pathBelow(path.resolve(packing.folder, input), location);
-  const start = `the command names ${name}, but a shard has only its working directory`;
-  const inside = pathBelow(root, location);
-  if (inside !== null) return `${start}. Use a relative path: ${shellWord(inside || '.')}`;
-  const given = job.inputs?.find((input) => below(input) !== null);
-  const input = given ?? (path.isAbsolute(name) ? name : path.relative(packing.folder, location));
-  const add = `Add ${packing.options.fromFlags === true ? flagValues(['--input', input], packing.options.labels) : `${input} to \`inputs\``}`;
-  if (!path.isAbsolute(name) && outerPathOf(packing, job, input) !== null) return given === undefined ? `${start}. ${add}` : null;
-  const arrival = [placeOf(packing, path.resolve(packing.folder, input)), below(input)].filter(Boolean).join('/');
-  return `${start}. Use the path at which the input arrives: ${shellWord(arrival)}${given === undefined ? `. ${add}` : ''}`;
-}
-
-function isUnsent({ packing, job: { outputs = [] }, root, sent }: ReviewedJob, word: string): boolean {
-  const name = path.isAbsolute(word) ? null : pathBelow(root, path.resolve(root, word));
-  const location = name === null || name === '' ? null : realPathOf(path.resolve(root, name));
-  if (name === null || location === null || sent.has(location) || packing.written.has(location)) return false;
-  const isWritten = (start: string): boolean => `${start}/`.startsWith(`${name}/`) || name.startsWith(`${start}/`);
-  if (globMatcher(outputs)(name) || outputs.map(literalStartOf).some(isWritten)) return false;
-  if (statSync(location).isFile()) return true;
-  // The name of a folder is often a word with another meaning, as in `make build`.
-  return (
-    word.includes('/') &&
-    packing.leftOut.some((entry) => entry.path === `${name}/`) &&
-    ![...sent].some((file) => pathBelow(location, file) !== null)
-  );
 }
 
 /** `text` is the command and the scripts that it starts. */

@@ -45,6 +45,7 @@ export async function findEach(packing: Packing, patterns: readonly string[]): P
     if (files.length === 0)
       throw noMatch(packing, `no ${isForFolders(pattern) ? 'folder' : 'file'} matches ${pattern}`, 'shards.each', reported);
     for (const file of files) {
+      if (packing.excludes(file.isFolder === true ? `${file.path}/` : file.path, file.location)) continue;
       const other = found.get(file.path) ?? file;
       if (other.location !== file.location) {
         const message = `${other.location} and ${file.location} would both be ${file.path} in the working directory`;
@@ -54,6 +55,8 @@ export async function findEach(packing: Packing, patterns: readonly string[]): P
     }
     await packing.pause();
   }
+  if (found.size === 0 && patterns.length > 0)
+    throw new GridError('BAD_SPEC', `all matches of ${listed(patterns)} are excluded`, { path: 'exclude', fix: 'exclude fewer files' });
   // A file that one pattern left out may have matched another.
   const leftOut = packing.leftOut.splice(0).filter((entry) => !found.has(entry.path.replace(/\/$/, '')));
   for (const entry of leftOut) packing.leftOut.push(entry);
@@ -116,6 +119,7 @@ export async function findFiles(packing: Packing, root: string, { include, exclu
   } catch (error) {
     throw packing.unreadable(`the folder ${root}`, 'shards.files.root', error);
   }
+  files = files.filter((file) => !packing.excludes(file.path, file.location));
   if (files.length === 0) throw noMatch(packing, `no file below ${root} matches ${include.join(', ')}`, 'shards.files.include', 0);
   // The patterns of `each` have no exclusions.
   if (isPlaced && exclude.length === 0)

@@ -1,8 +1,9 @@
 import ignore, { type Ignore } from 'ignore';
 
-import { existsSync, path, readText, statSync } from '#runtime/files/file-platform.ts';
+import { existsSync, path, readText, statIfExists, statSync } from '#runtime/files/file-platform.ts';
 
 import { pathBelow } from './find-inputs.ts';
+import { excludeFilesOf } from './workdir/user-setup.ts';
 
 interface Layer {
   /** The folder that the rules are relative to. */
@@ -10,7 +11,16 @@ interface Layer {
   readonly rules: Ignore;
 }
 
-/** The ignore rules that apply in one folder: those of its own `.gitignore` and of the folders above it. */
+/** The top folder of the innermost repository that has this folder. */
+export function repositoryOf(folder: string): string | null {
+  if (existsSync(path.join(folder, '.git'))) return folder;
+  return path.dirname(folder) === folder ? null : repositoryOf(path.dirname(folder));
+}
+
+/**
+ * The ignore rules that apply in one folder: those of its own `.gitignore`, of the folders above it and of its repository. They are matched
+ * here, because a browser and a folder outside a repository have no git to ask.
+ */
 export class GitIgnore {
   /** Innermost first. */
   readonly #layers: readonly Layer[];
@@ -22,13 +32,10 @@ export class GitIgnore {
   /** The rules that `root` inherits from its repository. None if they ignore `root` itself: the user asked for its files. */
   static above(root: string): GitIgnore {
     const none = new GitIgnore([]);
+    const top = repositoryOf(root) ?? root;
     const folders: string[] = [];
-    let top = root;
-    for (; !existsSync(path.join(top, '.git')); top = path.dirname(top)) {
-      if (path.dirname(top) === top) return none;
-      folders.unshift(top);
-    }
-    let rules = none.#with(top, path.join(top, '.git', 'info', 'exclude'));
+    for (let folder = root; folder !== top; folder = path.dirname(folder)) folders.unshift(folder);
+    let rules = none;
     for (const folder of folders) {
       rules = rules.within(path.dirname(folder));
       if (rules.ignores(folder, true)) return none;
@@ -36,9 +43,11 @@ export class GitIgnore {
     return rules;
   }
 
-  /** These rules and those of the folder's own `.gitignore`. */
+  /** These rules and those of the folder's own `.gitignore`. The top folder of a repository inherits no rules. */
   within(folder: string): GitIgnore {
-    return this.#with(folder, path.join(folder, '.gitignore'));
+    const git = statIfExists(path.join(folder, '.git'));
+    const files = [...(git === undefined ? [] : excludeFilesOf(folder, git.isFile())), path.join(folder, '.gitignore')];
+    return files.reduce((rules, file) => rules.#with(folder, file), git === undefined ? this : new GitIgnore([]));
   }
 
   /** Ask for a folder before its contents. */

@@ -2,27 +2,22 @@ import { isBucketUrl } from '#contract/data/buckets.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { mountPointOf } from '#contract/data/outer-inputs.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
-import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { foldersAbove } from '#runtime/files/file-entry.ts';
 import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { counted, sizeText } from './amounts.ts';
-import { warnOfEarlierResults } from './earlier-results-warning.ts';
+import { counted } from './amounts.ts';
+import { warnOfEarlierResults } from './workdir/earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
-import { isResultsFolder } from '../results/is-results-folder.ts';
-import { addProducts } from './add-products.ts';
-import { addOutputFolders } from './output-folders.ts';
 import { addBundle, packTree } from './pack-tree.ts';
-import { atField, type Packing } from './packing.ts';
+import { ARCHIVE, atField, type Packing } from './packing.ts';
 import { fileAt, type FoundFile, isFolder, modesAbove } from './walk-files.ts';
-import { bundleLimit, type Tree, type TreeRules, walkTree } from './walk-tree.ts';
+import { bundleLimit, type Tree, walkTree } from './walk-tree.ts';
+import { listWorkdir, type SentOtherwise } from './workdir/list-workdir.ts';
 
 /** The working directory and the shared inputs of a job, as file sets. */
 
-const DEFAULT_WORKDIR = { maxBytes: 100 * MIB, maxFiles: 10_000 };
-const ARCHIVE = /\.(tar\.gz|tgz|tar)$/i;
 const WORKDIR = 'working directory';
 
 interface Placed {
@@ -36,20 +31,18 @@ interface Input extends Placed {
   readonly field: string;
 }
 
-/** Lists everything before it reads any file, so that a limit is reported at once. `shardFiles` are left out of the working directory, and so are the files that it `withholds`. */
-export async function packBundles(
-  packing: Packing,
-  job: FileWork,
-  shardFiles: readonly (Placed | FoundFile)[],
-  withholds?: (location: string) => boolean,
-): Promise<Bundle[]> {
+/** Lists everything before it reads any file, so that a limit is reported at once. `shardFiles` are left out of the working directory, unless the command names them. */
+export async function packBundles(packing: Packing, job: FileWork, shardFiles: readonly (Placed | FoundFile)[]): Promise<Bundle[]> {
   const inputs = inputsOf(packing, job.inputs ?? []);
   const trees: (readonly [Input, Tree])[] = [];
   for (const input of inputs) trees.push([input, await atField(input.field, listInput(packing, input))]);
   const bundles: Bundle[] = [];
   const given = job.workdir ?? (job.run === undefined ? false : undefined);
   const sent = [...inputs, ...shardFiles, ...(given === undefined ? tableFileOf(packing, job) : [])];
-  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, job, given, sent, withholds));
+  const locationsOf = (files: typeof sent): Set<string> => new Set(files.map(({ location }) => location));
+  const parents = new Set(sent.flatMap((each) => parentsOf('place' in each ? each.place : each.path)));
+  const otherwise = { inputs: locationsOf(inputs), all: locationsOf(sent), parents };
+  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, job, given, otherwise));
   if (workdir !== null) bundles.push(workdir);
   const own = new Set(packing.locations);
   for (const [input, tree] of trees) reportReplaced(packing, input, tree, own);
@@ -64,7 +57,7 @@ export async function packBundles(
 }
 
 /** The path from the working directory to an input outside it, if a shard can have the input there. */
-export function outerPathOf({ folder }: Packing, { run, workdir, mounts }: FileWork, given: string): string | null {
+function outerPathOf({ folder }: Packing, { run, workdir, mounts }: FileWork, given: string): string | null {
   const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
   if (run === undefined || path.isAbsolute(given) || !isFolder(root)) return null;
   const relative = path.relative(root, path.resolve(folder, given)).split(path.sep).join('/');
@@ -101,6 +94,7 @@ function inputsOf(packing: Packing, paths: readonly string[]): Input[] {
         fix: `name the files and folders in it, or use ${packing.options.fromFlags === true ? '--workdir' : '`workdir`'}`,
       });
     }
+    if (packing.excludes(isFolder(resolved) ? `${input.place}/` : input.place, resolved)) continue;
     const other = inputs.get(input.place) ?? input;
     if (other.location !== input.location) {
       const message = `${other.given} and ${given} would both be ${input.place} in the working directory`;
@@ -112,18 +106,6 @@ function inputsOf(packing: Packing, paths: readonly string[]): Input[] {
     inputs.set(input.place, other);
   }
   return [...inputs.values()];
-}
-
-function defaultWorkdirLimit({ folder, options }: Packing): TreeRules['check'] {
-  const { maxBytes, maxFiles } = DEFAULT_WORKDIR;
-  const [all, none] = options.fromFlags === true ? ['--workdir .', '--no-workdir'] : ['`workdir: .`', '`workdir: false`'];
-  return (entries, bytes) => {
-    if (entries <= maxFiles && bytes <= maxBytes) return;
-    const limit = bytes > maxBytes ? sizeText(maxBytes) : counted(maxFiles, 'file');
-    throw new GridError('TOO_LARGE', `the default working directory ${folder} has more than ${limit}`, {
-      fix: `to upload all of it, give ${all}; otherwise name a smaller folder, or give ${none}`,
-    });
-  };
 }
 
 /** A shared input is sent whole, hidden and git-ignored files included. A symbolic link that the user names is followed. */
@@ -153,13 +135,7 @@ function isEmpty({ files, others }: Tree): boolean {
 }
 
 /** Null if there is nothing to send. */
-async function packWorkdir(
-  packing: Packing,
-  job: FileWork,
-  given: string | undefined,
-  sent: readonly (Placed | FoundFile)[],
-  withholds: TreeRules['withholds'],
-): Promise<Bundle | null> {
+async function packWorkdir(packing: Packing, job: FileWork, given: string | undefined, sent: SentOtherwise): Promise<Bundle | null> {
   packing.step = `listing the ${WORKDIR}`;
   const name = given ?? packing.folder;
   let tree: Tree;
@@ -170,51 +146,12 @@ async function packWorkdir(
       if (stats.isFile() && ARCHIVE.test(name)) return await packWorkdirArchive(packing, root, name);
       throw new GridError('BAD_SPEC', `${name} is not a folder, or a .tar.gz, .tgz or .tar file`, { fix: 'name the folder that it is in' });
     }
-    const locations = new Set(sent.map(({ location }) => location));
-    const parents = new Set<string>();
-    for (const each of sent) for (const parent of parentsOf('place' in each ? each.place : each.path)) parents.add(parent);
-    tree = await walkTree(packing, root, {
-      prefix: '',
-      isFiltered: true,
-      // Where an input is placed below a link, a real folder takes the place of the link.
-      isSentOtherwise: (location, file, entry) =>
-        locations.has(location) ||
-        (entry.isSymbolicLink() && parents.has(file)) ||
-        (given === undefined && isLeftOutOfStep(packing, location, file, entry.isDirectory())),
-      withholds,
-      check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
-    });
-    // A cached job has no file times, so `make` would take a stale product for a current one.
-    if (job.cache !== true) addProducts(packing, tree, root, locations);
-    addOutputFolders(packing, tree, root, job);
+    tree = await listWorkdir(packing, job, root, sent);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }
   await warnOfEarlierResults(packing, tree.files, given !== undefined);
   return isEmpty(tree) ? null : addTree(packing, WORKDIR, tree);
-}
-
-/**
- * Whether a file is left out of a pipeline step's working directory. It would add stale files to the step's input or, with `cache`, make
- * the step run again although nothing that it reads has changed.
- */
-function isLeftOutOfStep(
-  { options: { pipeline, outFolders = [] }, leftOut }: Packing,
-  location: string,
-  name: string,
-  isDirectory: boolean,
-): boolean {
-  if (pipeline === undefined) return false;
-  if (name === pipeline.file) return true;
-  const source = isDirectory ? undefined : pipeline.sourceOf(name);
-  if (isDirectory && isResultsFolder(location) && !outFolders.includes(location) && !pipeline.mayEnter(name))
-    leftOut.push({ path: `${name}/`, reason: 'holds the results of an earlier job' });
-  else if (!isDirectory && pipeline.isOfOthers(name))
-    leftOut.push({ path: name, reason: `is used only by other steps, so ${pipeline.step} does not get it` });
-  else if (source !== undefined)
-    leftOut.push({ path: name, reason: `matches the outputs of ${source}, so ${pipeline.step} does not get the local file` });
-  else return false;
-  return true;
 }
 
 async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<Bundle | null> {

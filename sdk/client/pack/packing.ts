@@ -1,13 +1,15 @@
 import type { WantedEnvironment } from '#contract/api/environments.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { OuterInput } from '#contract/data/outer-inputs.ts';
 import { GridError } from '#runtime/errors.ts';
-import { path, yieldToEventLoop } from '#runtime/files/file-platform.ts';
+import { path, system, yieldToEventLoop } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
 
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
+import { excludedBy } from './excluded.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
 import type { FoundFile } from './found-file.ts';
 
@@ -62,6 +64,8 @@ export interface PackOptions {
   readonly outFolders?: readonly string[];
   /** For a job whose changes will be applied: the paths below a folder that earlier jobs have created. */
   readonly productsIn?: ((folder: string) => readonly string[]) | undefined;
+  /** The job's `exclude`. */
+  readonly exclude?: readonly string[] | undefined;
   /** The absolute path of the job file, which may have any name. */
   readonly jobFile?: string;
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
@@ -135,6 +139,7 @@ export interface PackedPart {
 }
 
 const PAUSE_EVERY_MS = 100;
+export const ARCHIVE = /\.(tar\.gz|tgz|tar)$/i;
 
 /** The state that the steps of packing one job share. */
 export class Packing {
@@ -172,12 +177,29 @@ export class Packing {
   readonly startedAt = Date.now();
   /** The current step, for progress reports. */
   step = '';
+  readonly #isExcluded: (name: string) => boolean;
+  readonly #isExcludedOutside: ((name: string) => boolean) | undefined;
   readonly #spools: Spool[] = [];
   #pausedAt = performance.now();
 
   constructor(folder: string, options: PackOptions = {}) {
     this.folder = folder;
     this.options = options;
+    this.#isExcluded = excludedBy(options.exclude);
+    const outer = options.exclude?.filter((pattern) => pattern.startsWith('../')) ?? [];
+    this.#isExcludedOutside = outer.length === 0 ? undefined : excludedBy(outer);
+  }
+
+  /** Whether `exclude` matches a path in a shard, or the local path of an input from elsewhere. The name of a folder ends with `/`. */
+  excludes(name: string, location = ''): boolean {
+    const local = (): string => path.relative(this.folder, location).replaceAll(path.sep, '/') + (name.endsWith('/') ? '/' : '');
+    return this.#isExcluded(name) || (location !== '' && this.#isExcludedOutside?.(local()) === true);
+  }
+
+  /** Whether a client will compare what the shards of this job missed with this machine's files. */
+  isChecked({ run, publish, worker, watch, workdir }: FileWork): boolean {
+    const isWatched = run !== undefined && publish === undefined && worker === undefined && watch !== false;
+    return isWatched && system !== 'browser' && this.options.isScheduled !== true && !ARCHIVE.test(String(workdir));
   }
 
   /** What relative paths start from, as a message names it. */

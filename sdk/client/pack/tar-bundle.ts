@@ -2,7 +2,8 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { posix } from 'node:path';
-import { pipeline } from 'node:stream';
+import { pipeline, Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { createGunzip } from 'node:zlib';
 
 import { Parser, type ReadEntry } from 'tar';
@@ -16,9 +17,11 @@ import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '
 import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import type { Spool } from '#runtime/files/spool.ts';
 
+import { isPackageSource, isSecretFile, START_BYTES, textOf } from '../file-rules/secrets.ts';
 import { counted, sizeText } from './amounts.ts';
 import type { PlacedSet } from './pack-tree.ts';
 import type { Packing } from './packing.ts';
+import { REASONS } from './walk-files.ts';
 
 /**
  * Converts a tar archive to file sets. The contents go to one temporary file, so no name from the archive is ever created on this machine.
@@ -52,6 +55,7 @@ export async function packArchive(packing: Packing, location: string, name: stri
       archive.write(chunk as Buffer);
       await packing.pause();
     }
+    await archive.withhold(packing);
     const entries = archive.finish();
     // A shared input replaces an entry with the same path, and its time is already recorded.
     for (const [path, time] of archive.times) if (!packing.times.has(path)) packing.times.set(path, time);
@@ -75,8 +79,8 @@ export async function packArchive(packing: Packing, location: string, name: stri
 async function inspect(location: string): Promise<{ readonly size: number; readonly isGzip: boolean }> {
   const handle = await open(location);
   try {
-    const { buffer } = await handle.read(Buffer.alloc(2), { position: 0 });
-    return { size: (await handle.stat()).size, isGzip: buffer.toString('hex') === '1f8b' };
+    const { buffer: start } = await handle.read(Buffer.alloc(2), { position: 0 });
+    return { size: (await handle.stat()).size, isGzip: start.toString('hex') === '1f8b' };
   } finally {
     await handle.close();
   }
@@ -132,6 +136,20 @@ class Archive {
     let at = 0;
     for (; at < chunk.length && !this.#hasEnded; at += 512) this.#parser.write(chunk.subarray(at, at + 512));
     if (chunk.subarray(at).some((byte) => byte !== 0)) throw this.refusal('has data after its end');
+  }
+
+  /** Removes what the job excludes, and the files that look secret. */
+  async withhold(packing: Packing): Promise<void> {
+    for (const [path, entry] of this.#entries) {
+      if (!packing.excludes(entry.type === 'folder' ? `${path}/` : path)) {
+        if (entry.type !== 'file' || isPackageSource(path)) continue;
+        const start = await buffer(Readable.from(this.contentsOf(path, entry.size).read(0, Math.min(entry.size, START_BYTES))));
+        if (!isSecretFile(path, textOf(start), entry.executable)) continue;
+        packing.leftOut.push({ path, reason: REASONS.secret });
+      }
+      this.#entries.delete(path);
+      this.times.delete(path);
+    }
   }
 
   /** The sorted entries. A folder that has contents needs no entry. */

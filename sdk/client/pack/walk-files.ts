@@ -7,9 +7,10 @@ import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
 import type { FoundFile } from './found-file.ts';
+import { REASONS } from './left-out.ts';
 import { type Packing, unreadableReason } from './packing.ts';
 
-export type { FoundFile };
+export { type FoundFile, REASONS };
 
 export interface Search {
   /** The real path of the folder to search. */
@@ -28,19 +29,6 @@ export interface Search {
   /** Leaves out what downloads wrote, and what the command itself writes. */
   readonly skipsWritten: boolean;
 }
-
-export const REASONS = {
-  hidden: 'is hidden',
-  ignored: 'is ignored by git',
-  webhook: 'has the URL of a webhook',
-  outerLink: 'is a symbolic link that leads out of the folder',
-  letterCase: 'matches the pattern only in another letter case',
-  folder: 'is a folder',
-  link: 'is a symbolic link',
-  special: 'is not a regular file',
-  results: 'was written by a download',
-  written: 'is written by this command',
-} as const;
 
 export function byPath(a: { readonly path: string }, b: { readonly path: string }): number {
   return comparePaths(a.path, b.path);

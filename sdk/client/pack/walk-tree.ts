@@ -1,17 +1,7 @@
-import { JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { isClientRecord } from '#contract/jobs/results-layout.ts';
 import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import {
-  type FolderEntry,
-  listFolder,
-  lstatSync,
-  path,
-  readlinkSync,
-  readText,
-  realpathSync,
-  statSync,
-} from '#runtime/files/file-platform.ts';
+import { type FolderEntry, listFolder, lstatSync, path, readlinkSync, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
@@ -20,8 +10,10 @@ import { counted, sizeText } from './amounts.ts';
 import { pathBelow } from './find-inputs.ts';
 import { GitIgnore } from './git-ignore.ts';
 import { type Packing, unreadableReason } from './packing.ts';
-import { readBounded } from './read-bounded.ts';
 import { fileAt, folderEntry, type FoundFile, REASONS } from './walk-files.ts';
+
+/** Hidden files that programs load by themselves. Other hidden files may hold a bare password, which nothing would recognize. */
+const HIDDEN_SETTINGS = /^\.(env|Renviron|Rprofile)$/;
 
 /** The contents of a bundle before its files are hashed. */
 export interface Tree {
@@ -39,8 +31,6 @@ export interface TreeRules {
   readonly followsOuterLinks?: boolean;
   /** Whether the job gets this file or folder in another way. It is then skipped without a report. */
   readonly isSentOtherwise: (location: string, name: string, entry: FolderEntry) => boolean;
-  /** Whether a regular file must not be sent. It reports that itself. */
-  readonly withholds?: ((location: string) => boolean) | undefined;
   /** Called as the tree grows, so that it can throw at a limit before the rest is listed. */
   readonly check: (entries: number, bytes: number) => void;
 }
@@ -66,7 +56,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
   let sentOtherwise = 0;
 
   function filterReason(location: string, entry: FolderEntry, ignored: GitIgnore): string | null {
-    if (entry.name.startsWith('.')) return REASONS.hidden;
+    if (entry.name.startsWith('.') && (entry.isDirectory() || !HIDDEN_SETTINGS.test(entry.name))) return REASONS.hidden;
     return packing.writtenReason(location, root) ?? (ignored.ignores(location, entry.isDirectory()) ? REASONS.ignored : null);
   }
 
@@ -94,7 +84,6 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
     if (isLink && rules.followsOuterLinks === true) packing.outerLinks.push(prefix + name);
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
     if (file === null) return isLink ? REASONS.outerLink : REASONS.special;
-    if (rules.withholds?.(location) === true) return null;
     tree.files.push(file);
     keepTime(file.path, file.modifiedMs);
     bytes += file.size;
@@ -114,6 +103,8 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
       if (isClientRecord(entry.name)) continue;
       const name = folder + entry.name;
       const location = base + entry.name;
+      const shown = `${prefix}${name}${entry.isDirectory() ? '/' : ''}`;
+      if (packing.excludes(shown, location)) continue;
       if (rules.isSentOtherwise(location, name, entry)) {
         sentOtherwise += 1;
         continue;
@@ -123,14 +114,13 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
         const problem = pathProblem(prefix + name);
         reason =
           (ignored && filterReason(location, entry, ignored)) ??
-          (isFiltered && !entry.isSymbolicLink() && (await hasWebhook(packing, location)) ? REASONS.webhook : null) ??
           (problem && `cannot be sent: ${problem}`) ??
           (entry.isDirectory() ? await takeFolder(name, location, ignored) : takeFile(name, location, entry));
       } catch (error) {
         if (error instanceof GridError) throw error;
         reason = unreadableReason(error);
       }
-      if (reason !== null) packing.leftOut.push({ path: `${prefix}${name}${entry.isDirectory() ? '/' : ''}`, reason });
+      if (reason !== null) packing.leftOut.push({ path: shown, reason });
       rules.check(count(), bytes);
       if (packing.isPauseDue) await packing.pause();
     }
@@ -138,19 +128,6 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
 
   await visit('', root, isFiltered ? GitIgnore.above(root) : null);
   return tree;
-}
-
-/** The URL of a webhook is a credential, so a job file with one must reach neither the grid's objects nor its devices. */
-async function hasWebhook({ options: { jobFile } }: Packing, location: string): Promise<boolean> {
-  const stats = location === jobFile || /\.(ya?ml|json)$/i.test(location) ? statSync(location) : null;
-  if (stats?.isFile() !== true || (stats.size > 65_536 && location !== jobFile)) return false;
-  // Parsing is slow. UTF-16 has zeros between the letters.
-  if (!readText(location).replaceAll('\0', '').includes('notify')) return false;
-  const source = { name: location, bytes: [await readBounded(location, Infinity, location)], warn() {} };
-  const value = await (await import('./read-job-file.ts')).readJobFile(source).catch(() => null);
-  const { data: pipeline } = JobsFile.safeParse(value);
-  const parts = [JobFile.safeParse(value).data, pipeline, ...Object.values(pipeline?.jobs ?? {})];
-  return parts.some((part) => part?.notify?.some(({ to }) => /^http/i.test(to)));
 }
 
 /** The link's target as a relative path that stays below the root, or null. An absolute target below the root is made relative. */

@@ -22,6 +22,7 @@ import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
+import { namedFiles } from '../pack/workdir/named-files.ts';
 import { findWritten } from '../pack/written-paths.ts';
 import { isResultsFolder } from '../results/is-results-folder.ts';
 import { fileRowsOf } from '../results/job-inputs.ts';
@@ -73,7 +74,9 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   const inputs = new Map(own.flatMap((bundle) => (bundle.readOnly === true ? [[bundle, rootOf(bundle)] as const] : [])));
   // The working directory lacks the inputs that are inside it. So what it holds under the name of an input is something else.
   const isWorkdir = withRealParent(path.resolve(folder, place.workdir ?? '.')) === folder;
-  const workdirPaths = pathsOf(isWorkdir ? filesOf(workdir) : []);
+  const named = new Set(namedFiles(folder, { run: [files.run ?? []].flat() }));
+  const unnamed = filesOf(workdir).filter((name) => !named.has(name));
+  const workdirPaths = pathsOf(isWorkdir ? unnamed : []);
   const presentInputs = [...inputs].filter(
     ([bundle, name]) => name !== '' && isHere(name) && !workdirPaths.has(name) && hasMost(filesOf(bundle), isHere),
   );
@@ -93,12 +96,15 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     .filter(isResultsFolder);
   const outFolders = [...(place.outFolders ?? []), ...resultsFolders].map(withRealParent);
   const known = new Set(workdir?.entries.flatMap((entry) => [entry.path, ...parentsOf(entry.path)].map((name) => path.join(folder, name))));
-  const packing = new Packing(folder, { ...place, outFolders });
+  const packing = new Packing(folder, { ...place, outFolders, exclude: files.exclude });
   try {
     await findWritten(packing);
     for (const location of known) packing.written.delete(location);
     const matches = await findEach(packing, presentShards);
-    const work = { workdir: place.workdir ?? defaultWorkdir(workdir, place), inputs: presentInputs.map(([, name]) => name) };
+    const work = {
+      workdir: place.workdir ?? defaultWorkdir(workdir, place, unnamed.length > 0),
+      inputs: presentInputs.map(([, name]) => name),
+    };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
     const items = await listShardFolders(packing, matches);
     const keptItems = keptFiles.map((name) => ({ place: name, location: path.join(folder, name) }));
@@ -195,10 +201,11 @@ function checkFolder(folder: string, workdir: ListedBundle, isHere: (name: strin
   });
 }
 
-function defaultWorkdir(workdir: ListedBundle | undefined, { pipeline }: Place): string | false | undefined {
+/** `isWhole`: it has more than the files that the command names, whose size has no limit. */
+function defaultWorkdir(workdir: ListedBundle | undefined, { pipeline }: Place, isWhole: boolean): string | false | undefined {
   if (workdir === undefined) return false;
   // The filter of a step applies only to a default working directory.
-  if (pipeline !== undefined) return undefined;
+  if (pipeline !== undefined || !isWhole) return undefined;
   return workdir.object.size > LARGE.bytes || workdir.entries.length > LARGE.entries ? '.' : undefined;
 }
 

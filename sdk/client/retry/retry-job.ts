@@ -8,6 +8,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
+import { reportedLeftOut } from '../pack/left-out.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { appliedOf, rememberAppliedJob, supersededIn } from '../sessions/applied-record.ts';
 import type { SubmitListener } from '../submit-job.ts';
@@ -75,7 +76,7 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
         ? 'the present files are the same as those of the job'
         : `the retry uses the present files: ${differences.join('; ')}`,
       ...(fixed.length === 0 ? [] : [`as submitted: ${fixed.join(', ')}; only a new job changes them`]),
-      ...leftOutLines([...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()]),
+      ...leftOutLines(reportedLeftOut(packing.leftOut, false)),
       ...packing.warnings,
     ];
     return { job: retried, notes };

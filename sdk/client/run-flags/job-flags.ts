@@ -7,6 +7,7 @@ export interface JobFlags {
   readonly grid?: readonly string[];
   readonly workdir?: string | false;
   readonly input?: readonly string[];
+  readonly exclude?: readonly string[];
   readonly stdin?: boolean;
   /** Job ids. */
   readonly from?: readonly string[];

@@ -12,6 +12,7 @@ import { existsSync, path } from '#runtime/files/file-platform.ts';
 
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import { parsePortMapping } from '../publish/port-mapping.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import { type FlagLabels, flagName, flagValues } from './flag-labels.ts';
 import type { JobFlags } from './job-flags.ts';
 import { badFlag, parseMiB, parsePriority, parseSeconds, parseWhole } from './units.ts';
@@ -27,6 +28,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['shards.grid', '--grid'],
   ['workdir', '--workdir'],
   ['inputs', '--input'],
+  ['exclude', '--exclude'],
   ['stdin', '--stdin'],
   ['from', '--from'],
   ['outputs', '--output'],
@@ -122,6 +124,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags, labels
     shards: shardsOf(options),
     workdir: options.workdir,
     inputs: options.input,
+    exclude: options.exclude?.map((pattern) => excludeOfFlag(pattern, options.workdir || '.')),
     stdin: options.stdin === true ? OWN_STDIN : undefined,
     from: options.from,
     // In a pattern, a backslash would escape the next character.
@@ -196,6 +199,13 @@ function parseIfGiven<T, R>(value: T | undefined, parse: (value: T) => R): R | u
 /** The values of a repeatable flag, each of which may be a list with commas. */
 function itemsOf(values: readonly string[]): string[] {
   return [...new Set(values.flatMap((value) => value.split(',')).map((item) => item.trim()))];
+}
+
+/** A shell gives paths from the current folder or from the root, but a pattern starts in the working directory. */
+function excludeOfFlag(pattern: string, workdir: string): string {
+  const isPath = path.isAbsolute(pattern) || workdir !== '.';
+  const below = isPath ? pathBelow(path.resolve(workdir), path.resolve(pattern)) : null;
+  return below ? `/${below}` : pattern.replaceAll(path.sep, '/');
 }
 
 function systemsOfFlag(values: readonly string[]): System[] {

@@ -59,7 +59,7 @@ const submitter = {
         const again: PackOptions | undefined = earlier && {
           async withEarlier(fields, packing) {
             const { packAgain } = await import('./again/pack-again.ts');
-            const repeated = await packAgain(packing, fields, { earlier, dropped: files, fetchInput });
+            const repeated = await packAgain(packing, fields, { earlier, dropped: files, named: request.flags.input ?? [], fetchInput });
             comparison = repeated.comparison;
             return repeated.spec;
           },

@@ -15,8 +15,6 @@ export const DEFAULT_CUDA = '12';
 export interface Capturing {
   /** The job for the rest of the packing. Its inputs outside the working directory are captured at their own paths instead. */
   readonly work: FileWork;
-  /** Whether a file of the working directory is left out, because it looks secret. */
-  readonly withholds?: (location: string) => boolean;
   /** Runs a trial if one is due. @throws GridError BAD_CONFIGURATION if it cannot run, TOO_LARGE, or CONFLICT if the user declines */
   complete(spec: JobSpec, shardFiles: readonly FoundFile[]): Promise<Captured>;
 }

@@ -12,11 +12,12 @@ import { describeFile } from '#runtime/files/file-set-disk.ts';
 import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
-import { warnOfSecrets } from '#sdk/client/file-rules/secret-warning.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
 import type { Packing } from '#sdk/client/pack/packing.ts';
-import { byPath, type FoundFile, REASONS } from '#sdk/client/pack/walk-files.ts';
+import { byPath, REASONS } from '#sdk/client/pack/walk-files.ts';
 import { walkTree } from '#sdk/client/pack/walk-tree.ts';
+import { namedFiles } from '#sdk/client/pack/workdir/named-files.ts';
+import { withholdSecrets } from '#sdk/client/pack/workdir/withhold.ts';
 
 import type { DroppedFile } from '../../platform/mounted-files.ts';
 import { noChanges, type Selection, type ShardInput } from './derive-shards.ts';
@@ -39,6 +40,9 @@ export interface FileOrder {
   readonly movesFiles: boolean;
   readonly selection: Selection;
 }
+
+/** What the new job asks for. Its `inputs` are sent even if they look secret. */
+type Wanted = Pick<JobSpec, 'run' | 'env' | 'outputs'> & { readonly inputs: readonly string[] };
 
 /** The earlier job's files with the added ones. Each is shared, belongs to shards, or is only read for its role. */
 export class MergedFiles {
@@ -78,7 +82,7 @@ export class MergedFiles {
   }
 
   /** Adds the files, which must also be in the folder of the packing, and returns the inputs of all shards in their order. */
-  async merge(dropped: readonly DroppedFile[]): Promise<ShardInput[]> {
+  async merge(dropped: readonly DroppedFile[], job: Wanted): Promise<ShardInput[]> {
     const { spec, source, isSameSource, keepsFiles } = this.#order;
     const { csv, jsonl, stdin, packages = [] } = spec.fileRoles ?? {};
     const withRole = [...(isSameSource ? [csv, jsonl] : []), stdin, ...packages].filter((name) => name !== undefined);
@@ -94,7 +98,7 @@ export class MergedFiles {
         for (const entry of await this.#contents.list(data)) this.#own.set(entry.path, entry);
       else if (keepsFiles) inputs.push({ ...data, path, extract });
     }
-    await this.#add(dropped, withRole);
+    await this.#add(dropped, withRole, job);
     for (const path of keepsFiles ? [] : [...this.shared.before.keys(), ...this.#own.keys()]) {
       if (this.added.has(path)) continue;
       this.shared.remove(path);
@@ -120,22 +124,21 @@ export class MergedFiles {
     return [...parentsOf(path).filter((folder) => isShard(folder, true)), ...(isOwnShard ? [path] : [])];
   }
 
-  async #add(dropped: readonly DroppedFile[], withRole: readonly string[]): Promise<void> {
+  async #add(dropped: readonly DroppedFile[], withRole: readonly string[], job: Wanted): Promise<void> {
     const packing = this.#packing;
     const { csv, jsonl, each = [] } = this.#order.source;
     const tree = await walkTree(packing, packing.folder, { prefix: '', isFiltered: true, isSentOtherwise: () => false, check() {} });
-    const unfiltered = new Set(tree.files.map(({ path }) => path));
+    const unfiltered = new Set([...tree.files.map(({ path }) => path), ...namedFiles(packing.folder, job)]);
     const filtered = new Map(packing.leftOut.splice(0).map((entry) => [entry.path.replace(/\/$/, ''), entry]));
-    const differing: FoundFile[] = [];
     for (const { path: name, file } of dropped) {
       const path = this.placed(name);
       if (this.added.has(path)) throw new GridError('BAD_SPEC', `two added files would both be ${path}`, { fix: 'remove one of them' });
       const before = this.#own.get(path) ?? this.shared.before.get(path);
       const getsShard = this.#shardsOf(path).length > 0;
-      const isWanted = before !== undefined || withRole.includes(path) || name === (csv ?? jsonl) || this.shared.isInInput(path);
+      const isInput = withRole.includes(path) || name === (csv ?? jsonl) || this.shared.isInInput(path) || job.inputs.includes(name);
       const reasons = [...parentsOf(name), name].flatMap((part) => filtered.get(part) ?? []);
       const isDownloaded = reasons.some(({ reason }) => reason === REASONS.results) && !each.some((glob) => glob.startsWith('results/'));
-      if (!isWanted && (isDownloaded || !(getsShard || unfiltered.has(name)))) {
+      if (before === undefined && !isInput && (isDownloaded || !(getsShard || unfiltered.has(name)))) {
         packing.leftOut.push(...reasons);
         continue;
       }
@@ -146,7 +149,8 @@ export class MergedFiles {
       // A browser does not know a file's mode.
       if (before?.type === 'file') Object.assign(entry, { executable: before.executable, mode: before.mode });
       const isEqual = before?.type === 'file' && before.sha256 === entry.sha256;
-      if (!isEqual) differing.push({ ...entry, location, modifiedMs: file.lastModified });
+      const found = { ...entry, path: name, location, modifiedMs: file.lastModified };
+      if (!isEqual && !isInput && !getsShard && (await withholdSecrets(packing, [found])).size > 0) continue;
       this.added.set(path, entry);
       this.times.set(path, file.lastModified);
       this.#contents.local.set(entry.sha256, file);
@@ -155,7 +159,6 @@ export class MergedFiles {
       else if (!isShared && !withRole.includes(path)) this.shared.add(entry);
       if (isShared || !getsShard) this.changes[isEqual ? 'unchanged' : before || withRole.includes(path) ? 'changed' : 'new'].push(path);
     }
-    await warnOfSecrets(packing, differing);
   }
 
   /** With another source, files that lose their shard join the working directory, as they would with the CLI. */

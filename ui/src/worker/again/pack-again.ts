@@ -39,6 +39,8 @@ export interface Comparison {
 export interface Repetition {
   readonly earlier: Earlier;
   readonly dropped: readonly DroppedFile[];
+  /** The paths in the form's inputs. */
+  readonly named: readonly string[];
   readonly fetchInput: FetchInput;
 }
 
@@ -55,7 +57,7 @@ interface Work {
 export async function packAgain(
   packing: Packing,
   packed: Partial<JobSpec>,
-  { earlier, dropped, fetchInput }: Repetition,
+  { earlier, dropped, named, fetchInput }: Repetition,
 ): Promise<{ spec: JobSpec; comparison: Comparison }> {
   const { spec, source, isSameSource, selection } = earlier;
   const job = withEarlier(earlier, packed);
@@ -64,7 +66,7 @@ export async function packAgain(
   const rows = before ? await contents.readRows(before) : [];
   const files = new MergedFiles(packing, earlier, contents, before?.placeFiles ? rows : []);
   const work = { packing, earlier, contents, files, job };
-  const inputs = await files.merge(dropped).catch(explainListing);
+  const inputs = await files.merge(dropped, { ...job, inputs: named }).catch(explainListing);
 
   const shards = new ShardSelector(packing, rows, selection);
   const isPerFile = source.each !== undefined || (isSameSource && before?.placeFiles === true);

@@ -8,7 +8,7 @@ from .._file_patterns import shared_pattern
 
 
 def is_secret_file(path: str) -> bool:
-    return any(shared_pattern(name).search(path) for name in ("credentialFile", "secretWord", "maybeSecretFile"))
+    return any(shared_pattern(name).search(path) for name in ("credentialFile", "secretWord", "maybeSecretFile", "variablesFile"))
 
 
 def _is_secret(name: str, text: str) -> bool:

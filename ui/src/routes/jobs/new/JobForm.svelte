@@ -7,12 +7,14 @@
   import { shellWord } from '#contract/jobs/command-text.ts';
   import type { JobSpec } from '#contract/jobs/job-spec.ts';
   import { listed } from '#sdk/client/pack/amounts.ts';
+  import { REASONS } from '#sdk/client/pack/left-out.ts';
 
   import { useRouter, useSession } from '../../../app/context.ts';
   import { jobHref } from '../../../app/links.ts';
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
   import { GridProblem } from '../../../live/problem.ts';
+  import Button from '../../../parts/Button.svelte';
   import CheckField from '../../../parts/CheckField.svelte';
   import Command from '../../../parts/Command.svelte';
   import Form from '../../../parts/Form.svelte';
@@ -89,6 +91,7 @@
   /** A CLI line cannot name what is kept from the earlier job. */
   const hasLine = $derived('jobFile' in request || earlier === null || (form.source !== 'earlier' && !(choices.keepsFiles && (earlierFiles || earlierTable)) && choices.selection === 'all' && moves.size === 0));
   const notes = $derived([...(summary?.warnings ?? []), ...(summary?.leftOut ?? []).map(({ path, reason }) => `${path} ${reason}, so it is left out`)]);
+  const secrets = $derived(summary?.leftOut.flatMap(({ path, reason }) => (reason === REASONS.secret ? path : [])) ?? []);
   /** The files of the shards that the user has chosen not to run again. */
   const skipped = $derived(comparison?.shards && choices.selection !== 'all' ? comparison.shards.unchanged.length + (choices.selection === 'new' ? comparison.shards.changed.length : 0) : 0);
 
@@ -236,6 +239,11 @@
           <p><b>Check this before you submit.</b></p>
           {#each notes.slice(0, MAX_NOTES) as note}<p><Sentence text={note} isFragment /></p>{/each}
           {#if notes.length > MAX_NOTES}<p>and {count(notes.length - MAX_NOTES)} more</p>{/if}
+          {#if 'jobFile' in request}
+            {#if secrets.length > 0}<p>To send {listed(secrets)} anyway, name each under <code>inputs</code> in the job file.</p>{/if}
+          {:else}
+            {#each secrets.slice(0, MAX_NOTES) as path (path)}<p><Button onclick={() => (form.input = `${form.input}\n${path}`.trim())}>Send {path} anyway</Button></p>{/each}
+          {/if}
         </Notice>
       {/if}
       {#if refusal}<p role="status"><b>{refusal}</b></p>{/if}

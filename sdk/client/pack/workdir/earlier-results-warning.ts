@@ -1,10 +1,10 @@
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { readChunks } from '#runtime/files/file-platform.ts';
 
-import { flagName } from '../run-flags/flag-labels.ts';
-import { counted, sizeText } from './amounts.ts';
-import type { Packing } from './packing.ts';
-import type { FoundFile } from './walk-files.ts';
+import { flagName } from '../../run-flags/flag-labels.ts';
+import { counted, sizeText } from '../amounts.ts';
+import type { Packing } from '../packing.ts';
+import type { FoundFile } from '../walk-files.ts';
 
 async function isShardList({ path, location }: FoundFile): Promise<boolean> {
   if (!`/${path}`.endsWith(`/${RECORDS.shards}`)) return false;

@@ -1,0 +1,33 @@
+import { comparePaths } from '#runtime/files/relative-path.ts';
+
+import type { LeftOut } from './packing.ts';
+
+/** Why the packer leaves a path out. Each continues a sentence that starts with the path. */
+export const REASONS = {
+  hidden: 'is hidden',
+  ignored: 'is ignored by git',
+  secret: 'looks secret',
+  webhook: 'has the URL of a webhook',
+  personal: 'is a personal folder, of which only the files that the command names are sent',
+  outerLink: 'is a symbolic link that leads out of the folder',
+  letterCase: 'matches the pattern only in another letter case',
+  folder: 'is a folder',
+  link: 'is a symbolic link',
+  special: 'is not a regular file',
+  results: 'was written by a download',
+  written: 'is written by this command',
+} as const;
+
+const CHECKED_REASONS: ReadonlySet<string> = new Set([
+  REASONS.hidden,
+  REASONS.ignored,
+  REASONS.secret,
+  REASONS.outerLink,
+  REASONS.personal,
+]);
+
+/** What the user is told was left out, each path once. For a checked job, that omits what the check reports if a shard needs it. */
+export function reportedLeftOut(leftOut: readonly LeftOut[], isChecked: boolean): LeftOut[] {
+  const entries = new Map(leftOut.map((entry) => [entry.path, entry])).values();
+  return [...entries].filter(({ reason }) => !isChecked || !CHECKED_REASONS.has(reason)).sort((a, b) => comparePaths(a.path, b.path));
+}
