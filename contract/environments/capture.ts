@@ -11,7 +11,7 @@ import { parseJson } from '../json-value.ts';
  * A plain job has the same settings with a `scope`. It uses its machine's system software, and gets further files only by a repair.
  */
 
-const VARIABLE = 'GRID_CAPTURE';
+export const CAPTURE_VARIABLE = 'GRID_CAPTURE';
 export const CAPTURED_ROOT = '.corpgrid-root';
 /** In the same bundle: the stand-ins, which are empty files and folders with the names of unsent entries, and the `CaptureIndex`. */
 export const STAND_INS = '.corpgrid-unsent';
@@ -71,14 +71,14 @@ export type CaptureIndex = z.infer<typeof CaptureIndex>;
 export function captureVariable(capture: Capture): Record<string, string> {
   const fields = Object.entries(capture).filter(([, value]) => value !== undefined);
   // Neither the outer braces nor those in a name may form a placeholder.
-  return { [VARIABLE]: JSON.stringify(fields).replaceAll('{', '\\u007b') };
+  return { [CAPTURE_VARIABLE]: JSON.stringify(fields).replaceAll('{', '\\u007b') };
 }
 
 const Pairs = z.array(z.tuple([z.string(), z.unknown()]));
 
 /** Undefined for a job that is compared with no user's disk, such as one from the API or the web UI. */
 export function localViewIn(env: Readonly<Record<string, string>> | undefined): Capture | undefined {
-  const text = env?.[VARIABLE];
+  const text = env?.[CAPTURE_VARIABLE];
   return text === undefined ? undefined : Capture.safeParse(Object.fromEntries(Pairs.safeParse(parseJson(text)).data ?? [])).data;
 }
 

@@ -1,6 +1,7 @@
 import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { CAPTURE_VARIABLE } from '#contract/environments/capture.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';
@@ -44,8 +45,10 @@ function describeCalls({ run, worker, deployment }: JobSpec): JobDescription['ca
   return { by: deployment === undefined ? 'workers' : 'deployment', module: second.replace(MODULE_FOLDER, '') };
 }
 
-function withoutPythonPath(env: JobSpec['env'] = {}): JobSpec['env'] {
-  return Object.fromEntries(Object.entries(env).filter(([name]) => name !== 'PYTHONPATH'));
+/** Without those that a client has added for itself. One of them has the variables of its user's shell. */
+function shownVariables(env: JobSpec['env'] = {}, isPython: boolean): JobSpec['env'] {
+  const shown = Object.entries(env).filter(([name]) => name !== CAPTURE_VARIABLE && !(isPython && name === 'PYTHONPATH'));
+  return shown.length === 0 ? undefined : Object.fromEntries(shown);
 }
 
 async function describeFiles(objects: Pick<ObjectReader, 'open'>, spec: JobSpec, hasCalls: boolean): Promise<JobDescription['files']> {
@@ -73,7 +76,7 @@ export async function describeJob(objects: Pick<ObjectReader, 'open'>, spec: Job
     files: await describeFiles(objects, spec, calls !== undefined),
     stdinBytes: spec.stdin?.size,
     outputs,
-    env: calls?.by === 'python' ? withoutPythonPath(env) : env,
+    env: shownVariables(env, calls?.by === 'python'),
     limits,
     autoMemory: adaptsMemory(spec) || undefined,
     resources,

@@ -2,7 +2,8 @@ import nodePath, { type PlatformPath } from 'node:path';
 
 import { GPU_LIBRARY_PATH, GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
-import { captureIn } from '#contract/environments/capture.ts';
+import { type Capture, CAPTURE_VARIABLE, localViewIn } from '#contract/environments/capture.ts';
+import { isSystemPath } from '#contract/environments/machine-paths.ts';
 
 import type { PreparedAttempt, Environment } from '../driver.ts';
 import { runtimeSettings, withSettings } from './runtime-settings.ts';
@@ -18,15 +19,13 @@ function withDriverLibraries(variables: Environment['variables'], gpus: GpuAcces
 
 function variablesOf(
   { layout, variables }: Pick<Environment, 'layout' | 'variables'>,
-  tree: ProcessTree,
+  start: Environment['variables'],
   gpus: GpuAccess | undefined,
 ): Record<string, string> {
   const driver = gpus?.programs?.length ? [GPU_PROGRAM_PATH] : [];
   const path =
-    layout === 'root'
-      ? [variables['PATH'] ?? IMAGE_PATH, ...driver]
-      : [variables['PATH'] ?? `${ENVIRONMENT_PATH}/bin`, tree.environment['PATH']];
-  return { ...variables, ...withDriverLibraries(variables, gpus), PATH: path.join(':') };
+    layout === 'root' ? [variables['PATH'] ?? IMAGE_PATH, ...driver] : [variables['PATH'] ?? `${ENVIRONMENT_PATH}/bin`, start['PATH']];
+  return { ...variables, ...withDriverLibraries({ ...start, ...variables }, gpus), PATH: path.join(':') };
 }
 
 /**
@@ -52,37 +51,60 @@ export function relocated(
   return Object.fromEntries(Object.entries(variables).map(([name, value]) => [name, valueOf(name, value)]));
 }
 
+/** A path of any system, or a list that has one. */
+const PATH_VALUE = /(^|[:;])(~?[/\\](?!\/)|[A-Za-z]:\\)|^[A-Za-z]:\//;
+
+/** The variables of a plain job's user that have a meaning in this sandbox. */
+function userVariables(view: Capture, tree: ProcessTree, isImage: boolean): Record<string, string> {
+  const { PWD = view.workdir, HOME = view.home } = tree.environment;
+  const moved = (entry: string, from: string, to: string): string | undefined =>
+    `${entry}/`.startsWith(`${from}/`) ? to + entry.slice(from.length) : undefined;
+  const placed = (entry: string): string => moved(entry, view.workdir, PWD) ?? moved(entry, view.home, HOME) ?? entry;
+  const applies = ([name, value]: readonly [string, string]): boolean =>
+    name === 'PATH' || PATH_VALUE.test(value) ? view.platform === process.platform && !(isImage && isSystemPath(value)) : true;
+  const variables = (view.variables ?? []).filter(applies).map(([name, value]) => [name, value.split(':').map(placed).join(':')] as const);
+  const { PATH = '', ...others } = Object.fromEntries(variables);
+  // Without mounts, a shell would find programs of the machine that the sandbox does not let it start.
+  const isUsable = (folder: string): boolean =>
+    tree.environment['TMPDIR'] === '/tmp' || !nodePath.isAbsolute(folder) || isSystemPath(folder) || folder.startsWith(PWD);
+  const folders = [...PATH.split(nodePath.delimiter).filter(isUsable), ...(tree.environment['PATH']?.split(nodePath.delimiter) ?? [])];
+  return { ...others, PATH: [...new Set(folders)].filter(Boolean).join(nodePath.delimiter) };
+}
+
+/** Later ones win: the sandbox's defaults, the user's variables, the reservation, the built environment or image, and the job's `env`. */
 export function environmentOf(
   tree: ProcessTree,
   { process, checkpoints, limits }: PreparedAttempt,
   gpus: GpuAccess | undefined,
 ): Record<string, string> {
-  let settings = withSettings(tree.environment, {
+  const view = localViewIn(process?.env);
+  const user = view?.scope === 'user' ? userVariables(view, tree, process?.environment?.layout === 'root') : {};
+  const start = withSettings(tree.environment, user);
+  let settings = withSettings(start, {
     // Python would otherwise hold back its output until it exits, and the live log would stay empty.
     PYTHONUNBUFFERED: '1',
     ...(process !== undefined && runtimeSettings(process.cores, (process.session ?? process.server)?.growth?.maxMiB ?? limits.memoryMiB)),
   });
-  let own = { ...(process?.environment === undefined ? gpus?.environment : variablesOf(process.environment, tree, gpus)) };
-  let given = process?.env;
-  const capture = captureIn(given);
-  if (capture !== undefined) {
+  let own = process?.environment === undefined ? withDriverLibraries(user, gpus) : variablesOf(process.environment, start, gpus);
+  let { [CAPTURE_VARIABLE]: _view, ...given } = process?.env ?? {};
+  if (view !== undefined && view.scope === undefined) {
     // The user's ld.so.cache names a libcuda that was not sent, and Triton would look for the driver only there.
     const driver = gpus?.libraries?.some((file) => nodePath.basename(file).startsWith('libcuda.so')) && {
       TRITON_LIBCUDA_PATH: GPU_LIBRARY_PATH,
     };
-    given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(capture.variables ?? []), ...given, ...driver } }, tree, gpus);
+    given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(view.variables ?? []), ...given, ...driver } }, {}, gpus);
   }
   if (tree.places !== undefined) {
     const variables = relocated({ PATH: `${ENVIRONMENT_PATH}/bin`, ...process?.environment?.variables }, tree.places);
-    const PATH = [variables['PATH'], tree.environment['PATH']].join(nodePath.delimiter);
-    const lists = Object.entries(given ?? {}).filter(([name]) => name === 'PATH' || name === 'PYTHONPATH');
+    const PATH = [variables['PATH'], start['PATH']].join(nodePath.delimiter);
+    const lists = Object.entries(given).filter(([name]) => name === 'PATH' || name === 'PYTHONPATH');
     settings = withSettings(settings, { ...variables, PATH });
-    own = withDriverLibraries(variables, gpus);
+    own = withDriverLibraries({ ...user, ...variables }, gpus);
     given = { ...given, ...relocated(Object.fromEntries(lists), tree.places, PATH) };
   }
   // The CLI recommends these values for Slurm scripts, and a sandbox without mounts has the folders elsewhere.
-  if (given?.['SLURM_SUBMIT_DIR'] === '/work') given = { ...given, SLURM_SUBMIT_DIR: settings['PWD'] ?? '.' };
-  if (given?.['SLURM_TMPDIR'] === '/tmp') given = { ...given, SLURM_TMPDIR: settings['TMPDIR'] ?? '.' };
+  if (given['SLURM_SUBMIT_DIR'] === '/work') given = { ...given, SLURM_SUBMIT_DIR: settings['PWD'] ?? '.' };
+  if (given['SLURM_TMPDIR'] === '/tmp') given = { ...given, SLURM_TMPDIR: settings['TMPDIR'] ?? '.' };
   if ((process?.session?.workspace ?? process?.server)?.home !== undefined) own['HOME'] = HOME_PATH;
   const hasDirectory = checkpoints !== undefined && process?.session === undefined;
   return withSettings(settings, { ...own, ...(hasDirectory && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }), ...given });

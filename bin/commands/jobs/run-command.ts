@@ -19,6 +19,12 @@ function once(value: string, earlier: string | undefined): string {
   return value;
 }
 
+function variable(text: string, earlier: readonly string[] = []): string[] {
+  if (text.includes('=')) return [...earlier, text];
+  if (process.env[text] === undefined) throw new InvalidArgumentError('Your shell does not export this variable. Write NAME=VALUE.');
+  return [...earlier, `${text}=${process.env[text]}`];
+}
+
 export function runCommand(program: Command): void {
   const command = program
     .command('run')
@@ -67,7 +73,7 @@ export function runCommand(program: Command): void {
     .addOption(
       new Option('--clean', 'start without your variables, time zone and locale; only the project’s files count').conflicts('capture'),
     )
-    .option('--env <name=value>', 'an environment variable; repeatable', repeated)
+    .option('--env <name[=value]>', 'an environment variable; without a value your own, even if it looks secret; repeatable', variable)
     .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)
     .option('--cpus <n>', 'cores to reserve (default: 1)')
     .option('--gpus <n>', 'GPUs to reserve')

@@ -1,4 +1,4 @@
-import { readFileSync, realpathSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { homedir, userInfo } from 'node:os';
 import path from 'node:path';
 
@@ -13,27 +13,39 @@ import { searchedFolders, type Variables } from '../installed/locate-program.ts'
 
 /** The settings of the user's process that the shards of a job get. */
 
-const OF_THIS_MACHINE = new RegExp(
-  [
-    // The login and the shell.
-    /(SSH|DBUS|GPG|SUDO|SYSTEMD|GNOME|GTK|QT_IM|WSL2?)_\w+|XDG_(SESSION|SEAT|VTNR|RUNTIME|CURRENT|MENU)\w*|KDE_(FULL_)?SESSION\w*|WSLENV/,
-    /KRB5CCNAME|(WAYLAND_)?DISPLAY|XAUTHORITY|HOSTNAME|MAIL|MOTD_SHOWN|SESSION_MANAGER|DESKTOP_SESSION|INVOCATION_ID|JOURNAL_STREAM/,
-    /_|SHLVL|(OLD)?PWD|TMPDIR|HIST(CONTROL|FILE|(FILE)?SIZE|IGNORE|TIMEFORMAT)|PS[0-4]|PROMPT_COMMAND/,
-    // The terminal.
-    /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID)?|COLORTERM|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOWID/,
-    /(VTE|VSCODE|KITTY|KONSOLE|ITERM)_\w+|WT_(SESSION|PROFILE_ID)/,
-    /(npm_config_)?(https?|ftp|all|no)_proxy|(HTTPS?|FTP|ALL|NO)_PROXY/,
-    /(CUDA|HIP|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|TRITON_LIBCUDA_PATH|(__NV|__GLX?)_\w+/,
-    /NVIDIA_(VISIBLE_DEVICES|DRIVER_CAPABILITIES|REQUIRE_\w+)|VK_(ICD_FILENAMES|(ADD_)?(DRIVER_FILES|LAYER_PATH)|(INSTANCE|LOADER)_\w+)/,
-    // CorpGrid, and the npm that may have started it.
-    /CORPGRID_\w*|GRID_(CAPTURE|(OUTER_)?INPUTS)|npm_(lifecycle_\w+|package_\w+|command|(node_)?execpath|config_(local_prefix|user_agent))|INIT_CWD/,
-  ]
-    .map(({ source }) => `^(${source})$`)
-    .join('|'),
-);
+const anyOf = (...patterns: RegExp[]): RegExp => new RegExp(patterns.map(({ source }) => `^(${source})$`).join('|'));
 
-/** What a scheduler, `make` or the user has chosen for the size of this machine. A shard's own values fit its reservation. */
-const OF_THIS_ALLOCATION = /^((SLURMD?|SBATCH|SRUN|SALLOC|PBS|SGE|LSB|LSF|PMIX?|OMPI_COMM)_\w+|\w+_NUM_THREADS|MAKELEVEL|MFLAGS)$/;
+const OF_THIS_MACHINE = anyOf(
+  // The login and the shell.
+  /(SSH|DBUS|GPG|SUDO|SYSTEMD|GNOME|GTK|QT_IM|WSL2?)_\w+|XDG_(SESSION|SEAT|VTNR|RUNTIME|CURRENT|MENU)\w*|KDE_(FULL_)?SESSION\w*|WSLENV/,
+  /KRB5CCNAME|(WAYLAND_)?DISPLAY|XAUTHORITY|HOSTNAME|MAIL|MOTD_SHOWN|SESSION_MANAGER|DESKTOP_SESSION|INVOCATION_ID|JOURNAL_STREAM/,
+  /MANAGERPID\w*|(MEMORY_PRESSURE|GIO_LAUNCHED|XDG_ACTIVATION|DESKTOP_STARTUP|XPC|PAM)_\w+|__CF\w+|SECURITYSESSIONID|LaunchInstanceID/,
+  /_|SHLVL|(OLD)?PWD|TMPDIR|TE?MP|HIST(CONTROL|FILE|(FILE)?SIZE|IGNORE|TIMEFORMAT)|PS[0-4]|PROMPT_COMMAND/,
+  /(_?P9K|STARSHIP|ATUIN|MCFLY|POSH|DIRENV|__MISE|FNM_MULTISHELL)_\w+/,
+  // The terminal and the editor.
+  /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID|INAL_EMULATOR)?|COLOR(TERM|FGBG)|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOW(ID)?/,
+  /(VTE|VSCODE|KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|GHOSTTY|TILIX|TERMINATOR|WARP|CURSOR_TRACE)_\w+|WT_(SESSION|PROFILE_ID)|ZELLIJ\w*/,
+  /COLUMNS|LINES|LC_TERMINAL\w*|GIT_ASKPASS|NVIM|JPY_\w+|RSTUDIO_SESSION_\w+/,
+  // Windows.
+  /OS|Path|PATHEXT|ComSpec|PROCESSOR_\w+|NUMBER_OF_PROCESSORS|(COMPUTER|SESSION|CLIENT)NAME|HOME(DRIVE|PATH)|USERPROFILE|(LOCAL)?APPDATA/,
+  // The network and the GPUs.
+  /(npm_config_)?(https?|ftp|all|no)_proxy|(HTTPS?|FTP|ALL|NO)_PROXY/,
+  /(CUDA|HIP|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|TRITON_LIBCUDA_PATH|(__NV|__GLX?)_\w+/,
+  /NVIDIA_(VISIBLE_DEVICES|DRIVER_CAPABILITIES|REQUIRE_\w+)|VK_(ICD_FILENAMES|(ADD_)?(DRIVER_FILES|LAYER_PATH)|(INSTANCE|LOADER)_\w+)/,
+  // Schedulers, and the numbers of threads. A shard has those of its reservation.
+  /(SLURMD?|SBATCH|SRUN|SALLOC|PBS|SGE|LSB|LSF|_CONDOR|PMIX?|OMPI_COMM)_\w+|NSLOTS|MAKE(LEVEL|_TERM\w+)|MFLAGS|CARGO_MAKEFLAGS/,
+  /\w+_(NUM|MAX|MAXIMUM|CPU)_THREADS|OMP_THREAD_LIMIT|GOMAXPROCS|MC_CORES|PYTHON_CPU_COUNT|DOTNET_PROCESSOR_COUNT/,
+  // CorpGrid, and the npm that may have started it.
+  /CORPGRID_\w*|GRID_(CAPTURE|(OUTER_)?INPUTS)|npm_(lifecycle_\w+|package_\w+|command|(node_)?execpath|config_(local_prefix|user_agent))|INIT_CWD/,
+);
+/** These differ in each run of a CI service, so they would defeat `cache`. */
+const OF_THIS_RUN = anyOf(
+  /(GITHUB|RUNNER|ACTIONS|CI|GITLAB|BUILDKITE|JENKINS|HUDSON|CIRCLE|TRAVIS)_\w+|RUN_\w+_URL|BUILD_(ID|NUMBER|TAG|URL|DISPLAY_NAME)|EXECUTOR_NUMBER|GIT_\w*COMMIT/,
+);
+/** Programs load these files at their start, but need them only with a network. */
+const AUTHORITIES = anyOf(/\w*SSL_CERT_(FILE|DIR)|\w+_CA_(BUNDLE|CERTS)/);
+/** A folder of the PATH that only this terminal has. */
+const EDITOR_FOLDER = /\/(remote-cli|debugCommand|noConfigScripts|deactivate\/\w+)$/;
 
 /** The variables of a `Capture` share one value of the job's `env`. */
 const MAX_SHARED_BYTES = 100_000;
@@ -42,7 +54,7 @@ export interface UserSettings {
   readonly capture: Capture;
   /** For the job's `env`. With a scope there are none, because `capture` has them all. */
   readonly variables: Readonly<Record<string, string>>;
-  /** The names of the variables that a command may need, but that look secret or are too large. */
+  /** The names of the variables that a command may need, but that look secret, are too large, or would defeat `cache`. */
   readonly withheld: readonly string[];
   /** The names of the variables that are not sent, by the reason. */
   readonly leftOut: ReadonlyMap<string, readonly string[]>;
@@ -72,6 +84,15 @@ function placeOf(workdir: string, home: string, scope: Capture['scope']): Captur
   });
 }
 
+/** Equal in all terminals of a user. A shard would search the folders that do not exist for every program. */
+function pathOf(local: Variables, workdir: string): string {
+  const folders = searchedFolders(local)
+    .filter((folder) => folder !== path.join(ROOT, 'node_modules/.bin') && !EDITOR_FOLDER.test(folder))
+    .filter((folder) => !path.isAbsolute(folder) || folder.startsWith(workdir) || existsSync(folder))
+    .map((folder) => (folder.includes('fnm_multishells') ? realpathSync(folder) : folder));
+  return [...new Set(folders)].join(path.delimiter);
+}
+
 /** The names of the largest variables, without which the others fit into `MAX_SHARED_BYTES`. */
 function tooLargeOf(variables: readonly Variable[]): string[] {
   const sizes = variables.map((each) => ({ name: each[0], bytes: Buffer.byteLength(JSON.stringify(each).replaceAll('{', '\\u007b')) }));
@@ -91,25 +112,25 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const place = placeOf(workdir, home, scope);
   const isOwn = (name: string, value: string): boolean =>
     OF_THIS_MACHINE.test(name) ||
-    OF_THIS_ALLOCATION.test(name) ||
+    (name === 'MAKEFLAGS' && /-j/.test(value)) ||
+    (network === undefined && AUTHORITIES.test(name)) ||
     name in env ||
     secrets.includes(name) ||
     (name.startsWith('OPENAI_') && network?.grid === true) ||
     (name === 'NODE_COMPILE_CACHE' && [ROOT, CACHE_FOLDER].some((folder) => value.startsWith(folder)));
-  const PATH = searchedFolders(local)
-    .filter((folder) => folder !== path.join(ROOT, 'node_modules/.bin'))
-    .join(':');
-  const given = Object.entries({ ...local, PATH, HOME: scope === undefined ? home : undefined })
+  const given = Object.entries({ ...local, PATH: pathOf(local, workdir), HOME: scope === undefined ? home : undefined })
     .flatMap(([name, value]): Variable[] => (value === undefined || isOwn(name, value) ? [] : [[name, value]]))
     .sort(([a], [b]) => (a < b ? -1 : 1));
   const secret = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
-  const sent = given.filter(([name]) => !secret.includes(name));
+  const changing = given.flatMap(([name]) => (job.cache === true && OF_THIS_RUN.test(name) ? name : []));
+  const sent = given.filter(([name]) => !secret.includes(name) && !changing.includes(name));
   const isInEnv = ([name]: Variable): boolean => scope === undefined && VariableName.safeParse(name).success;
   const tooLarge = tooLargeOf(sent.filter((each) => !isInEnv(each)));
   const shared = sent.filter((each) => !isInEnv(each) && !tooLarge.includes(each[0]));
   const { PWD = workdir, TMPDIR = '/tmp' } = local;
   const reasons = [
     ['looks secret; --secret gives a job one', secret],
+    ['differs in each run, which would defeat the cache; --env sends it', changing],
     ['is too large; define it in the script', tooLarge],
     ['names a folder of this machine; shards use /tmp', TMPDIR === '/tmp' || 'TMPDIR' in env ? [] : ['TMPDIR']],
     ['leads through a link; shards get the real path', PWD !== workdir && ifPossible(() => realpathSync(PWD)) === workdir ? ['PWD'] : []],
@@ -117,7 +138,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   return {
     capture: { ...place, ...(shared.length > 0 && { variables: shared }) },
     variables: Object.fromEntries(sent.filter(isInEnv)),
-    withheld: [...secret, ...tooLarge],
+    withheld: [...new Set([...secret, ...changing, ...tooLarge])],
     leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),
   };
 }

@@ -1,6 +1,7 @@
 import { openSync } from '#runtime/files/file-platform.ts';
 
 import { sharedPattern } from './patterns.ts';
+import { looksGenerated } from './random-values.ts';
 
 /** Recognizes files and variables that look secret. Paths have `/` between their parts. */
 
@@ -95,5 +96,5 @@ export function isSecretVariable(name: string, value: string): boolean {
   if (value === '' || name === 'PWD') return false;
   if (SECRET_NAME.test(name) || SECRET_ASSIGNMENT.test(`${name}=${value}`)) return true;
   // Settings such as MAX_TOKEN_LENGTH=512 have short values.
-  return (SECRET_WORD.test(name) && value.length >= 8) || SECRET_VALUES.some((pattern) => pattern.test(value));
+  return (SECRET_WORD.test(name) && value.length >= 8) || SECRET_VALUES.some((pattern) => pattern.test(value)) || looksGenerated(value);
 }

@@ -11,7 +11,6 @@ import { openSync, path, realpathSync, statSync } from '#runtime/files/file-plat
 import { type FlagLabels, flagName, flagValues } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
 import type { Packing } from './packing.ts';
-import { shellDifferences } from './shell-differences.ts';
 import { directiveWarnings, variableWarnings } from './slurm/warnings.ts';
 import { systemWarnings } from './system-warnings.ts';
 import { gridWarnings } from './value-doubts.ts';
@@ -78,10 +77,11 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...ofSyntax,
     ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)], labels),
     ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels),
-    ...shellDifferences(packing, job, {
-      source: text,
-      programs: programsOf(job.run, scripts).map((name) => path.basename(name)),
-    }),
+    ...(packing.hardLinks === undefined
+      ? []
+      : [
+          `hard links, such as ${packing.hardLinks}, are separate files in a shard, so a change of one does not reach the other. Symbolic links are kept`,
+        ]),
   ];
 }
 

@@ -171,8 +171,6 @@ export class Packing {
   hardLinks: string | undefined;
   /** A part of the command or its scripts that appears to depend on the times of files. */
   timeReader: string | undefined;
-  /** The variables of the user's shell that a warning has named. `TZ` stands for the time zone. */
-  readonly namedVariables = new Set<string>();
   /** Wall clock, ms: before any file was looked at. */
   readonly startedAt = Date.now();
   /** The current step, for progress reports. */

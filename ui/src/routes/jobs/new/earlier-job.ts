@@ -1,4 +1,5 @@
 import { isBucketUrl, type JobBuckets } from '#contract/data/buckets.ts';
+import { CAPTURE_VARIABLE } from '#contract/environments/capture.ts';
 import { commandText } from '#contract/jobs/command-text.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { NO_OUTPUTS, RUN_LIMITS } from '#contract/jobs/process-fields.ts';
@@ -63,7 +64,7 @@ export function formOf(spec: JobSpec): JobForm {
     prune: spec.buckets?.prune === true,
     cache: spec.cache === true,
     env: Object.entries(spec.env ?? {})
-      .map(([name, value]) => `${name}=${value}`)
+      .flatMap(([name, value]) => (name === CAPTURE_VARIABLE ? [] : `${name}=${value}`))
       .join('\n'),
     conda: list(environment?.conda),
     pip: list(environment?.pip),
@@ -126,6 +127,7 @@ export function withEarlier({ spec, changed }: Earlier, packed: Partial<JobSpec>
   const inBuckets = (now: JobSpec, field: keyof JobBuckets): object => ({
     buckets: (now.buckets ?? packed.buckets) && { ...now.buckets, [field]: packed.buckets?.[field] },
   });
+  const view = spec.env?.[CAPTURE_VARIABLE];
   const changes: Partial<Record<keyof JobForm, (now: JobSpec) => object>> = {
     script: () => ({ run: packed.run }),
     name: () => ({ name: packed.name }),
@@ -135,7 +137,7 @@ export function withEarlier({ spec, changed }: Earlier, packed: Partial<JobSpec>
     prune: (now) => inBuckets(now, 'prune'),
     cache: () => ({ cache: packed.cache }),
     output: () => ({ outputs: packed.outputs, changes: packed.changes }),
-    env: () => ({ env: packed.env }),
+    env: () => ({ env: view === undefined ? packed.env : { ...packed.env, [CAPTURE_VARIABLE]: view } }),
     conda: (now) => ({
       environment: packed.environment,
       builtEnvironment: undefined,
