@@ -325,6 +325,16 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     expect(files).toMatchObject({ 'shard-000000': Buffer.from('0.1 Zürich\n').toString('latin1'), 'shard-000001': '0.2 a;b\n' });
   });
 
+  it('withhold a file that looks secret until the user adds it', async () => {
+    const page = await go('/jobs/new');
+    await addFiles(page, { 'db.ini': 'password = hunter22\n' });
+    await commandField(page).fill('wc -l < db.ini');
+    await page.getByText('db.ini looks secret, so it is left out').waitFor();
+    await page.getByRole('button', { name: 'Send db.ini anyway' }).click();
+    await page.getByRole('button', { name: 'Submit job' }).click();
+    expect(Object.values((await downloadResults(page)).files)).toContain('1\n');
+  });
+
   it('pack a folder with a job file into the same objects as the CLI', async () => {
     const job = { version: 1, name: 'same', run: ['sh', 'count.sh', '{file}'], shards: { each: 'in/*' }, inputs: ['shared'], ...SMALL };
     const folder = await folderWith({

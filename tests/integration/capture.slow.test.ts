@@ -110,6 +110,26 @@ it('keys and tokens reach neither the store nor the spec, although the program r
   expect(spawnSync('grep', ['-rlF', canary, grid.folder], { encoding: 'utf8' }).stdout).toBe('');
 });
 
+it('the secrets of a plain job’s project do not reach the grid, and fail it only if it reads them', LONG, async () => {
+  const canary = `CANARY${'y8'.repeat(20)}`;
+  const { shell } = await home({
+    'project/.gitignore': 'local.ini\n',
+    'project/local.ini': `password = ${canary}`,
+    'project/id_rsa': `-----BEGIN PRIVATE KEY-----\n${canary}`,
+    'project/.env': `API_KEY=${canary}`,
+    'project/data.txt': 'data\n',
+  });
+  expect(await shell('corpgrid run -- cat data.txt; echo $?')).toMatchObject({ stdout: 'data\n0\n', warnings: [] });
+  for (const flags of ['', '--workdir .', '--clean']) {
+    const { stdout, stderr } = await shell(
+      `corpgrid run ${flags} -- sh -c 'cat id_rsa .env local.ini data.txt 2>/dev/null; true'; echo $?`,
+    );
+    expect(stdout, stderr).toBe('data\n1\n');
+    expect(stderr).toMatch(/--input[^]*--exclude/);
+  }
+  expect(spawnSync('grep', ['-rlF', canary, grid.folder], { encoding: 'utf8' }).stdout).toBe('');
+});
+
 it('has inputs and the files of shards at their paths, lists a folder as it is here, and sends no whole home folder', LONG, async () => {
   const more = Object.fromEntries(['a', 'b', 'c', 'd', 'e'].map((name) => [name, '']));
   const { shell } = await home({ 'data/1': 'a', 'data/2': 'b', 'project/in/x': 'x', 'project/in/y': 'y', ...more });

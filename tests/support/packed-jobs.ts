@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { expect, onTestFinished } from 'vitest';
 
+import { STAND_INS } from '#contract/environments/capture.ts';
 import { type BundlePart, fileSetsOf } from '#contract/jobs/process-fields.ts';
 import { rowProblem, type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -83,8 +84,8 @@ export async function rowsOf(job: PackedJob): Promise<(TableRow & { readonly inp
   });
 }
 
-/** Each bundle as a map from paths to contents. A link is `-> TARGET`, an executable's path ends in `*`, and a folder's in `/`. */
-export function bundlesOf(job: PackedJob): Promise<Record<string, string>[]> {
+/** Each bundle but that of the stand-ins, as a map from paths to contents. A link is `-> TARGET`, an executable's path ends in `*`, and a folder's in `/`. */
+export async function bundlesOf(job: PackedJob): Promise<Record<string, string>[]> {
   const read = async ({ folder, ...ref }: BundlePart): Promise<Record<string, string>> =>
     readFileSet([await bytesOf(job, ref)], async (reader) => {
       const tree: Record<string, string> = {};
@@ -100,9 +101,10 @@ export function bundlesOf(job: PackedJob): Promise<Record<string, string>[]> {
       await reader.finish();
       return tree;
     });
-  return Promise.all(
+  const trees = await Promise.all(
     (job.spec.bundles ?? []).map(
       async (bundle) => Object.assign({}, ...(await Promise.all(fileSetsOf(bundle).map(read)))) as Record<string, string>,
     ),
   );
+  return trees.filter((tree) => !Object.keys(tree).every((name) => name.startsWith(STAND_INS)));
 }

@@ -51,7 +51,7 @@ describe('large input', { timeout: 300_000 }, () => {
     const packs = [NUMBERS.slice(0, 86_633), NUMBERS.slice(86_633)].map((files) => ({ sha256: sha256Of(files.join('')) }));
     expect(tableIn(sink)).toMatchObject({ count: ROWS, packs });
     expect(sink.specs[0]?.bundles).toBeUndefined();
-    expect(await runCorpgrid(['run', '--', 'ls'], sink.env, folder)).toMatchObject({
+    expect(await runCorpgrid(['run', '--watch', 'off', '--', 'ls'], sink.env, folder)).toMatchObject({
       code: 2,
       stderr: expect.stringMatching(
         /--workdir: the default working directory .* has more than 10,000 files\n {2}fix: .*--workdir \./,

@@ -35,11 +35,21 @@ it.each([
   ['db.ini', '[db]\npassword = hunter22\n'],
   ['.config/tool/hosts.yml', 'host:\n  token: 0123456789abcdef\n'],
   ['settings.json', '{"user":"me","password":"hunter22"}'],
+  ['.env', 'VAT=25\nexport DB_PASSWORD="x" # local\n'],
+  ['.env.local', '# API_KEY=abc\n'],
+  ['.env', 'hunter2\n'],
+  ['.env', 'A=1\n'.repeat(4096)],
+  ['.Renviron', `HUB=${TOKEN}\n`],
+  ['prod.env', 'DB=postgres://me:x@db/a\n'],
+  ['.aws/.env', 'A=1\n'],
   ['pip.conf', 'index-url = https://me:hunter2@pypi.example/simple\n'],
 ])('%s looks secret by its name or contents', (name, start) => expect(isSecretFile(name, start)).toBe(true));
 
 it.each([
   ['/usr/lib/ssl/cert.pem', pem('CERTIFICATE')],
+  ['.env', '# Rates\r\nexport VAT=25 # percent\r\n\r\nAPI_KEY=""\r\nDB=postgres://db/a\r\n'],
+  ['.Renviron', 'R_MAX_VSIZE=16Gb\n'],
+  ['cluster.env', 'module load gcc\n'],
   ['id_rsa.pub', 'ssh-rsa AAAA me\n'],
   ['go/token/token.go', 'password = readPassword\n'],
   ['site-packages/hub/example.py', `login("${TOKEN}")\n`],

@@ -18,7 +18,6 @@ describe('a script', () => {
     [['bash', '-e', 'job.sh'], 'echo\r\n', 'job.sh has Windows line ends'],
     [['sh', '-c', 'date && A=1 ./job.sh > log'], '#!/bin/bash\r\n', 'Windows line ends'],
     ['./job.sh', '\ufeff#!/bin/sh\n', 'byte order mark'],
-    ['./job.sh', '#!/home/me/venv/bin/python\n', 'which a shard does not have'],
     ['bash job.sh', '#!/bin/bash\n#SBATCH --mem=8G\n', '#SBATCH lines of job.sh are ignored'],
     ['bash job.sh', '#SBATCH --chdir=sub\n', 'no option replaces --chdir=sub'],
     ['python3 job.sh', 'os.environ["SLURM_ARRAY_TASK_ID"]', "--env 'SLURM_ARRAY_TASK_ID={shard}'"],
@@ -47,17 +46,9 @@ it('names the variables of Slurm in a program that a script starts', async () =>
   ]);
 });
 
-it('names a test file that the test of another shard imports', async () => {
-  const files = { 't/test_a.py': '', 't/test_b.py': 'from t.test_a import make' };
-  const job = { run: 'pytest {file}', shards: { each: 't/*.py' } };
-  expect(await warningsOf(job, files)).toEqual([expect.stringContaining('Add --input t/test_a.py')]);
-  expect(await warningsOf({ ...job, inputs: 't' }, files)).toEqual([]);
-  expect(await warningsOf({ ...job, run: 'wc {file}' }, files)).toEqual([]);
-});
-
 it('names hidden settings before the files of tools, and a file that an input replaces', async () => {
   const files = { 'p/.git/': '', 'p/.gitignore': '', 'p/.cache/': '', 'p/.spiceinit': '', 'p/a': '1', a: '2' };
-  const { leftOut } = await packIn(path.join(await folderWith(files), 'p'), { run: 'true', inputs: '../a' });
+  const { leftOut } = await packIn(path.join(await folderWith(files), 'p'), { run: 'true', inputs: '../a', watch: false });
   expect(leftOutLines(leftOut)).toEqual([
     'left out: .spiceinit, .cache/, .git/, .gitignore (each is hidden)',
     'left out: a is replaced by the input ../a',
@@ -91,22 +82,12 @@ describe('a job for other systems', () => {
 
 describe('a command', () => {
   const files = {
-    '.git/': '',
-    '.gitignore': 'data/\nbuild/\n*.log\n',
-    'data/a.csv': '',
-    'build/x': '',
-    'old.log': '',
     'in/a': '',
     rows: '1',
   };
   const each = { each: 'in/*' };
 
   it.each<[object, string]>([
-    [{ run: ['cat', '--from=data/a.csv'] }, 'names data/a.csv, which is not uploaded'],
-    [{ run: 'ls data/' }, 'names data/, which is not uploaded'],
-    [{ run: 'sh job.sh', workdir: false }, 'names job.sh, which is not uploaded'],
-    [{ run: 'cat ../job.sh', workdir: 'in' }, 'names ../job.sh, but a shard has only its working directory'],
-    [{ run: 'cat ../data/a.csv', workdir: 'in', inputs: 'data', mounts: ['a'] }, 'the input arrives: data/a.csv'],
     [{ run: ['gzip', '{}'], shards: each }, '{} is not a placeholder here and stays as typed. Write {file}'],
     [{ run: 'echo $(Process)', shards: { array: '1-2' } }, 'Write {index}'],
     [{ run: 'while IFS= read -r line; do :; done', shards: { jsonl: 'rows' } }, 'has no line break'],
@@ -118,19 +99,9 @@ describe('a command', () => {
     expect(await warningsOf(job, files)).toEqual([expect.stringContaining(warning)]);
   });
 
-  it('is told where an input with an absolute path arrives', async () => {
-    const file = path.join(await folderWith({ 'o.txt': '' }), 'o.txt');
-    expect(await warningsOf({ run: ['cat', file], inputs: file })).toEqual([expect.stringContaining('the input arrives: o.txt')]);
-  });
-
   it.each<object>([
     { run: 'awk 1 | while read -r line; do :; done', shards: { jsonl: 'rows' } },
     { run: 'while read -r line || [ -n "$line" ]; do :; done', shards: { jsonl: 'rows' } },
-    { run: 'cat data/a.csv data/', inputs: 'data/a.csv' },
-    { run: 'cat ../data/a.csv', workdir: 'in', inputs: 'data' },
-    { run: 'make build > old.log' },
-    { run: 'make && build/x' },
-    { run: ['fit', '--log', 'old.log', 'build/'], outputs: ['*.log', 'build/*'] },
     { run: 'find {file} -exec cat {} +', shards: each },
     { run: ['/usr/bin/grep', '>', '/dev/null', '.'] },
   ])('gets none for %j', async (job) => {

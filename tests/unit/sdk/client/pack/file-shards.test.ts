@@ -35,7 +35,7 @@ describe('one shard for each file', () => {
   it.each([{ each: './in/**/*.txt' }, inRoot])(
     'places it at its relative path for a command, and reports near misses: %j',
     async (shards) => {
-      const job = await packIn(await folderWith({ ...files, ...misses }), { run: 'cat {file}', workdir: false, shards });
+      const job = await packIn(await folderWith({ ...files, ...misses }), { run: 'cat {file}', workdir: false, watch: false, shards });
       expect(tableOf(job)).toMatchObject({ placeFiles: true, packs: [{ size: 3 }] });
       expect(await inputsOf(job)).toEqual(inputs('in/'));
       expect(job).toMatchObject({ leftOut: leftOut('in/'), files: 4, bytes: 3, warnings: [] });

@@ -9,6 +9,7 @@ import { downloadFiles } from '#tests/support/downloaded-results.ts';
 import { bundlesOf, folderWith, packIn, refusalOf } from '#tests/support/packed-jobs.ts';
 
 const RUN = { run: 'ls' };
+const UNCHECKED = { ...RUN, watch: false };
 const reasonsOf = ({ leftOut }: PackedJob): string[] => leftOut.map((entry) => `${entry.path} ${entry.reason}`);
 const namesOf = async (job: PackedJob): Promise<string[][]> => (await bundlesOf(job)).map((tree) => Object.keys(tree));
 
@@ -27,8 +28,8 @@ describe('the working directory', () => {
     execFileSync('mkfifo', [path.join(folder, 'pipe')]);
     const job = await packIn(folder, { ...RUN, inputs: ['./data/'], shards: { each: 'clips/*' } });
     expect(await bundlesOf(job)).toEqual([{ 'empty/': '', 'lib/helper.py': 'h', 'main.sh*': 'm' }, { 'data/big': 'd' }]);
-    expect(job.spec.bundles?.map(({ readOnly }) => readOnly)).toEqual([undefined, true]);
-    expect(reasonsOf(job)).toEqual(['.env is hidden', 'pipe is not a regular file', 'results/ was written by a download']);
+    expect(job.spec.bundles?.slice(0, 2).map(({ readOnly }) => readOnly)).toEqual([undefined, true]);
+    expect(reasonsOf(job)).toEqual(['pipe is not a regular file', 'results/ was written by a download']);
   });
 
   it('has the folders of declared outputs that exist here, empty, unless the command creates them', async () => {
@@ -42,7 +43,7 @@ describe('the working directory', () => {
 
   it.each([[[]], [['results/']]])('does not change with the first download, if it had the folders %j', async (folders: string[]) => {
     const folder = await folderWith({ 'a.sh': '', ...Object.fromEntries(folders.map((name) => [name, ''])) });
-    const job = { run: 'sh a.sh', outputs: ['results/*'] };
+    const job = { run: 'sh a.sh', outputs: ['results/*'], cache: true };
     const first = await packIn(folder, job);
     expect(await namesOf(first)).toEqual([['a.sh', ...folders]]);
     const cwd = vi.spyOn(process, 'cwd').mockReturnValue(folder);
@@ -81,7 +82,7 @@ describe('the working directory', () => {
       'repo/job/sub/.gitignore': '\ufeff!keep.log\r\n*.tmp\r\n!vendor\r\n',
     });
     const inJob = path.join(folder, 'repo/job');
-    const job = await packIn(inJob, RUN);
+    const job = await packIn(inJob, UNCHECKED);
     expect(await namesOf(job)).toEqual([['A.LOG', 'b.tmp', 'main.py', 'sub/keep.log', 'sub/vendor/v', 'top']]);
     expect(job.leftOut.filter(({ reason }) => reason === 'is ignored by git').map((entry) => entry.path)).toEqual([
       'a.log',
@@ -96,7 +97,7 @@ describe('the working directory', () => {
     const folder = await folderWith({ 'job/a': 'a', 'job/sub/': '', secret: 's' });
     const links = { 'sub/up': '../a', absolute: `${folder}/job/a`, here: '.', out: '../secret', chain: 'out', round: 'here/../secret' };
     for (const [name, target] of Object.entries(links)) symlinkSync(target, path.join(folder, 'job', name));
-    const job = await packIn(path.join(folder, 'job'), RUN);
+    const job = await packIn(path.join(folder, 'job'), UNCHECKED);
     expect(await bundlesOf(job)).toEqual([{ a: 'a', absolute: '-> a', here: '-> .', 'sub/up': '-> ../a' }]);
     expect(reasonsOf(job)).toEqual(['chain', 'out', 'round'].map((name) => `${name} is a symbolic link that leads out of the folder`));
   });
@@ -107,15 +108,8 @@ describe('the working directory', () => {
     expect(await namesOf(await packIn(folder, { ...RUN, shards: { each: 'clips/*' } }))).toEqual([['main.py']]);
   });
 
-  it('is refused by default above 100 MiB, and in any case above the size of an object', async () => {
+  it('is refused above the size of an object', async () => {
     const folder = await folderWith({ big: '' });
-    truncateSync(path.join(folder, 'big'), 100 * 1024 ** 2 + 1);
-    expect(await refusalOf(packIn(folder, RUN))).toMatchObject({
-      code: 'TOO_LARGE',
-      path: 'workdir',
-      message: `the default working directory ${folder} has more than 100 MiB`,
-      fix: expect.stringContaining('`workdir: .`') as string,
-    });
     truncateSync(path.join(folder, 'big'), 1024 ** 4 + 1);
     expect((await refusalOf(packIn(folder, { ...RUN, workdir: '.' }))).message).toBe('. has more than 1 TiB, the limit of a bundle');
   });

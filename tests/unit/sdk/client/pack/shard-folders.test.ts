@@ -51,7 +51,7 @@ describe('one shard for each folder', () => {
     symlinkSync('x', path.join(folder, 'a/latest'));
     const job = await packIn(folder, each('*/'));
     expect(await setsOf(job)).toEqual([['link a/latest', 'file a/raw', 'file a/x'], ['file b/y']]);
-    expect(job.leftOut.map((entry) => entry.path)).toEqual(['.git/', 'results/']);
+    expect(job.leftOut.map((entry) => entry.path)).toEqual(['results/']);
   });
 
   it.each([

@@ -65,7 +65,13 @@ describe('retryJob', () => {
   it('names what an update leaves out', async () => {
     const folder = await folderWith({ 'a.sh': '' });
     const retry = await failed(folder, await packIn(folder, { run: 'sh a.sh' }));
-    expect((await retry(true, { '.env': '' })).notes).toMatch(/left out: .*\.env/);
+    expect((await retry(true, { '.notes': '' })).notes).toMatch(/left out: .*\.notes/);
+  });
+
+  it('does not send what the job excludes', async () => {
+    const folder = await folderWith({ 'a.sh': '', 'b.raw': '' });
+    const retry = await failed(folder, await packIn(folder, { run: 'sh a.sh', exclude: '*.raw' }));
+    expect((await retry(true, { 'c.raw': '' })).notes).toContain('the present files are the same');
   });
 
   it('does not report the files of other steps as added', async () => {
