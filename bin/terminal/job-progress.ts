@@ -45,7 +45,7 @@ export async function explainReuse(client: GridClient, { id, name }: JobSummary,
 }
 
 export interface ProgressOptions {
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
   /** Shows only why the job waits, because something else writes to the terminal while it runs. */
   readonly onlyWaiting?: boolean;
   readonly onJob?: (job: JobSummary) => void;
@@ -54,13 +54,15 @@ export interface ProgressOptions {
   readonly onReports?: JobListener['onReports'];
   /** Whether the progress line would overwrite an unfinished line of output. */
   readonly isMidLine?: () => boolean;
+  /** Whether a repair takes the job's place, so that its last state is of no interest. */
+  readonly isReplaced?: (job: JobSummary) => boolean;
 }
 
 /** Follows a job to its end, and shows its progress and its warning on stderr. */
 export function showJobProgress(
   client: GridClient,
   id: string,
-  { signal, onlyWaiting = false, logs, onJob, onReports, isMidLine }: ProgressOptions = {},
+  { signal, onlyWaiting = false, logs, onJob, onReports, isMidLine, isReplaced }: ProgressOptions = {},
 ): Promise<JobSummary> {
   return withHeartbeat(null, async (progress) => {
     let before: JobSummary | undefined;
@@ -96,7 +98,7 @@ export function showJobProgress(
           if (job.environment?.build !== undefined) progress.erase();
           progress.end();
           progress.clear();
-        } else if (isMidLine?.() !== true)
+        } else if (isMidLine?.() !== true && isReplaced?.(job) !== true)
           progress.update(
             progressLine(job, why && job.waiting?.queue ? `place ${job.waiting.queue.place}; ${why}` : why),
             isBuilding,

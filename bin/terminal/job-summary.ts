@@ -42,7 +42,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
   const details = [
     job.shardsUnknown === true
       ? `${job.state}: no shards have been made from the files of its sources`
-      : `${job.skipped ? 'skipped' : isSuspended(job) ? 'suspended' : (job.waiting?.status ?? job.state)}: ${accepted} of ${job.shards} shards${soFar(job)}${checks}`,
+      : `${stateOf(job)}: ${accepted} of ${job.shards} shards${soFar(job)}${checks}`,
     timingText(job) ?? [],
     job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
     job.schedule === undefined ? [] : `a run of the schedule ${job.schedule.name}, due at ${new Date(job.schedule.dueAt).toISOString()}`,
@@ -67,6 +67,11 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     waiting ?? reasons,
   ];
   return [`${onOneLine(job.name)} (${job.id})`, ...details.flat().map((line) => `  ${line}`)];
+}
+
+function stateOf(job: JobSummary): string {
+  if (job.state === 'cancelled' && job.repairedBy !== undefined) return 'stopped for a repair';
+  return job.skipped ? 'skipped' : isSuspended(job) ? 'suspended' : (job.waiting?.status ?? job.state);
 }
 
 function environmentLine({ environment }: JobSummary): string[] {

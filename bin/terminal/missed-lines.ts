@@ -32,9 +32,10 @@ export function reportMissed(missed: Missed | undefined, step?: string): void {
 export async function withMissed(
   client: GridClient,
   jobs: readonly JobSummary[],
-  known?: KnownChecks,
+  known: readonly (KnownChecks | undefined)[] = [],
 ): Promise<(JobSummary & MissedField)[]> {
   const checked: (JobSummary & MissedField)[] = [];
-  for (const job of jobs) checked.push(isOver(job) ? { ...job, ...missedField(await missedBy(client, job, undefined, known)) } : job);
+  for (const [n, job] of jobs.entries())
+    checked.push(isOver(job) ? { ...job, ...missedField(await missedBy(client, job, undefined, known[n])) } : job);
   return checked;
 }

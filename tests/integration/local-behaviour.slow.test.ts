@@ -45,14 +45,11 @@ it('gives every shard the standard input with --stdin, and reuses no result of a
     expect((await shell(folder, `head -c 3000000 /dev/zero | corpgrid run ${where} --stdin -- wc -c`)).stdout).toBe('3000000\n');
 });
 
-it('warns of a pipe or a file without --stdin, and leaves it for the next reader', async () => {
+it('leaves a pipe or a file that the command does not read for the next reader', async () => {
   const { folder } = await userFolder(grid, { list: 'x\n' });
-  const warned = (kind: string) => ({
-    stdout: '0\nx\n',
-    stderr: expect.stringMatching(`warning: the standard input is a ${kind}.*--stdin`),
-  });
-  expect(await shell(folder, 'cat list | { corpgrid run -- wc -c; cat; }')).toMatchObject(warned('pipe'));
-  expect(await shell(folder, '{ corpgrid run -- wc -c; cat; } < list')).toMatchObject(warned('file'));
+  const left = { stdout: '0\nx\n', stderr: expect.not.stringContaining('warning') };
+  expect(await shell(folder, 'cat list | { corpgrid run -- echo 0; cat; }')).toMatchObject(left);
+  expect(await shell(folder, '{ corpgrid run -- echo 0; cat; } < list')).toMatchObject(left);
   const rows = await shell(folder, "printf 'n\\n7\\n' | corpgrid run --csv /dev/stdin -- echo {n}");
   expect(rows).toMatchObject({ stdout: '7\n', stderr: expect.not.stringContaining('warning') });
 });

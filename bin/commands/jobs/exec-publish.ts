@@ -6,7 +6,7 @@ import { servePorts } from '#sdk/client/publish/publish-ports.ts';
 
 import { interruptible } from '../interruptible.ts';
 import type { GridOptions } from '../settings.ts';
-import { followWithLogs } from './finish-run.ts';
+import { logFollower } from './finish-run.ts';
 import { returnCommand } from './way-back.ts';
 
 /** `corpgrid exec --publish`. It runs until the shard ends or the user interrupts it, which leaves the job running. */
@@ -49,6 +49,6 @@ export async function execPublish(
 async function showSessionLog(client: GridClient, id: string, signal: AbortSignal): Promise<void> {
   const job = await client.job(id);
   if (job.session === undefined) return;
-  await followWithLogs(client, job, { signal });
+  await logFollower(client, job)(signal);
   note(`the session has ended; get its files with: ${returnCommand(id, {})}`);
 }

@@ -28,6 +28,7 @@ import { rememberDelivery } from './first-delivery.ts';
 import { interruptible } from '../interruptible.ts';
 import { printStreams, type StreamOptions } from './print-streams.ts';
 import type { Repairer } from './run/repair-run.ts';
+import { followRepairs } from './run/with-repairer.ts';
 import { stepFilesLine } from './step-files-line.ts';
 import { noteFields } from './submit-packed.ts';
 import { returnCommand } from './way-back.ts';
@@ -40,7 +41,8 @@ export interface PipelineDelivery extends StreamOptions {
   readonly prefix?: string | undefined;
   readonly wait: boolean;
   readonly upload?: BackgroundUpload | undefined;
-  readonly repairer?: Repairer | undefined;
+  /** One for each job. */
+  readonly repairers: readonly (Repairer | undefined)[];
 }
 
 /** The steps that no other step uses, each with the folder for its outputs: `out` for a single one, and else a folder of its name in it. */
@@ -66,21 +68,27 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
     const early = new EarlyDownloads(signal);
     const stagings = new Map(Array.from(options.out === undefined ? [] : folders, ([id, out]) => [id, new Staging(path.resolve(out))]));
     try {
-      const ended = await showPipelineProgress(client, submitted, signal, (id) => {
-        const staging = stagings.get(id);
-        const open = outputOpener(client, id, early.signal);
-        return staging && (async (reports, job) => (isOver(job) ? undefined : early.add(staging.addEarly(reports, open, early.signal))));
-      });
-      await options.upload?.finish(ended, signal);
+      const { repairers, upload } = options;
+      const ended = await followRepairs(submitted, repairers, { signal, upload }, (jobs, stopped) =>
+        showPipelineProgress(client, jobs, stopped, (id) => {
+          const staging = stagings.get(submitted[jobs.findIndex((job) => job.id === id)]?.id ?? id);
+          const open = outputOpener(client, id, early.signal);
+          return staging && (async (reports, job) => (isOver(job) ? undefined : early.add(staging.addEarly(reports, open, early.signal))));
+        }),
+      );
       await early.ended;
-      const steps = await withMissed(client, (await options.repairer?.followRepairs(ended, signal)) ?? ended, options.repairer?.known);
+      const steps = await withMissed(
+        client,
+        ended,
+        repairers.map((each) => each?.known),
+      );
       await printStreams(client, steps, options, signal);
       const say = options.json === true || options.commands?.length ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
       const results = new Map<string, FetchedResults>();
       for (const [n, step] of steps.entries()) {
         // A repair takes the place of the submitted job.
-        const { id } = ended[n] ?? step;
+        const { id } = submitted[n] ?? step;
         const out = folders.get(id);
         if (hasResultsInBucket(step)) say(`results of ${onOneLine(step.name)}: ${step.buckets?.out}`);
         const files = out === undefined ? await stepFilesLine(client, step, steps) : undefined;

@@ -5,7 +5,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, exportLine, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
-import { LogPrinter } from '#bin/terminal/log-printer.ts';
+import { LiveLog } from '#bin/terminal/live-log.ts';
 import { missedField, reportMissed } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/terminal/print.ts';
@@ -27,17 +27,16 @@ import { Staging } from '#sdk/client/results/staging.ts';
 
 import { EarlyDownloads } from './early-downloads.ts';
 import { rememberDelivery } from './first-delivery.ts';
-import type { Repairer } from './run/repair-run.ts';
 import type { SessionOptions } from './run/run-session.ts';
+import { whileChecking } from './run/with-repairer.ts';
 import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
 import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
 
 export const DEFAULT_OUT = 'results';
 
-export interface RunDelivery extends SessionOptions, Pick<Following, 'upload'> {
+export interface RunDelivery extends SessionOptions, Pick<Following, 'upload' | 'repairer'> {
   /** The command that runs a shard of the job on this machine. */
   readonly localCommand?: (shard: number) => string | undefined;
-  readonly repairer?: Repairer | undefined;
   /** Shards without a result do not fail the command. */
   readonly partial?: boolean | undefined;
   /** With `project`: hidden files are changed too. */
@@ -68,20 +67,26 @@ interface Delivered {
   /** The output of the shards before this one is printed. */
   printedShards: number;
   staging?: Staging | undefined;
+  readonly log: LiveLog;
 }
 
 /** Follows a job and its repairs to their end. It prints standard output, downloads files, describes the outcome and sets the exit code. */
 export async function deliver(client: GridClient, submitted: JobSummary, options: RunDelivery & Following): Promise<void> {
-  const delivered: Delivered = { printedShards: 0 };
-  try {
-    let job = await deliverOne(client, submitted, options, delivered);
-    while (job !== undefined) {
-      rememberDelivery(job.id, options);
-      job = await deliverOne(client, job, { ...options, upload: undefined }, delivered);
+  const delivered: Delivered = { printedShards: 0, log: new LiveLog() };
+  const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
+  await whileAttached(client, submitted, options, async (signal) => {
+    try {
+      let job = await deliverOne(client, submitted, options, delivered, signal);
+      while (job !== undefined) {
+        rememberDelivery(job.id, options);
+        delivered.log.restart();
+        signal.throwIfAborted();
+        job = await deliverOne(client, job, { ...options, upload: undefined }, delivered, signal);
+      }
+    } finally {
+      await delivered.staging?.remove();
     }
-  } finally {
-    await delivered.staging?.remove();
-  }
+  });
 }
 
 /** Returns the job's repair, if one was submitted in place of the delivery. */
@@ -90,9 +95,10 @@ async function deliverOne(
   submitted: JobSummary,
   options: RunDelivery & Following,
   delivered: Delivered,
+  signal: AbortSignal,
 ): Promise<JobSummary | undefined> {
-  const { repairer, project } = options;
-  let repair: JobSummary | undefined;
+  const { repairer, project, upload } = options;
+  const { log } = delivered;
   const folder = path.resolve(options.out ?? path.join(options.base ?? '', DEFAULT_OUT));
   const prefix = prefixOf(options);
   const prints = options.json !== true && options.table !== TO_STDOUT && (prefix === undefined || submitted.hasOutputs === true);
@@ -102,86 +108,92 @@ async function deliverOne(
   let needsFolder = project === undefined && (savesStdout || submitted.hasOutputs === true);
   const isSaved = (report: ShardReport): boolean =>
     project === undefined ? report.attachment?.kind === 'files' : savesStdout && (resultPart(report, 'stdout')?.ref.size ?? 0) > 0;
-  const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
-  await whileAttached(client, submitted, options, async (signal) => {
-    const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
-    const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
-    const early = new EarlyDownloads(signal);
-    const open = outputOpener(client, submitted.id, early.signal);
-    /** Printed output cannot be taken back, so it waits from the first shard that may be repeated. */
-    const held: ShardReport[] = [];
-    async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
-      const unprinted = prints ? reports.filter(({ shard }) => shard >= delivered.printedShards) : [];
-      const count = held.length > 0 ? 0 : ((await repairer?.countFinal(job.id, unprinted, signal)) ?? unprinted.length);
-      await printer?.print(unprinted.slice(0, count));
-      delivered.printedShards += count;
-      held.push(...unprinted.slice(count));
-      needsFolder ||= reports.some(isSaved);
-      if (!isOver(job) && project === undefined) await early.add(staging?.addEarly(reports, open, early.signal));
+  const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
+  const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
+  const early = new EarlyDownloads(signal);
+  const open = outputOpener(client, submitted.id, early.signal);
+  /** Printed output cannot be taken back, so it waits from the first shard that may be repeated. */
+  let held: ShardReport[] = [];
+  async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
+    const unprinted = prints ? reports.filter(({ shard }) => shard >= delivered.printedShards) : [];
+    const count = held.length > 0 ? 0 : ((await repairer?.countFinal(job, unprinted, signal)) ?? unprinted.length);
+    if (count > 0) await log.flush();
+    await printer?.print(unprinted.slice(0, count));
+    delivered.printedShards += count;
+    held.push(...unprinted.slice(count));
+    needsFolder ||= reports.some(isSaved);
+    if (!isOver(job) && project === undefined) await early.add(staging?.addEarly(reports, open, early.signal));
+  }
+  const isMidLine = (): boolean => printer?.isMidLine === true;
+  const isReplaced = (job: JobSummary): boolean => isOver(job) && repairer?.isDue === true;
+  const followToEnd = isSingle(submitted)
+    ? logFollower(client, submitted, { onReports, prints, log, holdsLog: () => repairer?.holdsLog })
+    : (stopped: AbortSignal) => showJobProgress(client, submitted.id, { signal: stopped, onReports, isMidLine, isReplaced });
+  try {
+    const followed = await whileChecking(repairer ? [repairer] : [], { signal, upload }, async (stopped) => {
+      held = [];
+      if (repairer !== undefined && repairer.job.id !== submitted.id) return undefined;
+      return followToEnd(stopped).catch((error: unknown) => (error instanceof ResultsChanged ? error : Promise.reject(error)));
+    });
+    if (followed === undefined) return repairer?.job;
+    const job = followed instanceof ResultsChanged ? followed.job : followed;
+    await upload?.finish([job], signal);
+    await early.ended;
+    const repair = followed instanceof ResultsChanged ? undefined : await repairer?.next(job, signal, delivered.printedShards);
+    if (repair !== undefined) return repair;
+    await log.flush();
+    await printer?.print(held);
+    if (!hasLiveStdout(submitted, prints)) await printer?.printFailed(client, job);
+    const [missed, errors] = await Promise.all([
+      missedBy(client, job, undefined, followed === job ? repairer?.known : undefined),
+      isSingle(submitted) && earlierShards(job) === 0 ? [] : stderrLines(client, job),
+    ]);
+    if (errors.length > 0 && printer?.isMidLine === true) note('');
+    for (const line of errors) note(line);
+    const isWrong = missed.warnings.length > 0;
+    const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: isWrong });
+    const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
+    // The reports that were followed may be outdated, or lack the shards after one that never ended.
+    if (!needsFolder && (savesStdout || job.state !== 'done' || followed !== job))
+      for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(isSaved);
+    const applying = project === undefined || isWrong ? undefined : await import('./apply-results.ts');
+    const applied = await applying?.applyAndReport(client, job, project ?? '', { hidden: options.hidden, signal, say: note });
+    // What cannot be applied arrives as it does without --apply.
+    const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
+    const isHeldBack = project !== undefined && isWrong && hasResults;
+    const hasUnapplied = isHeldBack || (applied !== undefined && applied.refused.length + applied.failed.length > 0);
+    const saves = staging !== undefined && (hasFiles || hasUnapplied || (needsFolder && hasResults));
+    const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
+    for (const line of [
+      ...jobLines({ ...job, id: shortId(job.id) }),
+      ...failures.lines,
+      ...(results === undefined ? [] : resultsLines(results, job, applied !== undefined)),
+      ...(isHeldBack ? ['  --apply has changed nothing, because the results may differ from those of a local run'] : []),
+      ...(job.session && results && !applied
+        ? [`  --continue resumes this work; to write it into your project: ${CLI} results ${shortId(job.id)} --apply`]
+        : []),
+    ])
+      note(line);
+    // If the job was submitted with this bucket prefix, the coordinator has written the results there already, or failed the job.
+    const isWritten = prefix === job.buckets?.out && (options.cancels || (job.state === 'done' && options.prune !== true));
+    const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
+    const exported = exports ? await exportTo(client, job.id, prefix, signal, options.prune) : undefined;
+    if (exported !== undefined) note(exportLine(exported));
+    const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
+    for (const line of table === undefined ? [] : tableLines(table)) note(line);
+    if (options.json === true)
+      (options.onJson ?? printJson)({ ...job, ...missedField(missed), results: results ?? exported, applied, table });
+    if (options.partial !== true || project !== undefined) exitFor(job);
+    reportMissed(missed);
+    // A result was replaced before the job was sealed. Saved files are the final ones, but printed output cannot be taken back.
+    if (prints && followed instanceof ResultsChanged) {
+      printError(followed);
+      process.exitCode = EXIT.failed;
     }
-    try {
-      const followed = await followToEnd(client, submitted, { signal, onReports, prints, isMidLine: () => printer?.isMidLine === true });
-      const job = followed instanceof ResultsChanged ? followed.job : followed;
-      await options.upload?.finish([job], signal);
-      await early.ended;
-      repair =
-        followed instanceof ResultsChanged
-          ? undefined
-          : await repairer?.next(job, signal, repairer.holdsOutput ? delivered.printedShards : 0);
-      if (repair !== undefined) return;
-      await printer?.print(held);
-      if (!hasLiveStdout(submitted, prints)) await printer?.printFailed(client, job);
-      const [missed, errors] = await Promise.all([
-        missedBy(client, job, undefined, repairer?.known),
-        isSingle(submitted) && earlierShards(job) === 0 ? [] : stderrLines(client, job),
-      ]);
-      if (errors.length > 0 && printer?.isMidLine === true) note('');
-      for (const line of errors) note(line);
-      const isWrong = missed.warnings.length > 0;
-      const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: isWrong });
-      const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
-      // The reports that were followed may be outdated, or lack the shards after one that never ended.
-      if (!needsFolder && (savesStdout || job.state !== 'done' || followed !== job))
-        for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(isSaved);
-      const applying = project === undefined || isWrong ? undefined : await import('./apply-results.ts');
-      const applied = await applying?.applyAndReport(client, job, project ?? '', { hidden: options.hidden, signal, say: note });
-      // What cannot be applied arrives as it does without --apply.
-      const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
-      const isHeldBack = project !== undefined && isWrong && hasResults;
-      const hasUnapplied = isHeldBack || (applied !== undefined && applied.refused.length + applied.failed.length > 0);
-      const saves = staging !== undefined && (hasFiles || hasUnapplied || (needsFolder && hasResults));
-      const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
-      for (const line of [
-        ...jobLines({ ...job, id: shortId(job.id) }),
-        ...failures.lines,
-        ...(results === undefined ? [] : resultsLines(results, job, applied !== undefined)),
-        ...(isHeldBack ? ['  --apply has changed nothing, because the results may differ from those of a local run'] : []),
-        ...(job.session && results && !applied
-          ? [`  --continue resumes this work; to write it into your project: ${CLI} results ${shortId(job.id)} --apply`]
-          : []),
-      ])
-        note(line);
-      // If the job was submitted with this bucket prefix, the coordinator has written the results there already, or failed the job.
-      const isWritten = prefix === job.buckets?.out && (options.cancels || (job.state === 'done' && options.prune !== true));
-      const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
-      const exported = exports ? await exportTo(client, job.id, prefix, signal, options.prune) : undefined;
-      if (exported !== undefined) note(exportLine(exported));
-      const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
-      for (const line of table === undefined ? [] : tableLines(table)) note(line);
-      if (options.json === true)
-        (options.onJson ?? printJson)({ ...job, ...missedField(missed), results: results ?? exported, applied, table });
-      if (options.partial !== true || project !== undefined) exitFor(job);
-      reportMissed(missed);
-      // A result was replaced before the job was sealed. Saved files are the final ones, but printed output cannot be taken back.
-      if (prints && followed instanceof ResultsChanged) {
-        printError(followed);
-        process.exitCode = EXIT.failed;
-      }
-    } finally {
-      await early.stop();
-    }
-  });
-  return repair;
+    return undefined;
+  } finally {
+    await early.stop();
+  }
 }
 
 /** Downloads what the job has, with progress on stderr. */
@@ -223,51 +235,55 @@ function isSingle({ shards, shardsUnknown }: JobSummary): boolean {
   return shards === 1 && shardsUnknown !== true;
 }
 
-interface Progress extends ProgressOptions {
-  readonly signal: AbortSignal;
-  /** `onReports` prints the stdout of the results. */
-  readonly prints?: boolean;
-}
-
-async function followToEnd(client: GridClient, job: JobSummary, options: Progress): Promise<JobSummary | ResultsChanged> {
-  try {
-    return isSingle(job) ? await followWithLogs(client, job, options) : await showJobProgress(client, job.id, options);
-  } catch (error) {
-    if (error instanceof ResultsChanged) return error;
-    throw error;
-  }
-}
-
 /** Beside declared outputs, a terminal shows the stdout of a single shard as it grows. */
 function hasLiveStdout(job: JobSummary, prints: boolean | undefined): boolean {
   const isTerminal = process.stdout.isTTY && process.stderr.isTTY;
   return isSingle(job) && job.hasOutputs === true && (prints !== true || job.session !== undefined || isTerminal);
 }
 
-/** A single shard shows its messages as a local program would. */
-export async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports, prints }: Progress): Promise<JobSummary> {
-  const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
-  // A colleague gets the results of a private session, but not its logs.
-  const isRefused =
-    job.session?.isPrivate &&
-    (await client.logs(job.id, {}).then(
-      () => false,
-      (error: unknown) => statusOf(error) === 403,
-    ));
+interface LogFollowing extends Pick<ProgressOptions, 'onReports'> {
+  /** `onReports` prints the stdout of the results. */
+  readonly prints?: boolean;
+  readonly log?: LiveLog;
+  /** Undefined if the shard cannot be repeated. Otherwise the caller flushes the end of the log. */
+  readonly holdsLog?: () => boolean | undefined;
+}
+
+/** A single shard shows its messages as a local program would. After an abort, the returned function continues where it has stopped. */
+export function logFollower(
+  client: GridClient,
+  job: JobSummary,
+  { onReports, prints, log = new LiveLog(), holdsLog }: LogFollowing = {},
+): (signal: AbortSignal) => Promise<JobSummary> {
   const isLive = hasLiveStdout(job, prints);
   const shown = createHash('sha256');
-  const logs = isRefused
-    ? undefined
-    : logReader(client, job.id, { stream: isLive ? undefined : 'stderr' }, (entry) => {
-        if (entry.stream === 'stdout') shown.update(entry.base64, 'base64');
-        return printer.print(entry);
-      });
-  const reports: ShardReport[] = [];
-  const keep = async (page: readonly ShardReport[]): Promise<void> => void reports.push(...page);
-  const show = (): Promise<JobSummary> => showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
-  const summary = await (job.session ? follow(show, isOver, {}, { maxOutageMs: Infinity, signal }) : show());
-  const [report] = reports;
-  // The shard's output is printed after its log, so that the two do not mix on a terminal.
-  if (!isLive || report?.attachment?.sha256 !== shown.digest('hex')) await onReports?.(reports, summary);
-  return summary;
+  let hasEnded = false;
+  const reader = logReader(client, job.id, { stream: isLive ? undefined : 'stderr' }, (entry) => {
+    if (entry.stream === 'stdout') shown.update(entry.base64, 'base64');
+    log.add(entry);
+  });
+  async function readOn(...page: Parameters<typeof reader.readOn>): Promise<void> {
+    await reader.readOn(...page);
+    const holds = holdsLog?.();
+    if (holds === undefined || !hasEnded) await log.advance(holds === true);
+  }
+  return async (signal) => {
+    // A colleague gets the results of a private session, but not its logs.
+    const isRefused =
+      job.session?.isPrivate &&
+      (await client.logs(job.id, {}).then(
+        () => false,
+        (error: unknown) => statusOf(error) === 403,
+      ));
+    const logs = isRefused ? undefined : { ...reader, readOn };
+    const reports: ShardReport[] = [];
+    const keep = async (page: readonly ShardReport[]): Promise<void> => void reports.push(...page);
+    const onJob = (now: JobSummary): void => void (hasEnded = isOver(now));
+    const show = (): Promise<JobSummary> => showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onJob, onReports: keep });
+    const summary = await (job.session ? follow(show, isOver, {}, { maxOutageMs: Infinity, signal }) : show());
+    const [report] = reports;
+    // The shard's output is printed after its log, so that the two do not mix on a terminal.
+    if (!isLive || report?.attachment?.sha256 !== shown.digest('hex')) await onReports?.(reports, summary);
+    return summary;
+  };
 }

@@ -47,6 +47,7 @@ import { interruptible } from '../interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
 import { rowAt, writeShardFiles } from './run/local-files.ts';
+import { isInputEmpty } from './run/standard-input.ts';
 import { type GridOptions, parseWhole } from '../settings.ts';
 import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
 
@@ -217,7 +218,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       explain: (more) => void Object.assign(facts, more),
       signal,
     });
-    const missed = missedLocally(job, index, watched, result.seconds ?? 0);
+    const missed = await missedLocally(job, index, watched, result.seconds ?? 0);
     const given = job.spec.fileTimes === undefined && result.ok ? layers.flatMap(({ entries }) => entries) : [];
     const check = staleOutputCheck(job.spec, given)(order.outputs ?? [], []);
     const unchanged = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
@@ -230,10 +231,16 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
   }
 }
 
-function missedLocally({ spec, origin }: PackedJob, shard: number, watched: WatchRecord | undefined, seconds: number): Missed {
+async function missedLocally(
+  { spec, origin }: PackedJob,
+  shard: number,
+  watched: WatchRecord | undefined,
+  seconds: number,
+): Promise<Missed> {
   if (spec.watch === false || origin === undefined || localViewIn(spec.env) === undefined) return { warnings: [], notes: [] };
   const record = recordOfShard(shard, watched, seconds);
-  return capturedMisses(record, checkMerged(record, origin), origin);
+  const isEmpty = record.observations.some(({ kind }) => kind === 'input') && (await isInputEmpty());
+  return capturedMisses(record, checkMerged(record, isEmpty ? { ...origin, hasWholeInput: true } : origin), origin);
 }
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {

@@ -13,7 +13,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { notifyOf } from '#sdk/client/run-flags/job-of-flags.ts';
 
-import { type BackgroundUpload, whileUploading } from './background-upload.ts';
+import { whileUploading } from './background-upload.ts';
 import { concludeJobs, finishPipeline, type PipelineDelivery } from './finish-pipeline.ts';
 import { finishRun } from './finish-run.ts';
 import { interruptible } from '../interruptible.ts';
@@ -23,7 +23,7 @@ import { captureHost } from './run/capture-host.ts';
 import { gridBuilder } from './run/grid-builder.ts';
 import type { Repairer } from './run/repair-run.ts';
 import { standardInput } from './run/standard-input.ts';
-import { withRepairer } from './run/with-repairer.ts';
+import { followRepairs, type RepairerOf, type Repairing, withRepairer } from './run/with-repairer.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { stepFilesLine } from './step-files-line.ts';
 import { noteFields, showPacking, showSubmission } from './submit-packed.ts';
@@ -91,7 +91,7 @@ async function submitJobs(
   client: GridClient,
   jobs: readonly PackedJob[],
   options: Omit<SubmitOptions, 'out'> & Pick<PipelineDelivery, 'file' | 'prefix' | 'out'>,
-  repairerOf: (job: JobSummary) => Promise<Repairer | undefined>,
+  repairerOf: RepairerOf,
 ): Promise<void> {
   const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined || spec.when !== undefined);
   const accepted: JobSummary[] = [];
@@ -102,11 +102,11 @@ async function submitJobs(
     throw error;
   });
   if (submitted.length === 1 && submitted[0]?.session !== undefined) return finishRun(client, submitted[0], options);
-  const repairer = options.wait && submitted[0] ? await repairerOf(submitted[0]) : undefined;
+  const repairers = options.wait ? await Promise.all(submitted.map(repairerOf)) : [];
   if (isPipeline || options.out !== undefined)
-    return whileUploading(upload, () => finishPipeline(client, submitted, { ...options, upload, repairer }));
-  if (upload === undefined && repairer === undefined) return followJobs(client, submitted, options);
-  return whileUploading(upload, () => interruptible((signal) => followJobs(client, submitted, options, { upload, signal, repairer })));
+    return whileUploading(upload, () => finishPipeline(client, submitted, { ...options, upload, repairers }));
+  if (upload === undefined && repairers.every((each) => each === undefined)) return followJobs(client, submitted, options);
+  return whileUploading(upload, () => interruptible((signal) => followJobs(client, submitted, options, { upload, signal, repairers })));
 }
 
 /** Follows the jobs one after another, and prints how they ended. */
@@ -114,14 +114,20 @@ export async function followJobs(
   client: GridClient,
   submitted: readonly JobSummary[],
   options: Pick<SubmitOptions, 'wait' | 'json' | 'commands'>,
-  uploading?: { readonly upload: BackgroundUpload | undefined; readonly signal: AbortSignal; readonly repairer?: Repairer | undefined },
+  repairing?: Repairing & { readonly repairers: readonly (Repairer | undefined)[] },
 ): Promise<void> {
-  const followed: JobSummary[] = [];
-  for (const job of submitted) followed.push(options.wait ? await showJobProgress(client, job.id, uploading) : job);
-  await uploading?.upload?.finish(followed, uploading.signal);
-  const repaired = await uploading?.repairer?.followRepairs(followed, uploading.signal);
-  const summaries = await withMissed(client, repaired ?? followed, uploading?.repairer?.known);
-  if (options.wait) await printStreams(client, summaries, options, uploading?.signal);
+  async function follow(jobs: readonly JobSummary[], signal?: AbortSignal): Promise<JobSummary[]> {
+    const followed: JobSummary[] = [];
+    for (const job of jobs) followed.push(options.wait ? await showJobProgress(client, job.id, { signal }) : job);
+    return followed;
+  }
+  const ended = await (repairing ? followRepairs(submitted, repairing.repairers, repairing, follow) : follow(submitted));
+  const summaries = await withMissed(
+    client,
+    ended,
+    repairing?.repairers.map((each) => each?.known),
+  );
+  if (options.wait) await printStreams(client, summaries, options, repairing?.signal);
   const say = options.wait && options.commands?.length ? note : print;
   if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
   else {

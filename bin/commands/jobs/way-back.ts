@@ -12,6 +12,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { BackgroundUpload } from './background-upload.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
+import type { Repairer } from './run/repair-run.ts';
 
 /** What becomes of a job when the command that follows it ends early, and how the user returns to it. */
 
@@ -48,6 +49,8 @@ export interface Following extends Destinations {
   /** Whether Ctrl-C and SIGTERM cancel the job. A hangup and a lost connection do so only during its upload. */
   readonly cancels: boolean;
   readonly upload?: BackgroundUpload | undefined;
+  /** Its job takes the place of the one that was submitted. */
+  readonly repairer?: Repairer | undefined;
 }
 
 /** Runs `work`, which follows a job and delivers its results. If it is interrupted or loses the grid, this says how to return. */
@@ -74,7 +77,7 @@ export async function whileFollowing(
         const isHangup = Refusal.is(signal.reason) && signal.reason.code === 'SIGHUP';
         note(
           options.cancels && !isHangup
-            ? await cancel(client, job, command)
+            ? await cancel(client, options.repairer?.job ?? job, command)
             : `job ${shortId(job.id)} stays on the grid; return with: ${command}`,
         );
       }

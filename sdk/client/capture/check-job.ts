@@ -2,6 +2,7 @@ import { type JobWatchRecord, type Observation, recordNotes } from '#contract/ag
 import type { JobSummary } from '#contract/api/live.ts';
 import { groupBy } from '#contract/group-by.ts';
 
+import { retrying } from '../follow.ts';
 import type { GridClient } from '../grid-client.ts';
 import { type Missed, printable } from '../missed/miss.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
@@ -12,16 +13,20 @@ import { describeChecks } from './describe-checks.ts';
 
 /** Checks a job that has ended. */
 
-export async function checkShards(
+export async function checkJob(
   client: GridClient,
   job: Pick<JobSummary, 'id' | 'shards'>,
   origin: JobOrigin,
   signal?: AbortSignal,
-): Promise<CheckedShard[]> {
+  given?: JobWatchRecord,
+): Promise<{ record: JobWatchRecord; shards: CheckedShard[] }> {
+  const record = given ?? (await retrying(() => client.watchRecord(job.id, signal), signal));
+  // The merged record shows at once that most jobs have missed nothing. An input that has moved is compared for each shard.
+  if (origin.moved.length + checkMerged(record, origin).length === 0) return { record, shards: [] };
   const checker = new ShardChecker(origin);
   const shards: CheckedShard[] = [];
   for await (const page of shardReportsOf(client, job, signal)) shards.push(...(await checker.checkPage(client, job.id, page, signal)));
-  return shards;
+  return { record, shards };
 }
 
 /** Says what each shard needs besides its own observations. */

@@ -33,6 +33,7 @@ export function recallOrigin(job: string): JobOrigin | undefined {
 
 /** What a command that has tried to repair a job knows already. */
 export interface KnownChecks {
+  readonly record: JobWatchRecord;
   readonly shards: readonly CheckedShard[];
   readonly obstacle?: string | undefined;
 }
@@ -57,15 +58,13 @@ function withoutOrigin(record: JobWatchRecord): Missed {
 async function compareJob(client: GridClient, job: MissingJob, signal?: AbortSignal, known?: KnownChecks): Promise<Missed> {
   const origin = recallOrigin(job.id);
   if (origin?.isUnwatched) return { warnings: [], notes: [notChecked('the job has --watch off')] };
-  const record = await client.watchRecord(job.id, signal);
+  const record = known?.record ?? (await client.watchRecord(job.id, signal));
   if (origin === undefined) return withoutOrigin(record);
   // A user has seen the results of an interactive job, and JupyterLab looks for settings that it does not need.
   if (job.session) return { warnings: [], notes: recordNotes(record).map(printable) };
-  const { capturedMisses, checkMerged, checkShards } = await import('../capture/check-job.ts');
-  // The merged record shows at once that most jobs have missed nothing. An input that has moved is compared for each shard.
-  const isClean = (): boolean => origin.moved.length + checkMerged(record, origin).length === 0;
-  const checked = known?.shards ?? (isClean() ? [] : await checkShards(client, job, origin, signal));
-  return capturedMisses(record, checked, origin, known?.obstacle, job.shards);
+  const { capturedMisses, checkJob } = await import('../capture/check-job.ts');
+  const { shards } = known ?? (await checkJob(client, job, origin, signal, record));
+  return capturedMisses(record, shards, origin, known?.obstacle, job.shards);
 }
 
 /** A result that is not the local one stays so in the jobs that use it. */

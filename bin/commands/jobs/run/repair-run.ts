@@ -1,115 +1,228 @@
 import { step } from '#bin/commands/jobs/submit-packed.ts';
-import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { note, onOneLine } from '#bin/terminal/print.ts';
+import { NO_RECORD } from '#contract/agent/watch-record.ts';
+import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_REPAIRED_SHARDS } from '#contract/api/retry.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
-import { checkShards } from '#sdk/client/capture/check-job.ts';
-import { ShardChecker } from '#sdk/client/capture/check-shards.ts';
+import { capturedMisses, checkJob } from '#sdk/client/capture/check-job.ts';
 import { type CheckedShard, isMarked } from '#sdk/client/capture/checked-shard.ts';
 import { describeMarks } from '#sdk/client/capture/describe-checks.ts';
+import { RunningCheck } from '#sdk/client/capture/running-check.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { printable } from '#sdk/client/missed/miss.ts';
 import { type KnownChecks, rememberOrigin } from '#sdk/client/missed/job-misses.ts';
-import type { PackedJob } from '#sdk/client/pack-job.ts';
+import { printable } from '#sdk/client/missed/miss.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
+import type { Captured, Repair } from '#sdk/client/pack/environment/packed-environment.ts';
 import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
 
+import { isInputEmpty } from './standard-input.ts';
+
+/** The most repairs of running jobs, and the most of jobs that have ended. The first kind sees only a part of the misses. */
 const MAX_ROUNDS = 3;
+/** A repair waits for a shard without a miss that has run for longer. */
+const MAX_DISCARDED_SECONDS = 300;
 
-/** Repairs the marked shards of a job that this command has submitted (decision 0113). */
+export interface Repairable {
+  readonly origin: JobOrigin;
+  readonly repair: Captured['repair'];
+  /** What the job has that may act outside the grid, so that it must not be repeated. */
+  readonly effect: string | undefined;
+  /** This process has the standard input that the job was submitted with. */
+  readonly hasInput: boolean;
+}
+
+/** What is known of one job in a chain of repairs. */
+interface Round {
+  readonly job: JobSummary;
+  readonly running: RunningCheck;
+  /** The repair, or why there is none. It is prepared once. */
+  plan?: Repair | string;
+  /** The shards that the plan has considered. */
+  tried?: ReadonlySet<number>;
+  isErrorShown?: boolean;
+  known?: KnownChecks;
+}
+
+const readsInput = ({ misses }: CheckedShard): boolean => misses.some(({ kind }) => kind === 'input');
+
+/** Repeats the marked shards of a job with what they lacked, and then those of its repair (decision 0113). */
 export class Repairer {
-  /** The checks of the last job for which `next` has returned nothing. */
-  known: KnownChecks | undefined;
   readonly #client: GridClient;
-  readonly #packed: PackedJob;
-  readonly #origin: JobOrigin;
-  readonly #checker: ShardChecker;
-  #rounds = 0;
+  readonly #given: Repairable;
+  readonly #rounds = { early: 0, late: 0 };
+  #origin: JobOrigin;
+  #round: Round;
 
-  constructor(client: GridClient, packed: PackedJob, origin: JobOrigin) {
+  constructor(client: GridClient, job: JobSummary, given: Repairable) {
     this.#client = client;
-    this.#packed = packed;
-    this.#origin = origin;
-    this.#checker = new ShardChecker(origin);
+    this.#given = given;
+    this.#origin = given.origin;
+    this.#round = this.#start(job);
   }
 
-  get holdsOutput(): boolean {
-    return this.#obstacle() === undefined;
+  /** The last repair as it was submitted, or else the job itself. */
+  get job(): JobSummary {
+    return this.#round.job;
+  }
+
+  /** The checks of `job`, once `next` has returned nothing. */
+  get known(): KnownChecks | undefined {
+    const { known } = this.#round;
+    return known && { ...known, obstacle: this.#obstacle() };
+  }
+
+  /** Whether a shard has missed something, and will probably be repeated. */
+  get isDue(): boolean {
+    const { known, running } = this.#round;
+    return this.#obstacle() === undefined && (known?.shards ?? running.found).some(isMarked);
+  }
+
+  /** Whether the first shard may have missed something at its start, so that its log may be that of an attempt which is repeated. */
+  get holdsLog(): boolean {
+    return this.isDue || (this.#obstacle() === undefined && !this.#round.running.hasRecord);
   }
 
   /** How many of these consecutive reports come before the first shard that a repair may repeat. */
-  async countFinal(job: string, reports: readonly ShardReport[], signal: AbortSignal): Promise<number> {
-    if (!this.holdsOutput) return reports.length;
-    const marked = (await this.#checker.checkPage(this.#client, job, reports, signal)).find(isMarked);
+  async countFinal(job: JobSummary, reports: readonly ShardReport[], signal: AbortSignal): Promise<number> {
+    if (reports.length === 0 || this.#obstacle() !== undefined) return reports.length;
+    const checked = isOver(job) ? await this.#checkEnded(job, signal) : await this.#round.running.checkEnded(reports, signal);
+    const marked = new Set(checked.filter(isMarked).map(({ shard }) => shard));
     // A repair also repeats the shards without a result.
-    const at = reports.findIndex(({ shard, output }) => shard === marked?.shard || output === null);
+    const at = reports.findIndex(({ shard, output }) => marked.has(shard) || output === null);
     return at < 0 ? reports.length : at;
   }
 
-  /** Submits the repair of a job that has ended, if it has marked shards and can be repaired. Those before `firstUnprinted` stay marked. */
-  async next(job: JobSummary, signal: AbortSignal, firstUnprinted = 0): Promise<JobSummary | undefined> {
-    const shards = await checkShards(this.#client, job, this.#origin, signal);
-    const marked = job.state === 'cancelled' ? [] : shards.filter((each) => isMarked(each) && each.shard >= firstUnprinted);
-    const outcome =
-      marked.length === 0
-        ? undefined
-        : (this.#obstacle() ?? (await this.#obstacleOf(job, marked)) ?? (await this.#repair(job, marked, signal)));
-    if (typeof outcome === 'object') return outcome;
-    this.known = { shards, obstacle: outcome };
-    return undefined;
+  /** Checks some shards of the running job. Returns whether `actEarly` has something to do. */
+  async poll(signal: AbortSignal): Promise<boolean> {
+    const { running, plan, isErrorShown = false } = this.#round;
+    if (isErrorShown || !(await running.poll(signal))) return false;
+    if (typeof plan === 'object') return this.#mayStop();
+    return running.found.some(isMarked) ? this.#rounds.early < MAX_ROUNDS : this.#errors().length > 0;
   }
 
-  /** For a command that prints no output: returns the last repair of each job, or the job itself. */
-  async followRepairs(ended: readonly JobSummary[], signal: AbortSignal): Promise<JobSummary[]> {
-    const last: JobSummary[] = [];
-    for (let job of ended) {
-      for (let repair; (repair = await this.next(job, signal)) !== undefined;)
-        job = await showJobProgress(this.#client, repair.id, { signal });
-      last.push(job);
+  /** Replaces the running job with its repair if that discards little work, or says why its result will not be the local one. */
+  async actEarly(signal: AbortSignal): Promise<void> {
+    const round = this.#round;
+    if (await this.#acceptEmptyInput(round.running.found, signal)) return void (this.#round = this.#start(round.job));
+    const marked = round.running.found.filter(isMarked);
+    if (marked.length > 0) round.plan ??= await this.#prepare(marked, signal);
+    if (typeof round.plan !== 'object') {
+      round.isErrorShown = true;
+      for (const text of this.#errors()) note(onOneLine(`error: ${text}. The job continues`));
+      return;
     }
-    return last;
+    if (!this.#mayStop()) return note('the repair starts when the long shards without a miss have ended');
+    signal.throwIfAborted();
+    // Nothing interrupts the following steps, so that the job is not left cancelled without its repair.
+    const isStopped = await this.#client.control(round.job.id, 'cancel').then(
+      () => true,
+      () => false,
+    );
+    // The job has ended meanwhile, or the grid does not answer. Whoever follows the job handles both.
+    if (!isStopped) return;
+    const ended = await followJob(this.#client, round.job.id);
+    await this.#submit(round.plan, await this.#checkEnded(ended), 'early');
   }
 
-  /** A repetition could have effects outside the grid. */
+  /** Submits the repair of the job after its end, if it has marked shards and can be repaired. Those before `firstUnprinted` stay marked. */
+  async next(job: JobSummary, signal: AbortSignal, firstUnprinted = 0): Promise<JobSummary | undefined> {
+    const round = this.#round;
+    const marked = (await this.#checkEnded(job, signal)).filter((each) => isMarked(each) && each.shard >= firstUnprinted);
+    if (marked.length === 0 || job.state === 'cancelled') return undefined;
+    round.plan ??= await this.#prepare(marked, signal);
+    signal.throwIfAborted();
+    if (typeof round.plan === 'object') await this.#submit(round.plan, marked, 'late');
+    return this.#round === round ? undefined : this.job;
+  }
+
+  #start(job: JobSummary): Round {
+    return { job, running: new RunningCheck(this.#client, job, this.#origin) };
+  }
+
+  async #checkEnded(job: JobSummary, signal?: AbortSignal): Promise<readonly CheckedShard[]> {
+    const round = this.#round;
+    if (round.known !== undefined) return round.known.shards;
+    round.known = await checkJob(this.#client, job, this.#origin, signal);
+    if (await this.#acceptEmptyInput(round.known.shards, signal)) round.known = await checkJob(this.#client, job, this.#origin, signal);
+    return round.known.shards;
+  }
+
+  /** Returns whether shards have read a standard input that turns out to be empty, as theirs was. */
+  async #acceptEmptyInput(shards: readonly CheckedShard[], signal?: AbortSignal): Promise<boolean> {
+    if (!this.#given.hasInput || !shards.some(readsInput) || !(await isInputEmpty(signal))) return false;
+    this.#origin = { ...this.#origin, hasWholeInput: true };
+    rememberOrigin(this.job.id, this.#origin);
+    return true;
+  }
+
+  #errors(): readonly string[] {
+    // Whether no shard uses its own file is known only at the end.
+    return capturedMisses(NO_RECORD, this.#round.running.found, this.#origin, this.#obstacle(), Infinity).warnings;
+  }
+
+  #mayStop(): boolean {
+    return this.#round.running.longestCleanSeconds <= MAX_DISCARDED_SECONDS;
+  }
+
   #obstacle(): string | undefined {
-    const { spec, notify } = this.#packed;
-    const [effect] =
-      Object.entries({ 'a network': spec.network, secrets: spec.secrets, 'a bucket': spec.buckets, notices: notify }).find(
-        ([, value]) => value,
-      ) ?? [];
-    if (effect !== undefined) return `the job has ${effect}`;
-    return this.#rounds >= MAX_ROUNDS ? `${MAX_ROUNDS} repairs have not been enough` : undefined;
+    const { plan } = this.#round;
+    if (typeof plan === 'string') return plan;
+    if (this.#given.effect !== undefined) return `the job has ${this.#given.effect}`;
+    return this.#rounds.late >= MAX_ROUNDS ? `${MAX_ROUNDS} repairs have not been enough` : undefined;
   }
 
-  async #obstacleOf(job: JobSummary, marked: readonly CheckedShard[]): Promise<string | undefined> {
-    if (marked.length > MAX_REPAIRED_SHARDS) return `they are more than ${MAX_REPAIRED_SHARDS}`;
-    const steps = await this.#client.pipeline(job.id);
-    return steps.some(({ from = [], needs = [] }) => [...from, ...needs].includes(job.id)) ? 'later steps use the job' : undefined;
-  }
-
-  async #repair(job: JobSummary, marked: readonly CheckedShard[], signal: AbortSignal): Promise<JobSummary | string | undefined> {
+  async #prepare(marked: readonly CheckedShard[], signal: AbortSignal): Promise<Repair | string> {
     const client = this.#client;
-    note(onOneLine(printable(`repairing job ${shortId(job.id)}: ${describeMarks(marked, this.#origin)}`)));
+    const { id, shards } = this.job;
+    this.#round.tried = new Set(marked.map(({ shard }) => shard));
+    const obstacle = this.#obstacle();
+    if (obstacle !== undefined) return obstacle;
+    if (marked.length > MAX_REPAIRED_SHARDS) return `they are more than ${MAX_REPAIRED_SHARDS}`;
+    if (marked.some(readsInput) && shards > 1) return 'several shards cannot divide one input';
+    if (marked.some(readsInput) && !this.#given.hasInput) return 'the command that had the input has ended';
     try {
-      const repair = await this.#packed.repair?.(marked, signal);
-      if (typeof repair !== 'object') return repair;
+      const isUsed = (await client.pipeline(id)).some(({ from = [], needs = [] }) => [...from, ...needs].includes(id));
+      const lacks = describeMarks(marked, this.#origin);
+      note(onOneLine(printable(`${isUsed ? 'preparing the next run of' : 'repairing'} job ${shortId(id)}: ${lacks}`)));
+      const repair = await this.#given.repair(marked, signal);
+      if (typeof repair === 'string') return repair;
+      if (isUsed) return 'later steps use the job. The same command now sends what they lacked';
       for (const text of repair.warnings) note(onOneLine(`warning: ${text}`));
       await step((update) =>
         uploadAll(client, repair.objects, { signal, onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
       );
-      const submitted = await client.repair(job.id, repair.request);
-      this.#rounds += 1;
-      rememberOrigin(submitted.id, this.#origin);
-      note(`job ${submitted.id} repeats ${counted(submitted.shards - (submitted.inherited?.shards ?? 0), 'shard')}`);
-      return submitted;
+      return repair;
     } catch (error) {
-      // The job's own results are still delivered.
-      if (!(error instanceof GridError) || signal.aborted) throw error;
-      return `the repair has failed: ${error.message}`;
+      signal.throwIfAborted();
+      return failureOf(error);
     }
   }
+
+  /** `checked` may have marked shards that were not known when the repair was prepared. They probably lack the same. */
+  async #submit({ request, origin }: Repair, checked: readonly CheckedShard[], kind: 'early' | 'late'): Promise<void> {
+    const round = this.#round;
+    const unseen = checked.filter((each) => isMarked(each) && !round.tried?.has(each.shard)).map(({ shard }) => shard);
+    const shards = [...new Set([...request.shards, ...unseen])].slice(0, MAX_REPAIRED_SHARDS);
+    try {
+      const submitted = await this.#client.repair(round.job.id, { ...request, shards });
+      this.#rounds[kind] += 1;
+      this.#origin = { ...this.#origin, ...origin, ...(request.stdin && { hasWholeInput: true }) };
+      this.#round = this.#start(submitted);
+      rememberOrigin(submitted.id, this.#origin);
+      note(`job ${submitted.id} repeats ${counted(submitted.shards - (submitted.inherited?.shards ?? 0), 'shard')}`);
+    } catch (error) {
+      round.plan = failureOf(error);
+    }
+  }
+}
+
+/** The job's own results are still delivered. */
+function failureOf(error: unknown): string {
+  if (!(error instanceof GridError)) throw error;
+  return `the repair has failed: ${error.message}`;
 }

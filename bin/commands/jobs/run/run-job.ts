@@ -24,7 +24,7 @@ import { gridBuilder } from './grid-builder.ts';
 import { localCommand } from './local-command.ts';
 import { planTerminal } from './local-terminal.ts';
 import type { RunOptions } from './run-options.ts';
-import { standardInput, warnOfUnreadInput } from './standard-input.ts';
+import { hasUnsentInput, standardInput } from './standard-input.ts';
 import { withRepairer } from './with-repairer.ts';
 
 const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
@@ -54,7 +54,6 @@ export async function runJob(operands: readonly string[], typed: readonly string
   if (options.local === true && options.notify !== undefined) note('note: a local run sends no notice');
   if (wait) checkWritable(options, job.outputs !== undefined && options.apply !== true);
   noteExpansion(options.each ?? [], typed);
-  warnOfUnreadInput(options);
   const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options, options.clean !== true);
   // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
@@ -124,6 +123,7 @@ export function packCommand(
             onlyShard: options.local === true && /^\d+$/.test(options.shard ?? '') ? Number(options.shard) : undefined,
           },
           standardInput,
+          hasUnsentInput: job.publish === undefined && hasUnsentInput(options),
           onProgress,
         }),
       ] as const,

@@ -1,30 +1,56 @@
+import { once } from 'node:events';
 import { fstatSync, statSync } from 'node:fs';
+import { Socket } from 'node:net';
+import { addAbortSignal } from 'node:stream';
 
 import { note } from '#bin/terminal/print.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 
+/** How long a probe waits for the first data, and how long a socket may then pause. */
+const FIRST_DATA_MS = 2_000;
+const SOCKET_PAUSE_MS = 10_000;
+
 let isRead = false;
+let isProbed = false;
 
 /** Opens the standard input of this process for a job. */
 export function standardInput(): AsyncIterable<Uint8Array> {
   if (isRead) throw new GridError('BAD_SPEC', 'only one job of a file can read the standard input', { path: 'stdin', fix: 'name a file' });
   isRead = true;
   if (process.stdin.isTTY) note(`reading the standard input; end it with ${process.platform === 'win32' ? 'Ctrl-Z' : 'Ctrl-D'}`);
+  if (isProbed && process.stdin instanceof Socket) process.stdin.ref();
+  if (isProbed && fstatSync(0).isSocket())
+    process.stdin.setTimeout(SOCKET_PAUSE_MS, () => process.stdin.destroy(new GridError('CONFLICT', 'the standard input does not end')));
   return process.stdin;
 }
 
-/**
- * Warns of a pipe or a file that the command will not get. It reads nothing, because the data may belong to a `while read` loop around this
- * command. A socket gets no warning: programs give one to a child whether or not they have anything to send.
- */
-export function warnOfUnreadInput({ stdin, csv, jsonl }: JobFlags): void {
+/** Whether the standard input may have data that the job does not name. It reads nothing: the data may belong to a `while read` loop. */
+export function hasUnsentInput({ stdin, csv, jsonl }: JobFlags): boolean {
   const input = ifPossible(() => fstatSync(0));
-  if (stdin === true || input === undefined || !(input.isFIFO() || (input.isFile() && input.size > 0))) return;
+  if (stdin === true || input === undefined || !(input.isFIFO() || input.isSocket() || (input.isFile() && input.size > 0))) return false;
   const rows = ifPossible(() => statSync(csv ?? jsonl ?? ''));
-  if (rows?.ino === input.ino && rows.dev === input.dev) return;
-  const advice = jsonl === undefined ? 'Give --stdin to send it, or add' : 'Add';
-  note(
-    `warning: the standard input is a ${input.isFIFO() ? 'pipe' : 'file'}, and the command does not get it. ${advice} < /dev/null to silence this`,
-  );
+  return rows?.ino !== input.ino || rows.dev !== input.dev;
+}
+
+/**
+ * Call it only after a shard has read its input. A silent pipe is not empty, because its writer may be slow. A silent socket is: programs
+ * give one to a child whether or not they have anything to send, and may never close it.
+ */
+export async function isInputEmpty(signal?: AbortSignal): Promise<boolean> {
+  const { stdin } = process;
+  const isSocket = fstatSync(0).isSocket();
+  if (!isProbed) {
+    isProbed = true;
+    // Without a listener, an error between two reads would end the process.
+    stdin.on('error', () => {});
+    if (signal !== undefined) addAbortSignal(signal, stdin);
+    if (stdin instanceof Socket) stdin.unref();
+  }
+  const waiting = new AbortController();
+  const timer = setTimeout(() => waiting.abort(), FIRST_DATA_MS);
+  const isAnswered = stdin.readableLength > 0 || stdin.readableEnded || (await once(stdin, 'readable', waiting).catch(() => null)) !== null;
+  clearTimeout(timer);
+  signal?.throwIfAborted();
+  return stdin.readableLength === 0 && (isAnswered || isSocket);
 }

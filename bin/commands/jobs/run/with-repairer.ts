@@ -1,25 +1,106 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { BackgroundUpload } from '#bin/commands/jobs/background-upload.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 
 import type { Repairer } from './repair-run.ts';
 
-type RepairerOf = (submitted: JobSummary) => Promise<Repairer | undefined>;
+/** Agents report a record after about two seconds. The pause between polls grows with the time for which a job is followed. */
+const POLL_MS = { first: 3_000, least: 1_000, most: 5_000, growth: 1.2 };
+
+export type RepairerOf = (submitted: JobSummary) => Promise<Repairer | undefined>;
+
+function effectOf({ spec, notify }: PackedJob): string | undefined {
+  const effects = { 'a network': spec.network, secrets: spec.secrets, 'a bucket': spec.buckets, notices: notify };
+  return Object.entries(effects).find(([, value]) => value)?.[0];
+}
 
 /**
- * Calls `submit` with the jobs, and a function that gives the repairer of a single one. That job stays open until `submit` has
- * settled, because later trials need its rows and files.
+ * Calls `submit` with the jobs, and a function that gives the repairer of each. They stay open until `submit` has settled, because later
+ * trials need their rows and files.
  */
 export async function withRepairer<T>(
   client: GridClient,
   jobs: readonly PackedJob[],
   submit: (jobs: readonly PackedJob[], repairerOf: RepairerOf) => Promise<T>,
 ): Promise<T> {
-  const [job] = jobs;
-  const origin = job?.origin;
-  if (jobs.length > 1 || job?.repair === undefined || origin === undefined || origin.isUnwatched || job.spec.publish)
-    return submit(jobs, async () => undefined);
-  const repairerOf: RepairerOf = async ({ session }) =>
-    session ? undefined : new (await import('./repair-run.ts')).Repairer(client, job, origin);
-  return submit([{ ...job, close: () => undefined }], repairerOf).finally(() => job.close());
+  const repairerOf: RepairerOf = async (submitted) => {
+    const job = jobs.find(({ id }) => id === submitted.id);
+    if (job?.repair === undefined || job.origin === undefined || job.origin.isUnwatched || submitted.session) return undefined;
+    const { Repairer } = await import('./repair-run.ts');
+    return new Repairer(client, submitted, { origin: job.origin, repair: job.repair, effect: effectOf(job), hasInput: true });
+  };
+  try {
+    return await submit(
+      jobs.map((job) => (job.repair === undefined ? job : { ...job, close: () => undefined })),
+      repairerOf,
+    );
+  } finally {
+    for (const job of jobs) if (job.repair !== undefined) job.close();
+  }
+}
+
+export interface Repairing {
+  readonly signal: AbortSignal;
+  /** A repair needs all files of its job. */
+  readonly upload?: BackgroundUpload | undefined;
+}
+
+/** Polls one job at a time, and returns the first repairer that has something to do. */
+async function firstDue(repairers: readonly Repairer[], { signal, upload }: Repairing): Promise<Repairer> {
+  await sleep(POLL_MS.first, undefined, { signal });
+  for (let pause = POLL_MS.least; ; pause = Math.min(POLL_MS.most, pause * POLL_MS.growth)) {
+    for (const repairer of repairers) {
+      // The check at the job's end makes up for a poll that fails.
+      if ((await repairer.poll(signal).catch(() => false)) && upload?.isComplete !== false) return repairer;
+      await sleep(Math.max(POLL_MS.least / 4, pause / repairers.length), undefined, { signal });
+    }
+  }
+}
+
+/**
+ * Runs `follow`, and checks the running jobs meanwhile. After a miss it aborts `follow`, so that trials and questions have the terminal to
+ * themselves, and then calls it again. A repairer may then have another job.
+ */
+export async function whileChecking<T>(
+  repairers: readonly Repairer[],
+  options: Repairing,
+  follow: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  if (repairers.length === 0) return follow(options.signal);
+  for (;;) {
+    const stop = new AbortController();
+    const signal = AbortSignal.any([options.signal, stop.signal]);
+    const due = firstDue(repairers, { ...options, signal })
+      .catch(() => undefined)
+      .finally(() => stop.abort());
+    try {
+      return await follow(signal);
+    } catch (error) {
+      if (!stop.signal.aborted || options.signal.aborted) throw error;
+    } finally {
+      stop.abort();
+    }
+    await (await due)?.actEarly(options.signal);
+  }
+}
+
+/** For a command that prints no output before the end: follows jobs and their repairs, and returns the last repair of each, or the job. */
+export async function followRepairs(
+  submitted: readonly JobSummary[],
+  repairers: readonly (Repairer | undefined)[],
+  options: Repairing,
+  follow: (jobs: readonly JobSummary[], signal: AbortSignal) => Promise<JobSummary[]>,
+): Promise<JobSummary[]> {
+  const latest = (): JobSummary[] => submitted.map((job, n) => repairers[n]?.job ?? job);
+  const given = repairers.filter((each) => each !== undefined);
+  for (;;) {
+    const ended = await whileChecking(given, options, (signal) => follow(latest(), signal));
+    await options.upload?.finish(ended, options.signal);
+    let isRepaired = false;
+    for (const [n, job] of ended.entries()) if ((await repairers[n]?.next(job, options.signal)) !== undefined) isRepaired = true;
+    if (!isRepaired) return ended;
+  }
 }

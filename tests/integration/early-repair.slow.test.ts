@@ -1,0 +1,110 @@
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { followJob } from '#sdk/client/follow-job.ts';
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import type { TreeFiles } from '#tests/support/environments.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+/** How the CLI follows, repairs and ends a job whose shards miss something. A command that lacks its file sleeps until it is stopped. */
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await untilPresent(grid, [(await grid.startAgent('desk', { slots: 2, more: ['--allow-host', 'localhost'] })).device]);
+});
+afterAll(() => grid.end());
+
+const home = (files: TreeFiles = {}) => capturedHome({ 'project/.gitignore': 'rate\n', 'project/rate': '42\n', ...files }, grid);
+const RATE = 'cat ra$(echo te)';
+const until = (text: string): string => `until grep -qs '${text}' ~/log; do sleep 0.1; done`;
+const stateOf = async (id: string): Promise<string> => (await grid.client.job(id)).state;
+
+it('repairs a long job at its start, and shows nothing of the first attempt', async () => {
+  const { shell } = await home({ 'project/go.sh': `${RATE} || { echo wrong; echo wrong >&2; sleep 600; }; echo end >&2` });
+  const run = await shell('corpgrid run -- sh go.sh');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '42\n', warnings: [], stderr: expect.stringMatching(/^end$/m) });
+  expect(run.stderr).not.toMatch(/wrong|cancelled|failed/);
+  expect((await shell(`corpgrid jobs ${run.jobs[0]}`)).stdout).toContain('stopped for a repair');
+});
+
+it('repeats the marked and the unfinished shards of a running job, and prints each result once', async () => {
+  const { shell } = await home({ 'project/go.sh': `[ $1 = 1 ] || exec echo $1; ${RATE} || sleep 600` });
+  const run = await shell('corpgrid run --array 0-3 --max-parallel 1 -- sh go.sh {index}');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '0\n42\n2\n3\n', stderr: expect.stringContaining('repeats 3 shards') });
+  expect(run.stderr).not.toContain('cancelled');
+});
+
+it('shows the log of a clean shard while it runs, and does not repeat it after a later miss', async () => {
+  const { shell } = await home({ 'project/go.sh': `echo start >&2; sleep 6; ${RATE} 2> /dev/null || sleep 600; echo end >&2` });
+  const run = await shell('corpgrid run -- sh go.sh');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '42\n' });
+  expect(run.stderr.match(/^(start|repairing|end)/gm)).toEqual(['start', 'repairing', 'end']);
+});
+
+it('says at once that a job with a network is not repeated, and lets it run', async () => {
+  const { shell } = await home({ 'project/go.sh': `${RATE} || sleep 600` });
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  const run = await shell(`corpgrid run --allow-host localhost -- sh go.sh 2> ~/log & ${until('continues')}; kill $!; wait; cat ~/log >&2`);
+  expect(run.stderr).toMatch(/^error: .* lacked rate.* the job has a network.* The job continues$/m);
+  expect(run.jobs).toHaveLength(1);
+});
+
+it.for(['trying shard', 'repeats 1 shard'])('leaves no job running if it is stopped at "%s"', async (text) => {
+  const { shell } = await home({ 'project/go.sh': `${RATE} && sleep 5 || sleep 600` });
+  const { jobs } = await shell(`corpgrid run -- sh go.sh 2> ~/log & ${until(text)}; kill $!; wait; cat ~/log >&2`);
+  expect(new Set(await Promise.all(jobs.map(stateOf)))).toEqual(new Set(['cancelled']));
+});
+
+it('repairs a job that nobody has followed', async () => {
+  const { shell } = await home({ 'project/go.sh': `${RATE}; true` });
+  const { id } = JSON.parse((await shell('corpgrid run --no-wait --json -- sh go.sh')).stdout);
+  await followJob(grid.client, id);
+  const fetched = await shell(`cd ..; corpgrid results ${id} --out got >&2; cat got/shard-*`);
+  expect(fetched, fetched.stderr).toMatchObject({ code: 0, stdout: '42\n' });
+  expect(await shell(`corpgrid results ${id}`)).toMatchObject({ code: 0, stdout: '42\n', trials: 0 });
+});
+
+it('fails a pipeline whose first step has missed a file, and then the same command works', async () => {
+  const steps = ['a: { run: sh go.sh, outputs: [a], shards: { count: 1 } }', 'b: { run: cat a, from: [a], shards: { count: 1 } }'];
+  const { shell } = await home({
+    'project/go.sh': `${RATE} > a; true`,
+    'project/steps.yaml': `version: 1\njobs:\n  ${steps.join('\n  ')}`,
+  });
+  const first = await shell('corpgrid submit steps.yaml');
+  expect(first, first.stderr).toMatchObject({ code: 1, stderr: expect.stringMatching(/^error: a: .*The same command now sends/m) });
+  expect(await shell('corpgrid submit steps.yaml')).toMatchObject({ code: 0, stdout: '42\n' });
+});
+
+it('applies no change of a result that is not the local one', async () => {
+  const { shell } = await home({ 'project/go.sh': 'cat; echo new > made' });
+  const run = await shell('seq 3 | corpgrid run --array 0-1 --apply -- sh go.sh {index} || { echo $?; ls . results; }');
+  expect(run.stdout, run.stderr).toMatch(/^1\n\.:\ngo.sh\nrate\nresults\n\nresults:[^]*made/);
+});
+
+it('sends piped input only to a single shard that reads it, and reuses no result of another input', async () => {
+  const { shell } = await home();
+  const count = 'corpgrid run --cache -- wc -l';
+  expect((await shell(`${count}; seq 5 | ${count}; seq 3 | ${count}; ${count}`)).stdout).toBe('0\n5\n3\n0\n');
+  expect((await shell('seq 2 | while read x; do corpgrid run -- echo $x; done')).stdout).toBe('1\n2\n');
+  expect((await shell(`seq 2 | corpgrid run -- sh -c 'read x && ${RATE}'`)).stdout).toBe('42\n');
+});
+
+it('fails several shards that read piped input, unless it is empty', async () => {
+  const { shell } = await home();
+  const count = 'corpgrid run --array 0-1 -- sh -c "wc -l" {index}';
+  expect(await shell(`seq 5 | ${count}`)).toMatchObject({ code: 1, stderr: expect.stringMatching(/< \/dev\/null.*--stdin/) });
+  const empty = await shell(`true | ${count}`);
+  expect(empty, empty.stderr).toMatchObject({ code: 0, stdout: '0\n0\n' });
+  expect(await shell(`corpgrid results ${empty.jobs[0]}`)).toMatchObject({ code: 0 });
+});
+
+it('reads a socket that has data, and does not wait for one that stays silent', async () => {
+  const call = "'corpgrid', ['run', '--', 'wc', '-l']";
+  const { shell } = await home({
+    'project/parent.cjs': `const { execFile, execFileSync } = require('node:child_process');
+      process.stdout.write(execFileSync(${call}, { input: 'a\\nb\\n' }));
+      execFile(${call}, (error, stdout) => process.stdout.write(error?.message ?? stdout));`,
+  });
+  expect((await shell('node parent.cjs')).stdout).toBe('2\n0\n');
+});
