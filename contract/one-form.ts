@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 /**
- * A schema for an object with several forms, each identified by a field that only it has. Errors refer to the identified form; `error` is
+ * A schema for an object with several forms, each identified by the fields that only it has. Errors refer to the identified form; `error` is
  * reported if no form, or more than one, is identified.
  */
 export function oneForm<Forms extends Readonly<Record<string, z.ZodType>>>(
@@ -10,9 +10,8 @@ export function oneForm<Forms extends Readonly<Record<string, z.ZodType>>>(
 ): z.ZodType<z.output<Forms[keyof Forms]>> {
   return z.unknown().transform((value, context): z.output<Forms[keyof Forms]> => {
     const fields = typeof value === 'object' && value !== null ? Object.keys(value) : [];
-    const [name, ...others] = Object.keys(forms).filter((form) => fields.includes(form));
-    const form = name === undefined || others.length > 0 ? undefined : forms[name];
-    if (form === undefined) {
+    const [form, ...others] = new Set(Object.entries(forms).flatMap(([name, each]) => (fields.includes(name) ? each : [])));
+    if (form === undefined || others.length > 0) {
       context.addIssue({ code: 'custom', message: error });
       return z.NEVER;
     }

@@ -21,14 +21,17 @@ interface CoercedFields {
   readonly env?: Readonly<Record<string, Scalar>>;
   /** Webhook URLs and `mailto:` addresses that are told of its end. */
   readonly notify?: string | readonly (string | { readonly to: string; readonly on?: 'end' | 'failure' })[];
-  /** Default: one shard. */
+  /** Default: one shard. Several sources give a shard for each combination. */
   readonly shards?:
     | { readonly count: number }
-    | { readonly each: OneOrMore }
-    | { readonly csv: string }
-    | { readonly jsonl: string }
-    | { readonly array: OneOrMore }
-    | { readonly grid: Readonly<Record<string, readonly Scalar[]>> }
+    | {
+        readonly each?: OneOrMore;
+        readonly csv?: string;
+        readonly jsonl?: string;
+        readonly lines?: string;
+        readonly grid?: Readonly<Record<string, readonly Scalar[]>>;
+        readonly array?: OneOrMore;
+      }
     | { readonly files: z.input<typeof FileShards> }
     | { readonly outputsOf: string };
 }

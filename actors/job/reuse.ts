@@ -121,10 +121,12 @@ export function inputKeys(spec: JobSpec, objects: Services['objects']): (index: 
   const { shards } = spec;
   const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
   const isFile = ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);
+  // They determine the names of the variables.
+  const sources = ('table' in shards && shards.table.sources) || [];
   return async (index) => {
     const row = rows && (await rows.row(index));
     const file = isFile && [row?.path, row?.executable === true, row?.extract === true, ...(row?.mode === undefined ? [] : [row.mode])];
-    const input = [row?.text, row?.data?.sha256, inputOf(spec, index)?.sha256, ...(row?.folderModes ?? [])];
+    const input = [row?.text, row?.data?.sha256, inputOf(spec, index)?.sha256, ...(row?.folderModes ?? []), ...sources];
     return sha256Hex(Buffer.from(JSON.stringify(['array' in shards, [...parametersOf(spec, index, row)], file, input])));
   };
 }

@@ -108,6 +108,23 @@ export const FileShards = z.strictObject({
 });
 export type FileShards = z.infer<typeof FileShards>;
 
+/** Several of these give one shard for each combination. */
+const Sources = z.strictObject({
+  /** One shard for each matching file, or folder if the pattern ends in `/`, which is placed in its working directory. */
+  each: z.preprocess(asList, z.array(InputPath).min(1).max(MAX_SHARDS)).exactOptional(),
+  csv: FilePath.exactOptional(),
+  /** One shard for each line of this file; the line is its standard input. */
+  jsonl: FilePath.exactOptional(),
+  /** One shard for each line of this file, as `{line}`. `-` is the standard input of the CLI. */
+  lines: FilePath.exactOptional(),
+  grid: ParameterGrid.exactOptional(),
+  array: z
+    .preprocess(asList, z.array(z.string()))
+    .transform((parts) => parts.join(','))
+    .pipe(IndexRanges)
+    .exactOptional(),
+});
+
 /** The key of a job in the same file, or the id of an existing job. */
 const NeededJob = z.string().min(1).max(120);
 
@@ -145,21 +162,15 @@ const Work = {
     {
       count: z.strictObject({ count: z.number().int().min(1).max(MAX_SHARDS) }),
       files: z.strictObject({ files: FileShards }),
-      /** One shard for each matching file, or folder if the pattern ends in `/`, which is placed in its working directory. */
-      each: z.strictObject({ each: z.preprocess(asList, z.array(InputPath).min(1).max(MAX_SHARDS)) }),
-      csv: z.strictObject({ csv: FilePath }),
-      array: z.strictObject({
-        array: z
-          .preprocess(asList, z.array(z.string()))
-          .transform((parts) => parts.join(','))
-          .pipe(IndexRanges),
-      }),
-      /** One shard for each line of this file; the line is its standard input. */
-      jsonl: z.strictObject({ jsonl: FilePath }),
-      grid: z.strictObject({ grid: ParameterGrid }),
+      each: Sources,
+      csv: Sources,
+      jsonl: Sources,
+      lines: Sources,
+      grid: Sources,
+      array: Sources,
       outputsOf: z.strictObject({ outputsOf: NeededJob }),
     },
-    'expected one of `count: 100`, `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `array: 0-9`, `grid: { rate: [1, 2] }`, `files: { root: ./texts }`, `outputsOf: other`',
+    'expected any of `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `lines: ./ids.txt`, `grid: { rate: [1, 2] }`, `array: 0-9`; or one of `count: 100`, `files: { root: ./texts }`, `outputsOf: other`',
   ).default({ count: 1 }),
   /** The shard that combines all outputs into one result. It runs the job's module unless it names another. */
   merge: z.strictObject({ module: ModulePaths.optional(), args: Arguments, kernel: KernelSettings.optional() }).optional(),
@@ -231,6 +242,8 @@ function checkWork(work: Work, context: z.RefinementCtx): void {
   const outer = work.environment && work.environment.capture === true ? -1 : (work.outputs?.findIndex(isOuterPattern) ?? -1);
   if (outer >= 0) refuse(['outputs', outer], `${OUTPUT_INSIDE}, unless the job has --capture`);
   if (work.stdin !== undefined && 'jsonl' in work.shards) refuse(['stdin'], STDIN_TAKEN);
+  if (work.stdin === '-' && 'lines' in work.shards && work.shards.lines === '-')
+    refuse(['stdin'], 'the standard input already has the list of lines: put one of the two into a file');
   if ('each' in work.shards && new Set(work.shards.each.map(isBucketUrl)).size > 1)
     refuse(['shards', 'each'], 'the patterns must all be s3:// URLs, or none of them: submit two jobs');
   if ('each' in work.shards && work.kind !== 'process') {

@@ -10,7 +10,7 @@ import { scriptPositions } from './nested-shell.ts';
 import { combinationOf, longestValues } from './parameter-grid.ts';
 import { fillPlaceholders, placeholdersIn, resolverOf } from './placeholders.ts';
 import type { Run } from './process-fields.ts';
-import { MAX_VALUE_BYTES, type TableRow } from './shard-table.ts';
+import { MAX_VALUE_BYTES, type SourceName, type TableRow } from './shard-table.ts';
 import { fillScript } from './shell-script.ts';
 
 /** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
@@ -33,6 +33,13 @@ export function parametersOf({ shards }: Pick<JobSpec, 'shards'>, index: number,
   if ('array' in shards) return new Map([['index', indexAt(shards.array, index)]]);
   return new Map('table' in shards ? shards.table.columns.map((name, n) => [name, row?.values?.[n] ?? '']) : []);
 }
+
+function sourcesOf({ shards }: Pick<JobSpec, 'shards'>): readonly SourceName[] {
+  return 'table' in shards ? (shards.table.sources ?? []) : 'array' in shards ? ['array'] : [];
+}
+
+/** The names that a source defines itself. Their variables are named like those of built-in placeholders. */
+const OWN_NAMES: Partial<Record<SourceName, string>> = { array: 'index', lines: 'line' };
 
 interface Value {
   readonly text: string;
@@ -60,14 +67,17 @@ function valuesOf(spec: Template, index: number, row: TableRow | null): Readonly
     const path = row?.path ?? '';
     const name = path.slice(path.lastIndexOf('/') + 1);
     // A program would take a path that starts with a hyphen for an option.
-    builtIn.set('file', path.startsWith('-') ? `./${path}` : path);
+    const file = path.startsWith('-') ? `./${path}` : path;
+    builtIn.set('file', file);
     builtIn.set('name', name).set('stem', name.replace(/(?<=.)\.[^.]*$/s, ''));
+    builtIn.set('dir', file.slice(0, -name.length - 1) || '.');
   }
   const values = new Map(Array.from(builtIn, ([name, text]) => [name, { text, variable: `CORPGRID_${name.toUpperCase()}` }]));
   const taken = new Set(Array.from(values.values(), ({ variable }) => variable));
   for (const [name, text] of parametersOf(spec, index, row)) {
     if (values.has(name)) continue;
-    let variable = 'array' in spec.shards ? 'CORPGRID_INDEX' : `CORPGRID_PARAM_${name.replaceAll(/\W/g, '_').toUpperCase()}`;
+    const isOwn = sourcesOf(spec).some((source) => OWN_NAMES[source] === name);
+    let variable = `CORPGRID_${isOwn ? '' : 'PARAM_'}${name.replaceAll(/\W/g, '_').toUpperCase()}`;
     while (taken.has(variable)) variable += '_';
     taken.add(variable);
     values.set(name, { text, variable });
@@ -87,7 +97,7 @@ function cmdCommandOf(spec: Template, index: number, row: TableRow | null): Retu
   return fillCmd(spec.run, (written) => {
     const value = values.get(resolve(written) ?? '');
     // The commands of cmd.exe take a slash for the start of a switch.
-    return value?.variable === 'CORPGRID_FILE' ? value.text.replaceAll('/', '\\') : value?.text;
+    return value?.variable === 'CORPGRID_FILE' || value?.variable === 'CORPGRID_DIR' ? value.text.replaceAll('/', '\\') : value?.text;
   });
 }
 
@@ -192,9 +202,13 @@ export function shardInputOf(spec: JobSpec, index: number, row: TableRow | null)
   const values = parametersOf(spec, index, row);
   // A combination has its names in the order that votes sign, and reports have them as they were typed.
   const names = 'grid' in spec.shards ? Object.keys(spec.shards.grid) : [...values.keys()];
+  const pairs = names.map((name) => [name, values.get(name) ?? '']);
+  // In a product, a JSONL line may differ from the others in nothing but its number, so a table of results needs that.
+  const isLineValue = sourcesOf(spec).includes('jsonl') && !values.has('line');
+  if (isLineValue) pairs.unshift(['line', String(row?.line)]);
   return {
     ...(row?.path !== undefined && { file: row.path }),
-    ...(row?.line !== undefined && { line: row.line }),
-    ...(values.size > 0 && { values: Object.fromEntries(names.map((name) => [name, values.get(name) ?? ''])) }),
+    ...(row?.line !== undefined && !isLineValue && { line: row.line }),
+    ...(pairs.length > 0 && { values: Object.fromEntries(pairs) }),
   };
 }

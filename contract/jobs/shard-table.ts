@@ -17,14 +17,23 @@ export const MAX_VALUE_BYTES = 100 * 1024;
 export const MAX_COLUMNS = 256;
 export const MAX_PACKS = MAX_INLINE_SHARDS;
 
+/** The placeholders of a file that is placed in the working directory. */
+export const FILE_NAMES: readonly string[] = ['file', 'name', 'stem', 'dir'];
+
+/** The sources that can be combined, from the outermost loop to the innermost. */
+export const SourceName = z.enum(['each', 'csv', 'jsonl', 'lines', 'grid', 'array']);
+export type SourceName = z.infer<typeof SourceName>;
+
 export const ShardTable = z.strictObject({
   object: ObjectRef.refine(({ size }) => size <= MAX_TABLE_BYTES, `the table is larger than ${MAX_TABLE_BYTES} bytes`),
   count: z.number().int().min(1).max(MAX_SHARDS),
   /** The names of each row's `values`. They become placeholders and environment variables. */
   columns: z.array(z.string().min(1).max(200)).max(MAX_COLUMNS).default([]),
   packs: z.array(ObjectRef).max(MAX_PACKS).default([]),
-  /** True: a row's `data` becomes the file `path` in the working directory, with `{file}`, `{name}` and `{stem}`. Otherwise it is standard input. */
+  /** True: a row's `data` becomes the file `path` in the working directory, with `FILE_NAMES` as placeholders. Otherwise it is standard input. */
   placeFiles: z.boolean().optional(),
+  /** Set for a product of sources, and for `lines`. The columns of `lines` and `array` have variables of their own. */
+  sources: z.array(SourceName).min(1).max(SourceName.options.length).optional(),
 });
 export type ShardTable = z.infer<typeof ShardTable>;
 

@@ -36,6 +36,7 @@ import { type JobOrigin, originOf } from './pack/job-origin.ts';
 import { readBounded } from './pack/read-bounded.ts';
 import { recordRoles } from './file-rules/record-roles.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
+import { rowFilesOf } from './pack/sources/row-files.ts';
 import { isFolder } from './pack/walk-files.ts';
 import { findWritten } from './pack/written-paths.ts';
 
@@ -247,7 +248,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files);
     bundles.push(...(environment?.bundles ?? []));
-    const { shards, fields = [] } = await source.pack();
+    const { shards, fields = [], shardFiles = source.files } = await source.pack();
     const stdin = await packStdin(packing, job);
     const { workdir: _workdir, inputs: _inputs, exclude: _exclude, out: _out, prune: _prune, notify, ...settings } = job;
     const env = { ...job.env, ...environment?.variables, ...outerInputsVariable(packing.outerInputs) };
@@ -272,7 +273,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       from,
       ...bucketsOf(job, overrides),
     };
-    const captured = await capture?.complete(checked(JobSpec, draft), source.files);
+    const captured = await capture?.complete(checked(JobSpec, draft), shardFiles);
     // Without their times, captured build results would look up to date.
     const times = takesFileTimes(job) || captureIn(captured?.changes.env) !== undefined ? packTimes(packing) : undefined;
     const packed = {
@@ -308,7 +309,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
         job.run === undefined
           ? undefined
           : {
-              ...originOf(packing, capture?.work ?? job, source.files, spec),
+              ...originOf(packing, capture?.work ?? job, shardFiles, spec),
               ...captured?.origin,
             },
       repair: captured?.repair,
@@ -336,8 +337,8 @@ function bucketsOf({ inputs = [], shards, out, prune }: JobFile, overrides: Pack
 /** A schedule uploads its files once, which users expect of programs, but not of data. */
 function fixedCopyWarnings({ shards, from, inputs = [], stdin = '' }: JobFile): string[] {
   const each = 'each' in shards && from === undefined ? shards.each : [];
-  const source = 'csv' in shards ? shards.csv : 'jsonl' in shards ? shards.jsonl : 'files' in shards ? shards.files.root : '';
-  const local = [...each, source, ...inputs, stdin].filter((name) => name !== '' && !isBucketUrl(name));
+  const sources = 'files' in shards ? [shards.files.root] : rowFilesOf(shards).map(({ name }) => name);
+  const local = [...each, ...sources, ...inputs, stdin].filter((name) => name !== '' && !isBucketUrl(name));
   const fix = 'Read changing data from a bucket, or replace the schedule (--replace) after each change';
   return local.length === 0 ? [] : [`every run gets today’s copy of ${listed(local)}, and sees no later changes or new files. ${fix}`];
 }

@@ -83,7 +83,7 @@ export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
       changes.out !== spec.buckets?.out && { buckets: { ...spec.buckets, out: changes.out, prune: undefined } }),
   };
   const shapeOf = ({ shards }: JobSpec): unknown =>
-    'table' in shards && [shards.table.count, shards.table.columns, shards.table.placeFiles === true];
+    'table' in shards && [shards.table.count, shards.table.columns, shards.table.placeFiles === true, shards.table.sources];
   if (!isDeepStrictEqual(shapeOf(spec), shapeOf(changed))) {
     throw new GridError('BAD_SPEC', 'table: a retry cannot change the number of shards or the columns', {
       path: 'table',

@@ -198,7 +198,8 @@ function clash(first: SourceFile, second: SourceFile): UnusableSources {
   const what = `both wrote ${first.path}, with different contents`;
   if (job === second.output.job) {
     const { shards } = job.spec;
-    const own = 'table' in shards && shards.table.placeFiles === true ? '{stem}' : 'array' in shards ? '{index}' : '{shard}';
+    const own =
+      'table' in shards && shards.table.placeFiles === true && !shards.table.sources ? '{stem}' : 'array' in shards ? '{index}' : '{shard}';
     const writers = `shards ${first.output.shard} and ${second.output.shard} of ${nameOf(job)}`;
     return new UnusableSources(`${writers} ${what}: give each shard's file its own name, for example with ${own}`);
   }

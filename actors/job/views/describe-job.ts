@@ -30,9 +30,11 @@ async function describeShards(spec: JobSpec, firstReports: FirstReports): Promis
   if ('array' in shards) return { per: 'index', ...all, examples: [shards.array] };
   if ('grid' in shards) return { per: 'combination', ...all, examples: Object.keys(shards.grid) };
   if (!('table' in shards)) return { per: 'inputs' in shards || 'outputsOf' in shards ? 'input' : 'count', ...all, examples: [] };
+  const { sources = [], columns, placeFiles } = shards.table;
+  if (sources.length > 1) return { per: 'combination', ...all, examples: [...(placeFiles === true ? ['file'] : []), ...columns] };
   const inputs = ((await orNull(firstReports(Math.min(all.count, MAX_NAMES)))) ?? []).map(({ input }) => input);
-  const per = shards.table.placeFiles === true || inputs[0]?.file !== undefined ? 'file' : 'row';
-  if (per === 'row' && shards.table.columns.length > 0) return { per, ...all, examples: shards.table.columns };
+  const per = placeFiles === true || inputs[0]?.file !== undefined ? 'file' : 'row';
+  if (per === 'row' && columns.length > 0) return { per, ...all, examples: columns };
   return { per, count: all.count, examples: per === 'file' ? inputs.map(inputLabel) : [], hasMore: all.count > inputs.length };
 }
 

@@ -33,13 +33,14 @@ export function runCommand(program: Command): void {
     .description('run a command on the grid, once for each file, row or index, and download its outputs')
     .showHelpAfterError('(the command comes after --; --help shows the options)')
     .addHelpText('before', EXAMPLES)
-    .optionsGroup('Shards (one source; default: a single shard):')
+    .optionsGroup('Shards (several sources give every combination; default: a single shard):')
     .option(
       '--each <glob...>',
-      'one shard per matching file, or folder if it ends in /, as {file}, {name} and {stem}; also s3://BUCKET/GLOB; repeatable',
+      'one shard per matching file, or folder if it ends in /, as {file}, {dir}, {name} and {stem}; also s3://BUCKET/GLOB; repeatable',
     )
     .option('--csv <file>', 'one shard per row, with each column as {column}', once)
     .option('--jsonl <file>', 'one shard per line, with the line as standard input and each field as {field}', once)
+    .option('--lines <file>', 'one shard per line that is not blank, as {line}; - reads standard input', once)
     .option('--array <ranges>', 'one shard per index, as {index}: 0-9,15 or 0-100:10', once)
     .option('--grid <name=a,b>', 'one shard per combination of the listed values, each as {name}; repeatable', repeated)
     .optionsGroup('Files:')

@@ -16,10 +16,12 @@ export function recordRoles(packing: Packing, job: FileWork, hasEnvironment: boo
   const nameOf = (given: string): string => pathBelow(root, path.resolve(packing.folder, given)) ?? OUTSIDE + path.basename(given);
   const each = RoleNames.safeParse(packing.shardPatterns).data;
   const packages = RoleNames.safeParse([...packing.packageFiles].map(nameOf)).data;
+  // The rows of a product cannot be derived from one of its files.
+  const isAlone = Object.keys(shards).length === 1;
   const fileRoles = {
     ...(each && { each }),
-    ...('csv' in shards && { csv: nameOf(shards.csv) }),
-    ...('jsonl' in shards && { jsonl: nameOf(shards.jsonl) }),
+    ...(isAlone && 'csv' in shards && { csv: nameOf(shards.csv) }),
+    ...(isAlone && 'jsonl' in shards && { jsonl: nameOf(shards.jsonl) }),
     ...(stdin !== undefined && stdin !== OWN_STDIN && { stdin: nameOf(stdin) }),
     ...(exclude.length > 0 && { exclude }),
     ...(hasEnvironment && packages && { packages }),

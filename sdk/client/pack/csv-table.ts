@@ -1,6 +1,6 @@
 import { CsvError, parse } from 'csv-parse';
 
-import { MAX_COLUMNS, MAX_ROW_BYTES, type ShardTable } from '#contract/jobs/shard-table.ts';
+import { MAX_COLUMNS, MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { counted, listed, sizeText } from './amounts.ts';
@@ -8,7 +8,7 @@ import { columnNameOf, type CsvLayout, usedWidthOf, layoutOf, linesOf } from './
 import { CsvReview } from './csv-review.ts';
 import type { Packing } from './packing.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
-import { TableWriter } from './table-writer.ts';
+import type { ReadRows, RowSink } from './table-writer.ts';
 
 const SAMPLE_LINES = 200;
 const MAX_NAME_LENGTH = 200;
@@ -28,9 +28,8 @@ interface Header extends CsvRecord {
 }
 
 /** One shard for each row, with every named column as a value. `wanted` are the job's placeholders, which help to find the header. */
-export async function packCsv(packing: Packing, source: TextSource, wanted: readonly string[]): Promise<ShardTable> {
+export async function readCsv(packing: Packing, source: TextSource, wanted: readonly string[], table: RowSink): Promise<ReadRows> {
   const { name, warn } = source;
-  const table = new TableWriter(packing, name);
   const unnamed = new Set<number>();
   let header: Header | undefined;
   let review: CsvReview | undefined;
@@ -67,7 +66,7 @@ export async function packCsv(packing: Packing, source: TextSource, wanted: read
   }
   for (const column of unnamed) warn(`column ${column} of ${name} has no name in line ${header.line}, so its values are left out`);
   for (const text of review?.warnings() ?? []) warn(text);
-  return table.finish('row', header.names, []);
+  return { columns: header.names, packs: [] };
 }
 
 function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted: readonly string[]): Header {

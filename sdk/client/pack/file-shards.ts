@@ -244,8 +244,8 @@ export async function packFileTable(
   // The members of a pack are in the order of the files, so only one pack of several files is open at a time.
   let shared: Pack | undefined;
   const modesByFolder = new Map<string, number[] | undefined>();
-  for (const file of files) {
-    if (table.count % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
+  for (const [n, file] of files.entries()) {
+    if (n % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${n + 1} of ${files.length}`;
     const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
     if (placeFiles && file.mode !== undefined) row.mode = file.mode;
     const folder = file.path.slice(0, file.path.lastIndexOf('/') + 1);

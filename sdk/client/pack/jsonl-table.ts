@@ -1,6 +1,6 @@
 import { sliceFile } from '#contract/gguf/gguf-writer.ts';
 import { resolverOf } from '#contract/jobs/placeholders.ts';
-import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
+import { MAX_PACKS, type TableRow } from '#contract/jobs/shard-table.ts';
 import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
 import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -10,23 +10,25 @@ import { counted } from './amounts.ts';
 import type { PackedObject } from './packed-object.ts';
 import type { Packing } from './packing.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
-import { TableWriter } from './table-writer.ts';
+import type { ReadRows, RowSink } from './table-writer.ts';
 
 /** A pack is an object that holds, end to end, the lines that are too long for the shard table. This is its initial size limit. */
 const PACK_BYTES = 4 * MIB;
 /** Once the table is this large, short lines go into packs too, which keeps the table within its limit. */
 const MAX_INLINE_TABLE_BYTES = 64 * MIB;
 
-export interface PackedLines {
-  readonly table: ShardTable;
-  /** The top-level fields of the first line. */
-  readonly fields: readonly string[];
+interface LineRules {
+  /** The top-level fields that become columns. */
+  readonly wanted: readonly string[];
+  readonly lineEnd: string;
+  /** False if the rows also have files, whose bytes are their `data`. */
+  readonly usesPacks: boolean;
 }
 
-/** One shard for each line that is not blank, with the line as standard input. The top-level fields in `wanted` become columns. */
-export async function packJsonl(packing: Packing, source: TextSource, wanted: readonly string[]): Promise<PackedLines> {
+/** One shard for each line that is not blank, with the line as standard input. */
+export async function readJsonl(packing: Packing, source: TextSource, table: RowSink, rules: LineRules): Promise<ReadRows> {
   const { name } = source;
-  const table = new TableWriter(packing, name);
+  const { wanted, lineEnd, usesPacks } = rules;
   const packs = new LinePacks(packing);
   let first: { readonly line: number; readonly fields: string[]; readonly found: (string | undefined)[] } | undefined;
   let columns: string[] = [];
@@ -53,14 +55,15 @@ export async function packJsonl(packing: Packing, source: TextSource, wanted: re
         );
       }
       const values = columns.map((column) => spelledText(record[found[expected.indexOf(column)] ?? '']));
-      const isInline = Buffer.byteLength(text) <= INLINE_LIMIT && table.size < MAX_INLINE_TABLE_BYTES;
-      table.add({ ...(values.length > 0 && { values }), line, ...(isInline ? { text } : { data: packs.add(Buffer.from(text)) }) });
+      const input = text + lineEnd;
+      const isInline = !usesPacks || (Buffer.byteLength(input) <= INLINE_LIMIT && table.size < MAX_INLINE_TABLE_BYTES);
+      table.add({ ...(values.length > 0 && { values }), line, ...(isInline ? { text: input } : { data: packs.add(Buffer.from(input)) }) });
     }
     packing.step = `reading ${name}: ${counted(table.count, 'row')}`;
     await packing.pause();
   }
   if (first === undefined) throw new GridError('BAD_SPEC', `${name} is empty`, { fix: 'write one line of JSON for each shard' });
-  return { table: await table.finish('row', columns, await packs.finish()), fields: first.fields };
+  return { columns, packs: await packs.finish(), fields: first.fields };
 }
 
 /** The fields of the line; none if it is not an object. With `keepsNumbers`, numbers keep their spelling. */

@@ -12,6 +12,7 @@ import { warnOfEarlierResults } from './workdir/earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
 import { addBundle, packTree } from './pack-tree.ts';
 import { ARCHIVE, atField, type Packing } from './packing.ts';
+import { rowFilesOf } from './sources/row-files.ts';
 import { fileAt, type FoundFile, isFolder, modesAbove } from './walk-files.ts';
 import { bundleLimit, type Tree, walkTree } from './walk-tree.ts';
 import { listWorkdir, type SentOtherwise } from './workdir/list-workdir.ts';
@@ -73,12 +74,10 @@ function reportReplaced({ folder, leftOut }: Packing, { given }: Input, { files 
   }
 }
 
-/** The CSV or JSONL file to leave out of the working directory: with `cache`, a new row must not invalidate the other shards. */
+/** The files of rows to leave out of the working directory: with `cache`, a new row must not invalidate the other shards. */
 function tableFileOf(packing: Packing, { cache, shards }: FileWork): Placed[] {
-  const name = 'csv' in shards ? shards.csv : 'jsonl' in shards ? shards.jsonl : null;
-  if (cache !== true || name === null) return [];
-  const resolved = path.resolve(packing.folder, name);
-  return [{ location: withRealParent(resolved), place: placeOf(packing, resolved) }];
+  const files = cache === true ? rowFilesOf(shards).map(({ name }) => path.resolve(packing.folder, name)) : [];
+  return files.map((file) => ({ location: withRealParent(file), place: placeOf(packing, file) }));
 }
 
 function inputsOf(packing: Packing, paths: readonly string[]): Input[] {

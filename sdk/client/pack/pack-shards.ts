@@ -1,24 +1,33 @@
 import { isBucketUrl } from '#contract/data/buckets.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { placeholdersIn } from '#contract/jobs/placeholders.ts';
-import { templatesOf } from '#contract/jobs/shard-command.ts';
+import { checkProduct, type SourceFactor, valueFactors } from '#contract/jobs/spec/shard-product.ts';
+import { SourceName, type TableRow } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, readChunks } from '#runtime/files/file-platform.ts';
 
 import { packFileGroups, packFileTable } from './file-shards.ts';
 import { findEach, findFiles, withRealParent } from './find-inputs.ts';
-import { packJsonl } from './jsonl-table.ts';
+import { OWN_STDIN, ownInput } from './pack-stdin.ts';
 import { atField, type Packing } from './packing.ts';
 import type { TextSource } from './read-lines.ts';
 import { listShardFolders } from './shard-folders.ts';
+import { ProductTable } from './sources/product-table.ts';
+import { packRowFile, readRows, type RowFile, rowFilesOf } from './sources/row-files.ts';
+import { type ReadRows, TableWriter } from './table-writer.ts';
 import type { FoundFile } from './walk-files.ts';
 
 /** A job's shard source whose files have been found, but not read yet. */
 export interface ShardSource {
   readonly files: readonly FoundFile[];
-  /** Reads the source and adds its objects to the job. `fields` are further names that the job could use as placeholders. */
-  pack(): Promise<{ readonly shards: JobSpec['shards']; readonly fields?: readonly string[] }>;
+  /** Reads the source and adds its objects to the job. */
+  pack(): Promise<{
+    readonly shards: JobSpec['shards'];
+    /** Further names that the job could use as placeholders. */
+    readonly fields?: readonly string[] | undefined;
+    /** The file of each shard, if several shards have the same. */
+    readonly shardFiles?: readonly FoundFile[] | undefined;
+  }>;
 }
 
 export interface Places {
@@ -44,35 +53,84 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   if (root !== undefined) {
     throw new GridError('BAD_SPEC', 'this job has no folder of input files', { path: 'shards', fix: 'leave --root out' });
   }
-  if ('each' in shards && (job.from !== undefined || shards.each.some(isBucketUrl)))
-    return { files: [], pack: () => Promise.resolve({ shards }) };
-  if ('each' in shards)
-    return fileTable(await atField('shards.each', listShardFolders(packing, await findEach(packing, shards.each))), true, 'shards.each');
-
-  const wanted = wantedColumns(job);
-  async function pack(): ReturnType<ShardSource['pack']> {
-    if ('csv' in shards) {
-      const { packCsv } = await import('./csv-table.ts');
-      return { shards: { table: await atField('shards.csv', packCsv(packing, textAt(packing, shards.csv, 'shards.csv'), wanted)) } };
-    }
-    if ('jsonl' in shards) {
-      // With a module, a line is only standard input: braces in existing job files must keep their meaning.
-      const hasColumns = job.run !== undefined;
-      const packed = packJsonl(packing, textAt(packing, shards.jsonl, 'shards.jsonl'), hasColumns ? wanted : []);
-      const { table, fields } = await atField('shards.jsonl', packed);
-      return { shards: { table }, fields: hasColumns ? fields : [] };
-    }
-    return { shards: 'outputsOf' in shards ? { outputsOf: outputsOf(shards.outputsOf) } : (shards as JobSpec['shards']) };
+  if ('outputsOf' in shards) return given({ outputsOf: outputsOf(shards.outputsOf) });
+  if ('count' in shards) return given(shards);
+  const { each, grid, array } = shards;
+  const sources = SourceName.options.filter((name) => name in shards);
+  if (each !== undefined && (job.from !== undefined || each.some(isBucketUrl))) {
+    if (sources.length === 1) return given({ each });
+    const fix = 'submit one job for each value, or download the files first';
+    throw new GridError('BAD_SPEC', 'the files of a bucket or of another job cannot be combined with a second source', {
+      path: 'shards.each',
+      fix,
+    });
   }
-  return { files: [], pack };
+  const files = each && (await atField('shards.each', listShardFolders(packing, await findEach(packing, each))));
+  if (sources.length > 1) return productOf(packing, job, files, valueFactors(shards), sources);
+  if (files !== undefined) return fileTable(files, true, 'shards.each');
+  const [rows] = rowFilesOf(shards);
+  if (rows === undefined) return given(grid === undefined ? { array: array ?? '' } : { grid });
+  return {
+    files: [],
+    async pack() {
+      const { table, fields } = await atField(`shards.${rows.format}`, packRowFile(packing, job, rows.format, textOf(packing, rows)));
+      return { shards: { table }, fields };
+    },
+  };
 }
 
-/** The job's placeholders that a row may fill. */
-export function wantedColumns(job: Parameters<typeof templatesOf>[0]): string[] {
-  return [...new Set(templatesOf(job).flatMap(placeholdersIn))].filter((name) => name !== 'shard' && name !== 'shards');
+function given(shards: JobSpec['shards']): ShardSource {
+  return { files: [], pack: () => Promise.resolve({ shards }) };
 }
 
-function textAt(packing: Packing, name: string, field: string): TextSource {
+/** Reads the files of rows at once, so that a product that is too large is refused before any input is read. */
+async function productOf(
+  packing: Packing,
+  job: FileWork,
+  files: readonly FoundFile[] | undefined,
+  inner: readonly SourceFactor[],
+  sources: SourceName[],
+): Promise<ShardSource> {
+  checkProduct(files?.length, inner);
+  const factors = [...inner];
+  const read: ReadRows[] = [];
+  for (const file of rowFilesOf(job.shards)) {
+    const list = new RowList(packing, file.name);
+    const rows = await atField(`shards.${file.format}`, readRows(packing, job, file.format, textOf(packing, file), list));
+    factors.splice(read.length, 0, { source: file.format, columns: rows.columns, count: list.count, rowAt: (n) => list.rows[n] });
+    read.push(rows);
+    checkProduct(files?.length, factors);
+  }
+  async function pack(): ReturnType<ShardSource['pack']> {
+    const writer = new ProductTable(packing, files === undefined ? 'shards' : 'input files', factors);
+    if (files === undefined) writer.add({});
+    const packs = read.flatMap((rows) => rows.packs);
+    const table = await (files === undefined
+      ? writer.finish('row', [], packs)
+      : atField('shards.each', packFileTable(packing, files, true, writer)));
+    return {
+      shards: { table: { ...table, sources } },
+      fields: read.flatMap(({ fields = [] }) => fields),
+      shardFiles: files?.flatMap((file) => Array.from({ length: table.count / files.length }, () => file)),
+    };
+  }
+  return { files: files ?? [], pack };
+}
+
+/** Keeps the rows of a source in memory. */
+class RowList extends TableWriter {
+  readonly rows: TableRow[] = [];
+
+  override add(row: TableRow): void {
+    super.add(row);
+    this.rows.push(row);
+  }
+}
+
+function textOf(packing: Packing, { format, name }: RowFile): TextSource {
+  const field = `shards.${format}`;
+  const warn = (text: string): void => void packing.warnings.push(text);
+  if (format === 'lines' && name === OWN_STDIN) return { name: 'the standard input', bytes: ownInput(packing, field), warn };
   packing.locations.push(withRealParent(path.resolve(packing.folder, name)));
   async function* bytes(): AsyncGenerator<Uint8Array> {
     try {
@@ -81,5 +139,5 @@ function textAt(packing: Packing, name: string, field: string): TextSource {
       throw packing.unreadable(name, field, error);
     }
   }
-  return { name, bytes: bytes(), warn: (text) => packing.warnings.push(text) };
+  return { name, bytes: bytes(), warn };
 }

@@ -32,11 +32,14 @@ export async function packStdin(packing: Packing, { stdin }: FileWork): Promise<
   return object.ref;
 }
 
-function open({ folder, options, locations }: Packing, name: string): AsyncIterable<Uint8Array> {
-  if (name !== OWN_STDIN) {
-    locations.push(path.resolve(folder, name));
-    return readChunks(path.resolve(folder, name));
-  }
+function open(packing: Packing, name: string): AsyncIterable<Uint8Array> {
+  if (name === OWN_STDIN) return ownInput(packing, 'stdin');
+  packing.locations.push(path.resolve(packing.folder, name));
+  return readChunks(path.resolve(packing.folder, name));
+}
+
+/** Opens the standard input of the CLI for this field of the job. */
+export function ownInput({ options }: Packing, field: string): AsyncIterable<Uint8Array> {
   if (options.standardInput !== undefined) return options.standardInput();
-  throw new GridError('BAD_SPEC', 'only the CLI can send its standard input', { path: 'stdin', fix: 'name a file' });
+  throw new GridError('BAD_SPEC', 'only the CLI can send its standard input', { path: field, fix: 'name a file' });
 }

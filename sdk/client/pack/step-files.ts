@@ -6,6 +6,7 @@ import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { pathBelow } from './find-inputs.ts';
+import { rowFilesOf } from './sources/row-files.ts';
 
 /**
  * The steps of a pipeline share one folder as their default working directory. A file that only other steps use is left out of a step's
@@ -72,7 +73,7 @@ async function textAt(location: string): Promise<string | null> {
 }
 
 function tableOf({ shards }: FileWork): string[] {
-  return 'csv' in shards ? [shards.csv] : 'jsonl' in shards ? [shards.jsonl] : [];
+  return rowFilesOf(shards).map(({ name }) => name);
 }
 
 /** Patterns for the local files that the step's fields name. */

@@ -11,6 +11,16 @@ import { lineError } from './read-lines.ts';
 const PASS_AS_FILES = 'put large values into files, and pass their names';
 const SPLIT = 'give each shard more work, or split the input into several jobs';
 
+/** Takes the rows of a source. `size` is their size in bytes so far. */
+export type RowSink = Pick<TableWriter, 'add' | 'count' | 'size'>;
+
+export interface ReadRows {
+  readonly columns: readonly string[];
+  readonly packs: readonly PackedObject[];
+  /** Further names that the job could use as placeholders. */
+  readonly fields?: readonly string[];
+}
+
 /** Writes a shard table row by row to temporary storage, and enforces the limits that the coordinator would. */
 export class TableWriter {
   count = 0;
@@ -62,7 +72,7 @@ export class TableWriter {
 
   /** Adds the table and its packs to the job. `noun` is what a row stands for. The grid already has a pack that is only a reference. */
   async finish(
-    noun: 'row' | 'file' | 'folder',
+    noun: 'row' | 'file' | 'folder' | 'combination',
     columns: readonly string[],
     given: readonly (PackedObject | ObjectRef)[],
   ): Promise<ShardTable> {

@@ -84,8 +84,8 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   // An input that `--apply` has changed is the output of its shard, which must not run on it again.
   const applied = pathsOf(appliedOf(job.id)?.paths ?? []);
   const keptRows = new Set(rows.filter((row) => applied.has(row.path ?? '')));
-  const keptFiles = Array.from(keptRows, (row) => row.path ?? '');
-  const shardFiles = rows.flatMap((row) => (keptRows.has(row) ? [] : (row.path ?? [])));
+  const keptFiles = [...new Set(Array.from(keptRows, (row) => row.path ?? ''))];
+  const shardFiles = [...new Set(rows.flatMap((row) => (keptRows.has(row) ? [] : (row.path ?? []))))];
   const presentShards = shardFiles
     .filter((name) => isHere(name) && !workdirPaths.has(name))
     .map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
@@ -112,7 +112,7 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, [...items, ...keptItems]))
       packed.push(await withEntries(bundle, packing));
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
-    const writer = new RetryTable(packing, { rows, kept: keptRows, packs: files.table?.packs ?? [] });
+    const writer = new RetryTable(packing, { rows, kept: keptRows, table: files.table });
     const table = hasAllShards ? await packFileTable(packing, items, true, writer) : undefined;
 
     const packedInputs = packed.filter(({ readOnly }) => readOnly === true);

@@ -3,6 +3,7 @@ export interface JobFlags {
   readonly each?: readonly string[];
   readonly csv?: string;
   readonly jsonl?: string;
+  readonly lines?: string;
   readonly array?: string;
   readonly grid?: readonly string[];
   readonly workdir?: string | false;

@@ -24,6 +24,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['shards.each', '--each'],
   ['shards.csv', '--csv'],
   ['shards.jsonl', '--jsonl'],
+  ['shards.lines', '--lines'],
   ['shards.array', '--array'],
   ['shards.grid', '--grid'],
   ['workdir', '--workdir'],
@@ -242,12 +243,8 @@ function checkProgram(program: string, words: number, isForWindows: boolean): vo
   }
 }
 
-function shardsOf({ each, csv, jsonl, array, grid }: JobFlags): object | undefined {
-  const shards = withoutUndefined({ each: each?.length === 1 ? each[0] : each, csv, jsonl, array, grid: parseIfGiven(grid, gridOf) });
-  const [first, second] = Object.keys(shards ?? {});
-  if (second === undefined) return shards;
-  const fix = 'a job has one source of shards: list the combinations in a CSV file, or submit one job for each value';
-  throw badFlag(`--${second}`, `cannot be combined with --${first}`, fix);
+function shardsOf({ each, csv, jsonl, lines, grid, array }: JobFlags): object | undefined {
+  return withoutUndefined({ each: each?.length === 1 ? each[0] : each, csv, jsonl, lines, grid: parseIfGiven(grid, gridOf), array });
 }
 
 function environmentOf({ conda, channel, pip, npm, image, lock, bring, capture, environment }: JobFlags): object | false | undefined {

@@ -78,7 +78,7 @@ describe('the flags of `corpgrid run`', () => {
   });
 
   it.each<[string, RunOptions, string]>([
-    ['--grid', { each: ['*'], grid: ['a=1'] }, 'cannot be combined with --each'],
+    ['--stdin', { lines: '-', stdin: true }, 'already has the list of lines'],
     ['--grid', { grid: ['a=1', 'a=2'] }, 'a is given twice'],
     ['--grid', { grid: ['a=1,'] }, 'a has an empty value'],
     ['--grid', { grid: ['1a=1'] }, 'is not a parameter name'],

@@ -12,7 +12,7 @@ const COMMAND = { version: 1, name: 'command', run: 'echo hello' };
 
 const LAUNCH = { workgroups: [64], outputBytes: 4096 };
 const FORMS =
-  'expected one of `count: 100`, `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `array: 0-9`, `grid: { rate: [1, 2] }`, `files: { root: ./texts }`, `outputsOf: other`';
+  'expected any of `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `lines: ./ids.txt`, `grid: { rate: [1, 2] }`, `array: 0-9`; or one of `count: 100`, `files: { root: ./texts }`, `outputsOf: other`';
 
 function complaint(file: unknown): string {
   const result = JobFile.safeParse(file);

@@ -1,10 +1,12 @@
 import { groupBy } from '#contract/group-by.ts';
+import { factorBesideFiles } from '#contract/jobs/spec/shard-product.ts';
 import type { ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { planPacks } from '#sdk/client/pack/file-shards.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { Packing } from '#sdk/client/pack/packing.ts';
+import { ProductTable } from '#sdk/client/pack/sources/product-table.ts';
 import { TableWriter } from '#sdk/client/pack/table-writer.ts';
 
 import { type FileContents, rowsIn } from './file-contents.ts';
@@ -50,11 +52,17 @@ export class ShardSelector {
   }
 
   /** For a job with a shard per file or folder. An input that the earlier job had stays in its pack, so it is not uploaded again. */
-  async tableOfFiles(inputs: readonly ShardInput[], contents: FileContents): Promise<ShardTable> {
+  async tableOfFiles(inputs: readonly ShardInput[], contents: FileContents, earlier?: ShardTable): Promise<ShardTable> {
     const selected = this.#selectFiles(inputs);
     await packNewFiles(selected, contents);
 
-    const table = new TableWriter(this.#packing, 'input files');
+    // Each file gets the values that the earlier job combined with its files.
+    const sources = earlier?.placeFiles === true ? earlier.sources : undefined;
+    const table = new ProductTable(
+      this.#packing,
+      'input files',
+      sources ? [factorBesideFiles(this.#earlierRows, earlier?.columns ?? [])] : [],
+    );
     const packs: PackedObject[] = [];
     const packIndexes = new Map<string, number>();
     const folderOf = (path = ''): string => path.slice(0, path.lastIndexOf('/') + 1);
@@ -77,7 +85,7 @@ export class ShardSelector {
       });
     }
     if (table.count === 0) throw noneSelected(this.#selection);
-    return { ...(await table.finish('file', [], packs)), placeFiles: true };
+    return { ...(await table.finish('file', [], packs)), placeFiles: true, ...(sources && { sources }) };
   }
 
   /**
@@ -130,7 +138,7 @@ function statusOfFile({ sha256, size }: ShardInput, earlierRow: TableRow | undef
 
 /** Equal for rows with the same contents, whatever their line numbers and the order of their columns. */
 function contentKeyOf({ text, data, values = [] }: TableRow, columns: readonly string[]): string {
-  return text ?? data?.sha256 ?? JSON.stringify(values.map((value, n) => `${columns[n]}\0${value}`).sort());
+  return text?.trimEnd() ?? data?.sha256 ?? JSON.stringify(values.map((value, n) => `${columns[n]}\0${value}`).sort());
 }
 
 /** Joins the inputs that are in no pack yet, and records their places in `contents`. A file that stays alone is its own pack. */

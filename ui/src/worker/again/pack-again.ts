@@ -10,12 +10,10 @@ import { GridError } from '#runtime/errors.ts';
 import { path as paths } from '#runtime/files/file-platform.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
-import { packCsv } from '#sdk/client/pack/csv-table.ts';
-import { packJsonl } from '#sdk/client/pack/jsonl-table.ts';
-import { wantedColumns } from '#sdk/client/pack/pack-shards.ts';
 import { packTimes } from '#sdk/client/pack/pack-times.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { Packing } from '#sdk/client/pack/packing.ts';
+import { packRowFile } from '#sdk/client/pack/sources/row-files.ts';
 
 import type { DroppedFile } from '../../platform/mounted-files.ts';
 import { type Earlier, fixedShardsNote, withEarlier } from '../../routes/jobs/new/earlier-job.ts';
@@ -79,7 +77,7 @@ export async function packAgain(
   const tableFile = chosen !== undefined && dropped.some(({ path }) => path === chosen) ? files.placed(chosen) : chosen;
   const allRows = tableFile === undefined ? undefined : await packRows(work, format, tableFile);
   const table = isPerFile
-    ? await shards.tableOfFiles(inputs, contents)
+    ? await shards.tableOfFiles(inputs, contents, before)
     : allRows && (await shards.tableOfRows(allRows, before?.columns ?? []));
   if (table && selection !== 'all') checkPartialExport(work);
   warnOfUnused(work, isPerFile, tableFile);
@@ -136,7 +134,7 @@ async function packRows(
   if ((await contents.join([entry])).sha256 !== entry.sha256)
     throw new GridError('HASH_MISMATCH', `the grid’s copy of ${name} is damaged`, { fix: 'add the file again' });
   const text = { name, bytes: chunksOf(await contents.read(entry)), warn: (warning: string) => packing.warnings.push(warning) };
-  return format === 'csv' ? packCsv(packing, text, wantedColumns(job)) : (await packJsonl(packing, text, wantedColumns(job))).table;
+  return (await packRowFile(packing, { ...job, shards: {} }, format, text)).table;
 }
 
 /** Undefined if the standard input stays as it was. */

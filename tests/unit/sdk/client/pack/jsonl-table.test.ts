@@ -24,7 +24,9 @@ describe('JSONL lines', () => {
     const fields = { run: 'echo {id} {ID} {v} {big} {shard}', env: { LIST: '{list}' }, outputs: ['{no}'], workdir: false };
     const job = await pack(line, fields);
     expect(tableOf(job).columns).toEqual(['ID', 'v', 'big', 'list', 'no']);
-    expect(await rowsOf(job)).toMatchObject([{ values: ['007', '3.10', '12345678901234567890', '[1.0,{"a":1e-7}]', 'null'], input: line }]);
+    expect(await rowsOf(job)).toMatchObject([
+      { values: ['007', '3.10', '12345678901234567890', '[1.0,{"a":1e-7}]', 'null'], input: `${line}\n` },
+    ]);
   });
 
   it('are named in the warning about a misspelt field', async () => {
@@ -33,16 +35,22 @@ describe('JSONL lines', () => {
     ]);
   });
 
+  it('end with a line break for a command, and not in the request to a persistent worker', async () => {
+    const inputsOf = async (job: object) => (await rowsOf(await pack('1\r\n2', job))).map(({ input }) => input);
+    expect(await inputsOf({ run: 'cat' })).toEqual(['1\n', '2\n']);
+    expect(await inputsOf({ run: 'serve', worker: {} })).toEqual(['1', '2']);
+  });
+
   it('may be Windows-1252', async () => {
     const job = await pack(Buffer.from('{"id":"Z\xfcrich"}\n', 'latin1'));
-    expect(await rowsOf(job)).toMatchObject([{ values: ['Zürich'], input: '{"id":"Zürich"}' }]);
+    expect(await rowsOf(job)).toMatchObject([{ values: ['Zürich'], input: '{"id":"Zürich"}\n' }]);
   });
 
   it('go into packs if they are long', async () => {
     const lines = [10, 3_000_000, 5000, 20, 2_000_000].map((length, id) => JSON.stringify({ id, text: String(id).repeat(length) }));
     const rows = await rowsOf(await pack(lines.join('\n')));
     expect(rows.map(({ data }) => data?.pack)).toEqual([undefined, 0, 0, undefined, 1]);
-    expect(rows.every(({ input }, n) => input === lines[n])).toBe(true);
+    expect(rows.every(({ input }, n) => input === `${lines[n]}\n`)).toBe(true);
   });
 
   it.each([
