@@ -9,7 +9,7 @@ import { inputSizesOf } from '#contract/data/job-sizes.ts';
 import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { type JobPolicy, policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { isVerified, classByOf, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
-import { captureIn } from '#contract/environments/capture.ts';
+import { captureIn, hasRoot, localViewIn } from '#contract/environments/capture.ts';
 import { environmentsOf, needsLinux, systemsOf } from '#contract/jobs/job-systems.ts';
 import { languagesOf } from '#contract/jobs/kernels/gpu-kernel.ts';
 import type { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
@@ -146,7 +146,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     needsDistinctOwners: needsDistinctOwners(spec),
     hasWorker: spec.worker !== undefined,
     ...(spec.server && { server: spec.server }),
-    ...(capture && { isCaptured: true }),
+    ...(hasRoot(localViewIn(spec.env)) && { isCaptured: true }),
     ...(spec.deployment !== undefined && { followsWorker: true }),
     ...(spec.open?.calls !== undefined && { takesCalls: true }),
     environments: environmentsOf(spec),

@@ -1,5 +1,5 @@
 import { splitCaptured } from '#agent/drivers/process/captured-layers.ts';
-import { type Capture, OUTER_OUTPUTS, WORK_PATH } from '#contract/environments/capture.ts';
+import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
 
@@ -15,12 +15,12 @@ export function capturedSearches(search: Search, capture: Capture, outside: stri
     ...search,
     layers: [...work, links],
     patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
-    captured: { workdir: outside === undefined ? WORK_PATH : capture.workdir, hidden: standIns },
+    captured: { hidden: standIns },
   };
   if (outside === undefined || outer.length === 0) return [{ search: inner, prefix: '' }];
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));
   // An input that is missing in `outside` has only not been written to.
-  const beside: Search = { workdir: outside, layers, patterns, captured: { workdir: '', hidden: layers } };
+  const beside: Search = { workdir: outside, seenAs: [''], layers, patterns, captured: { isOutside: true, hidden: layers } };
   return [
     { search: inner, prefix: '' },
     { search: beside, prefix },

@@ -4,6 +4,7 @@ import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Layer } from '#agent/drivers/driver.ts';
+import { CACHE_TAGS } from '#agent/drivers/process/working-directory.ts';
 import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 import { type FileEntry, modeOf, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
@@ -17,12 +18,11 @@ import { resolveLink } from './resolve-link.ts';
 
 /** Finds what a program has created, changed or deleted in its working directory. Output patterns narrow that. */
 
-/** A cache or a folder of installed packages has one of these names, or contains one of the tags. Only a pattern collects it. */
+/** A cache or a folder of installed packages has one of these names, or contains one of `CACHE_TAGS`. Only a pattern collects it. */
 const CACHE_NAMES = new Set(['__pycache__', '.cache', '.gradle', PROJECT_FOLDER]);
-const CACHE_TAGS = new Set(['CACHEDIR.TAG', 'pyvenv.cfg', 'conda-meta', '.package-lock.json', '.modules.yaml', '.yarn-integrity']);
 const SMALL_FOLDER_BYTES = 4096;
 
-export interface Search extends Pick<TreeFiles, 'workdir' | 'changes' | 'readyMs'> {
+export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes' | 'readyMs'> {
   /** What the working directory started with. No process writes to it any more. */
   readonly layers: readonly Layer[];
   /** Left out: all changes. */
@@ -31,8 +31,8 @@ export interface Search extends Pick<TreeFiles, 'workdir' | 'changes' | 'readyMs
   readonly restored?: Layer | undefined;
   /** A session's last save leaves its large files to the result, wherever they are. */
   readonly keepsCaches?: boolean;
-  /** For a captured command: the path of its working directory, and those of `layers` that the sandbox need not have shown. */
-  readonly captured?: { readonly workdir: string; readonly hidden: readonly Layer[] };
+  /** With a local view: whether the search is outside the working directory, and those of `layers` that the sandbox need not have shown. */
+  readonly captured?: { readonly isOutside?: true; readonly hidden: readonly Layer[] };
 }
 
 export interface FoundFile {
@@ -210,7 +210,7 @@ class OutputFinder {
     const isEmpty = this.#found.size + this.#links.length === countBefore;
     const hasOtherMode = process.platform !== 'win32' && modeOf(entry) !== (inputs?.modeAt(real) ?? 0o755);
     // The changes in a private folder stay private in a download. Outside the working directory, modes depend on the machine.
-    const isPrivate = (stats.mode & 0o005) !== 0o005 && captured?.workdir !== '';
+    const isPrivate = (stats.mode & 0o005) !== 0o005 && captured?.isOutside !== true;
     const guardsChanges = 'mode' in entry && !isEmpty && (patterns === undefined || isPrivate);
     const isChanged = hasOtherMode || (inputs === undefined && (isEmpty || input !== undefined));
     if (guardsChanges || (isChanged && isWanted(folder))) this.#found.set(name, entry);
@@ -262,9 +262,9 @@ class OutputFinder {
 
   /** A link stays one, unless patterns have left out its target. It then stands for what it leads to. */
   async #addLink(place: Place, written: string, returned: ReadonlySet<string>): Promise<void> {
-    const { workdir, patterns, captured } = this.#search;
+    const { workdir, seenAs, patterns, captured } = this.#search;
     const { name, real } = place;
-    const resolved = await resolveLink(workdir, real, captured?.workdir);
+    const resolved = await resolveLink(workdir, real, seenAs);
     const isPortable = name === real && linkProblem(name, written) === null;
     const target = isPortable || resolved.kind === 'none' ? written : relativeTarget(name, resolved.name);
     const isAbove = resolved.kind === 'folder' && (resolved.name === '' || real.startsWith(`${resolved.name}/`));

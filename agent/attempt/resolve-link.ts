@@ -1,6 +1,8 @@
 import { lstat, readlink } from 'node:fs/promises';
 import path from 'node:path';
 
+import { WORK_PATH } from '#contract/environments/capture.ts';
+
 /** Follows a program's symbolic links as it would see them, one name at a time, so that nothing outside its working directory is read. */
 
 /** `name` is relative to the working directory, and has no link in it. `problem` completes the message "is a symbolic link that …". */
@@ -11,19 +13,17 @@ export type LinkTarget =
 
 /** Linux has the same limit. */
 const MAX_LINKS = 40;
-/** The working directory in a Linux sandbox. Other systems use its path on the disk. */
-const SANDBOX_WORKDIR = '/work';
 
 const OUTSIDE = { kind: 'none', problem: 'leads out of the working directory', isMissing: false } as const;
 const MISSING = { kind: 'none', problem: 'leads to no file or folder', isMissing: true } as const;
 
 /**
  * @param workdir no process writes to it any more
- * @param seenAs its path in the sandbox
+ * @param seenAs its paths in the sandbox. Systems without mounts use its path on the disk
  */
-export async function resolveLink(workdir: string, link: string, seenAs = SANDBOX_WORKDIR): Promise<LinkTarget> {
+export async function resolveLink(workdir: string, link: string, seenAs: readonly string[] = [WORK_PATH]): Promise<LinkTarget> {
   const slashed = (text: string): string => text.replaceAll(path.sep, '/');
-  const roots = [seenAs, slashed(workdir)];
+  const roots = [...seenAs, slashed(workdir)];
   const pending = link.split('/');
   let reached: string[] = [];
   let links = 0;

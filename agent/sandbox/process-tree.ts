@@ -193,10 +193,20 @@ export interface TreeOptions {
   readonly settings?: SettingsView | undefined;
   /** Further folders of the machine's software, which are read-only and may have any path. Only on Linux, and not in an image. */
   readonly software?: readonly Bind[] | undefined;
-  /** Replaces the system's files and /work with those of a user. The sandbox then runs one command. It needs the layout `root`. */
+  /** Under bubblewrap, commands start as this user's do. Where a path cannot be mounted, they get /work or the home /tmp instead. */
+  readonly user?: Capture | undefined;
+  /**
+   * Replaces the system's files and /work with those of a user. With `user`, it only adds files outside the system folders. The sandbox
+   * then runs one command. It needs the layout `root`.
+   */
   readonly root?: (Capture & { readonly files: CapturedFiles | Trial }) | undefined;
   /** Only with one of `Sandbox.layouts`. */
   readonly environment?: EnvironmentTree | undefined;
+}
+
+/** Whether an image or a user's root replaces the machine's system folders. */
+export function bringsSystem({ environment, root, user }: Pick<TreeOptions, 'environment' | 'root' | 'user'>): boolean {
+  return environment?.layout === 'root' || (root !== undefined && user === undefined);
 }
 
 /** Where the connections of a command end. Closing a socket ends everything that it asked for. */
@@ -330,7 +340,9 @@ export interface WorkerChannel {
 export interface TreeFiles {
   readonly workdir: string;
   readonly tmp: string;
-  /** With `TreeOptions.root`: the folder that has what the command wrote outside `workdir`, at its absolute path. */
+  /** The paths at which the command sees `workdir`. Default: /work and `workdir` itself. */
+  readonly seenAs?: readonly string[] | undefined;
+  /** With `TreeOptions.root` or `user`: the folder that has what the command wrote outside `workdir`, at its absolute path. */
   readonly outside?: string | undefined;
   /**
    * With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted.
@@ -347,7 +359,7 @@ export interface TreeFiles {
 
 /**
  * A sandbox that runs one command at a time, each as a tree of processes. Every command gets a new process, a working directory with only
- * its entries, and an empty /tmp and /dev/shm.
+ * its entries, and an empty /tmp, /dev/shm and home folder.
  */
 export interface ProcessTree {
   /** The entries of `TreeOptions.outer` for whose paths this sandbox has no room. */

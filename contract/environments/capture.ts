@@ -88,6 +88,11 @@ export function captureIn(env: Readonly<Record<string, string>> | undefined): Ca
   return view?.scope === undefined ? view : undefined;
 }
 
+/** Whether the job brings files from outside its working directory. Only the full Linux sandbox can mount them. */
+export function hasRoot(view: Capture | undefined): boolean {
+  return view !== undefined && (view.scope === undefined || (view.scope === 'user' && view.hasOuterFiles === true));
+}
+
 /** Whether these sorted entries are a bundle of captured files. That of a plain job may have only stand-ins and the index. */
 export function isCapturedRoot([first]: readonly { readonly path: string }[]): boolean {
   return first?.path === CAPTURE_INDEX || [CAPTURED_ROOT, STAND_INS].some((folder) => first?.path.startsWith(`${folder}/`));

@@ -1,6 +1,6 @@
 import { type BuiltEnvironment, systemOf } from '../environments/built-environment.ts';
 import { imageOf } from '../environments/environment-request.ts';
-import { captureIn } from '../environments/capture.ts';
+import { hasRoot, localViewIn } from '../environments/capture.ts';
 import { isForCmd, isForUnix } from './cmd-line.ts';
 import { hasAccess } from './job-access.ts';
 import type { JobSpec } from './job-spec.ts';
@@ -46,5 +46,5 @@ export function needsFullSandbox(spec: JobSpec): boolean {
   const { kind, mounts = [], network, build, environment = build?.request, builtEnvironment } = spec;
   const hasImage = builtEnvironment?.layout === 'root' || (environment !== undefined && imageOf(environment) !== undefined);
   const hasNetwork = spec.server !== undefined || network?.grid === true || (network?.allow?.length ?? 0) > 0;
-  return kind === 'process' && (hasImage || captureIn(spec.env) !== undefined || mounts.length > 0 || hasNetwork);
+  return kind === 'process' && (hasImage || hasRoot(localViewIn(spec.env)) || mounts.length > 0 || hasNetwork);
 }

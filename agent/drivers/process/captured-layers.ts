@@ -2,7 +2,15 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { SHARED_FOLDERS_PATH, STAND_IN_TIME, type WorkEntry } from '#agent/sandbox/process-tree.ts';
-import { type Capture, CAPTURE_INDEX, CAPTURED_ROOT, CaptureIndex, isCapturedRoot, STAND_INS } from '#contract/environments/capture.ts';
+import {
+  type Capture,
+  CAPTURE_INDEX,
+  CAPTURED_ROOT,
+  CaptureIndex,
+  hasRoot,
+  isCapturedRoot,
+  STAND_INS,
+} from '#contract/environments/capture.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -53,11 +61,6 @@ function below(layer: Layer, prefix: string, timeOf: Layer['timeOf'] = (name) =>
     entry.path.startsWith(`${prefix}/`) ? { ...entry, path: entry.path.slice(prefix.length + 1) } : [],
   );
   return { folder: path.join(layer.folder, prefix), entries, isOwn: false, partOf: layer, timeOf };
-}
-
-/** Whether the job brings files from outside its working directory. */
-export function hasRoot({ scope, hasOuterFiles }: Capture): boolean {
-  return scope === undefined || hasOuterFiles === true;
 }
 
 /** Why no machine can run this captured command. */

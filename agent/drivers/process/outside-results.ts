@@ -1,9 +1,9 @@
-import { lstatSync } from 'node:fs';
+import { lstatSync, type Stats } from 'node:fs';
 import path from 'node:path';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import { type Capture, captureIn, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
@@ -15,7 +15,7 @@ import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 
-/** Warns of the results that a successful command has left outside its working directory. */
+/** Finds the results that a successful command has left outside its working directory. */
 
 const MAX_FOUND_FILES = 1000;
 const MAX_NAMED_FILES = 5;
@@ -29,48 +29,54 @@ interface Ended {
   readonly observed: readonly Observed[];
 }
 
-export async function outsideWarnings(borrowed: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
-  const capture = captureIn(process.env);
-  return [...tmpWarnings(borrowed, process, ended), ...(capture === undefined ? [] : await outerWarnings(borrowed, process, capture))];
-}
-
 /** In a captured job, a folder of inputs may be a link. The inputs are then where it leads. */
 function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
   return parentsOf(name).some((parent) => own.entries.get(parent)?.kind === 'link');
 }
 
-async function outerWarnings(borrowed: BorrowedSandbox, { outputs = [] }: PreparedProcess, capture: Capture): Promise<ShardWarning[]> {
+/** The user's folders that this sandbox has. */
+function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
+  return [environment['PWD'] ?? '', environment['HOME'] ?? ''];
+}
+
+/** Says which files outside the working directory and the temporary folders would be lost, if any. */
+export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: PreparedProcess): Promise<string | null> {
   const { tree, captured, shared } = borrowed;
   const { outside } = tree.files();
+  if (outside === undefined || captured === undefined) return null;
   let movedByName: Map<string, WorkEntry[]> | undefined;
-  function isInput(location: string, mtimeMs: number): boolean {
+  function isInput(location: string, { size, mtimeMs }: Stats): boolean {
     const original = captured?.plan.entries.get(location.slice(1));
-    if (original !== undefined && hasTime(mtimeMs, original.time)) return true;
+    // A mount point is empty, and has the default time.
+    if ((original !== undefined || size === 0) && hasTime(mtimeMs, original?.time)) return true;
     movedByName ??= Map.groupBy(
       [...shared.entries.values()].filter((entry) => isBelowLink(borrowed, entry.path)),
       (entry) => path.posix.basename(entry.path),
     );
     return movedByName.get(path.posix.basename(location))?.some(({ time }) => hasTime(mtimeMs, time)) === true;
   }
-  const names = outside && captured ? await outerWrites(outside, isInput, capture, outputs) : [];
+  const { scope, hasOuterOutputs } = captured.view;
+  const names = await outerWrites(outside, isInput, foldersOf(borrowed), hasOuterOutputs === true ? outputs : []);
+  if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
-  const text = `the command wrote ${listOf(names)} outside the working directory, where a shard’s files are discarded. Add ${flags.join(' ')}`;
-  return names.length === 0 ? [] : [{ code: 'outside', text }];
+  const fix = `write below it, or add ${scope === undefined ? '' : '--capture '}${flags.join(' ')}. To discard such files, name the others with --output, or use --output none`;
+  return `the command wrote ${listOf(names)} outside the working directory: ${fix}`;
 }
 
-function tmpWarnings(
-  { tree, captured }: BorrowedSandbox,
-  { argv = [], env, outputs = [] }: PreparedProcess,
+/** A file in /tmp may as well be temporary, so it gets only a warning. */
+export function tmpWarnings(
+  borrowed: BorrowedSandbox,
+  { argv = [], outputs = [] }: PreparedProcess,
   { stdout, stderr, observed, hasResult }: Ended,
 ): ShardWarning[] {
   const unread = observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : []));
-  const capture = captureIn(env);
-  // In a captured job, /tmp may also have the user's folders, unchanged copies, and outputs.
+  const { tree, captured } = borrowed;
+  // With a local view, /tmp may also have the user's folders, unchanged copies, and outputs.
   const isOfCapture = (name: string): boolean =>
-    capture !== undefined &&
-    (leadsToUser(capture, name.split('/', 3).join('/')) ||
-      (capture.hasOuterOutputs === true && declaredBy(outputs)(OUTER_OUTPUTS + name)) ||
+    tree.files().outside !== undefined &&
+    (leadsToUser(foldersOf(borrowed), name.split('/', 3).join('/')) ||
+      (captured?.view.hasOuterOutputs === true && declaredBy(outputs)(OUTER_OUTPUTS + name)) ||
       hasTime(
         ifPossible(() => lstatSync(`${tree.files().outside}${name}`).mtimeMs) ?? NaN,
         captured?.plan.entries.get(name.slice(1))?.time,

@@ -2,7 +2,7 @@ import { platform } from 'node:process';
 
 import { grantedAccess } from '#agent/sandbox/gpu-access.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
-import { captureIn } from '#contract/environments/capture.ts';
+import { captureIn, hasRoot, localViewIn } from '#contract/environments/capture.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
@@ -66,7 +66,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     const capture = captureIn(process?.env);
     const problem = process && capture && captureProblem(process, capture);
     if (problem !== undefined) return { ok: false, reason: problem };
-    const layout = capture ? 'root' : process?.environment?.layout;
+    const layout = hasRoot(localViewIn(process?.env)) ? 'root' : process?.environment?.layout;
     if (layout !== undefined && !layouts.includes(layout)) {
       return {
         ok: false,

@@ -24,7 +24,7 @@ import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
-import { outsideWarnings } from './outside-results.ts';
+import { lostResults, tmpWarnings } from './outside-results.ts';
 import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 import { createProgramOutput, type ProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
@@ -144,14 +144,14 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
   const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
   if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collect(borrowed, request);
+  const problem = await collectAll(borrowed, request);
   if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });
   const attachment = changes ? { size: changes.size } : ran.attachment;
   if (process?.warn !== undefined) {
     const hasResult = process.collect === undefined ? ran.stdout !== '' || changes !== undefined : !isEmptyFileSet(lstatSync(outputPath));
-    for (const warning of await outsideWarnings(borrowed, process, { ...ran, hasResult })) warn(request, warning);
+    for (const warning of tmpWarnings(borrowed, process, { ...ran, hasResult })) warn(request, warning);
   }
   return { ok: true, ...measured, ...(bytes && { bytes }), ...(attachment && { attachment }) };
 }
@@ -348,6 +348,19 @@ async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt
   } catch {
     // The attempt has failed for another reason, which is the one to report.
   }
+}
+
+/** Like `collect`, but results outside the working directory are a problem too, unless the job has narrowed its files and gets some. */
+async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
+  const { process, outputPath } = request;
+  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process) : null;
+  if (lost === null) return collect(borrowed, request);
+  if (process?.session !== undefined) {
+    warn(request, { code: 'outside', text: lost });
+    return collect(borrowed, request);
+  }
+  if (process?.collect === undefined) return lost;
+  return (await collect(borrowed, request)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost : null);
 }
 
 /** Returns why the result could not be made from the program's files, or null. */

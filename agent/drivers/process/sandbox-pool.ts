@@ -5,13 +5,13 @@ import type { CapturedFiles, GpuAccess, ProcessTree, TreeOptions } from '#agent/
 import { PublicSettings } from '#agent/sandbox/public-settings.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
-import { localViewIn } from '#contract/environments/capture.ts';
+import { hasRoot, localViewIn } from '#contract/environments/capture.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
-import { type CapturedLayers, hasRoot, splitCaptured } from './captured-layers.ts';
+import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
 import { LinkLayers } from './link-layers.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -71,7 +71,10 @@ interface OpenSandbox extends Pick<BorrowedSandbox, 'copied'> {
 
 /** @param links the folder of the layer of links, which only an overlay needs */
 function filesOf({ layers, plan }: CapturedLayers, links: string | undefined): CapturedFiles {
-  const folders = [...layers.map(({ folder }) => folder), ...(links === undefined ? [] : [links])];
+  const folders = [
+    ...layers.flatMap(({ folder, entries }) => (entries.length === 0 ? [] : folder)),
+    ...(links === undefined ? [] : [links]),
+  ];
   return { folders, entries: plan.entries, isCopied: links === undefined };
 }
 
@@ -153,8 +156,10 @@ export function createSandboxPool({
     const overlay =
       !prefersCopies(shared, request.process) && (await hasOverlays()) ? await prepareOverlay(layers, sandbox.overlays?.owner) : undefined;
     const entries = overlay === undefined ? [...shared.entries.values()] : [];
+    const view = localViewIn(request.process?.env);
+    const user = view?.scope === 'user' && request.process?.trial === undefined ? view : undefined;
     // Only builds have binds. What they make must also work on other machines.
-    const seesMachine = request.process?.binds === undefined && root === undefined;
+    const seesMachine = request.process?.binds === undefined && (root === undefined || user !== undefined);
     const outer = request.process && outerTreesOf(request.process);
     if (sandbox.overlays !== undefined) for (const { layer } of outer ?? []) await prepareOverlay([layer], sandbox.overlays.owner);
     const tree = await sandbox.openTree({
@@ -170,6 +175,7 @@ export function createSandboxPool({
       checkpointFolder,
       gpus,
       isChecked,
+      user,
       root,
     });
     const reserved = overlay ? undefined : room.reserve(shared);

@@ -9,6 +9,8 @@ import type { Layer, PreparedProcess } from '../driver.ts';
 /** Inputs above these limits are mounted as an overlay if possible. A worker's limit is higher, as one copy serves many shards. */
 export const MAX_COPIED = { entries: 256, bytes: 16 * MIB, workerBytes: 256 * MIB };
 export const BLOCK_BYTES = 4096;
+/** A folder with one of these entries is a cache, or has installed packages. */
+export const CACHE_TAGS = new Set(['CACHEDIR.TAG', 'pyvenv.cfg', 'conda-meta', '.package-lock.json', '.modules.yaml', '.yarn-integrity']);
 
 export interface WorkPlan {
   /** By path, with every folder before its contents. */

@@ -37,9 +37,15 @@ export function prefixMounts(folder: string): string[] {
 /**
  * Each top-level entry is mounted by itself, so that the sandbox's own folders need no mount points in the image.
  *
+ * @param needsRoomIn whether the sandbox must be able to create mount points in a folder
  * @param machineFolder a folder of the machine that the image sees at the same path
  */
-export function imageMounts(folder: string, hasSharedFolders: boolean, machineFolder?: string): string[] {
+export function imageMounts(
+  folder: string,
+  hasSharedFolders: boolean,
+  needsRoomIn: (folder: string) => boolean,
+  machineFolder?: string,
+): string[] {
   // The supervisor may start as root, and its loader would obey this file.
   if (statsOf(folder, 'etc')?.isDirectory() !== true || statsOf(folder, 'etc', LOADER_PRELOAD_FILE) !== undefined) {
     throw new Error(`${folder} was not prepared as the root of a sandbox`);
@@ -52,6 +58,7 @@ export function imageMounts(folder: string, hasSharedFolders: boolean, machineFo
       if (hidden.has(target)) return [];
       // A mount point cannot be created in a read-only folder, so the folders above it are rebuilt from their entries.
       if (machineFolder?.startsWith(`${target}/`) === true) return entry.isDirectory() ? entriesOf(target) : [];
+      if (entry.isDirectory() && needsRoomIn(target)) return ['--dir', target, ...entriesOf(target)];
       return entry.isSymbolicLink() ? ['--symlink', readlinkSync(source), target] : ['--ro-bind', source, target];
     });
   }

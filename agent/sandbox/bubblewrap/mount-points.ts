@@ -18,6 +18,27 @@ const WITH_TARGET: Readonly<Record<string, number>> = {
 };
 const WITHOUT_TARGET: Readonly<Record<string, number>> = { '--perms': 1, '--setenv': 2, '--size': 1 };
 
+/** One option of bubblewrap. `target` is empty if it names no path in the sandbox. */
+export interface Mount {
+  readonly option: string;
+  readonly source: string;
+  readonly target: string;
+  readonly words: readonly string[];
+}
+
+export function mountsIn(options: readonly string[]): Mount[] {
+  const mounts: Mount[] = [];
+  const rest = [...options];
+  for (let option = rest.shift(); option !== undefined; option = rest.shift()) {
+    const count = WITH_TARGET[option] ?? WITHOUT_TARGET[option];
+    if (count === undefined) throw new Error(`the check of mount points does not know the option ${option}`);
+    const values = rest.splice(0, count);
+    const [source = '', target = source] = option in WITH_TARGET ? values : [];
+    mounts.push({ option, source, target, words: [option, ...values] });
+  }
+  return mounts;
+}
+
 /**
  * Before 0.12.0, bubblewrap follows links out of the sandbox while it creates mount points (CVE-2026-87766). This verifies that it will meet
  * no link, neither of `--symlink` nor in a mounted folder. That stays true until it runs, because no job can write to an image.
@@ -35,11 +56,7 @@ export function checkMountPoints(options: readonly string[]): void {
     return links.has(file) || sources.some((source) => lstatSync(source, { throwIfNoEntry: false })?.isSymbolicLink());
   }
 
-  const rest = [...options];
-  for (let option = rest.shift(); option !== undefined; option = rest.shift()) {
-    const count = WITH_TARGET[option] ?? WITHOUT_TARGET[option];
-    if (count === undefined) throw new Error(`the check of mount points does not know the option ${option}`);
-    const [source = '', target = source] = rest.splice(0, count);
+  for (const { option, source, target } of mountsIn(options)) {
     if (option in WITHOUT_TARGET) continue;
     if (target !== path.resolve(target)) throw new Error(`the mount point ${target} is not a normalized path`);
     const link = [...foldersAbove(target), target].find(isLink);

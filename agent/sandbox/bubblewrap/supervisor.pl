@@ -32,6 +32,8 @@ my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
 # $root_kind is empty, or `captured` or `trial` if the sandbox has a user's files at their own paths. It then runs one command.
 my ($workdir, $root_kind);
+# The other folders that are emptied for each command, from the top down, and the mount points that stay in them.
+my (@emptied, %is_mount_point);
 # The state of overlay-calls.pl. $has_overlay is true if /work is an overlay, which the agent renews for each command.
 my ($has_overlay, @waiting_calls, $rebuilder);
 
@@ -55,8 +57,8 @@ sub wait_for_tick {
 
 # Whether a write to a mapped page that was read first sets the change time. On tmpfs it does not, so no copy can be kept there.
 sub notices_mapped_writes {
-  my $path = '/work/.corpgrid-probe';
-  chmod 0755, '/work';
+  my $path = "$workdir/.corpgrid-probe";
+  chmod 0755, $workdir;
   return 0 if -e $path || -l $path;
   open my $file, '+>', $path or return 0;
   syswrite $file, 'ab';
@@ -86,7 +88,7 @@ sub remove {
 sub prune {
   my ($folder, $mode, $kept) = @_;
   chmod $mode, $folder;
-  for my $path (map { "$folder/$_" } names($folder)) {
+  for my $path (grep { !$is_mount_point{$_} } map { "$folder/$_" } names($folder)) {
     my $wanted = $own{$path} // $shared{$path} // '';
     if ($wanted =~ /^folder (\d+)/ && !-l $path && -d _) { prune($path, 0 + $1, $kept) }
     elsif (($created{$path} // '') ne "$wanted " . attributes($path)) { remove($path); next }
@@ -122,12 +124,12 @@ sub create {
 
 sub reset_folders {
   my (%kept, @folders, $has_created, $has_large_file);
+  prune($_, m{^/(?:tmp|dev/shm)\z} ? 01777 : 0755, {}) for @emptied;
   # Probed before the second command, so that a sandbox for one command does not pay for it.
   state $keeps_copies;
   $keeps_copies //= notices_mapped_writes() if %created;
   %created = () unless $keeps_copies;
   prune($workdir, 0755, \%kept) unless $has_overlay || $root_kind;
-  prune($_, 01777, \%kept) for $root_kind ? () : ('/tmp', '/dev/shm');
   for my $path (@shared_paths, @_) {
     my $wanted = $own{$path} // $shared{$path};
     push @folders, $path if $wanted =~ /^folder /;
@@ -329,6 +331,8 @@ sub set_up {
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
   my %limits = take_list(\@fields);
+  @emptied = take_list(\@fields);
+  %is_mount_point = map { $_ => 1 } $workdir, @emptied, take_list(\@fields);
   @shared_paths = take_entries(\@fields, \%shared, \%shared_times);
 
   pass_port($channel, $port) if $port;

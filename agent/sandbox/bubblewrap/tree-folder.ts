@@ -1,12 +1,14 @@
-import { chmodSync, linkSync, lstatSync, statSync, unlinkSync } from 'node:fs';
+import { chmodSync, linkSync, lstatSync, mkdirSync, statSync, unlinkSync } from 'node:fs';
 import { chmod, lchown, mkdir, mkdtemp, readdir, realpath, stat, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
 
+import { WORK_PATH } from '#contract/environments/capture.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { supervisorText } from '../calls/supervisor-text.ts';
 import {
+  bringsSystem,
   CHECKPOINT_PATH,
   type GENERATED_ETC,
   HOME_PATH,
@@ -21,16 +23,18 @@ import { fileProvider, linkOrCopy } from '../provided-files.ts';
 import { removeSandboxFolder } from '../sandbox-folders.ts';
 import { foldersAbove } from './environment-view.ts';
 import type { HostAddresses } from './host-addresses.ts';
+import type { JobPaths } from './job-paths.ts';
 import { JOB_USER } from './job-user.ts';
 import { localeMounts } from './locale-archive.ts';
 import { writeMachineView } from './machine-view.ts';
 import { planTrialRoot } from './trial-root.ts';
-import { planCapturedRoot, type RootFolders, type RootPlan, STAGE } from './user-root.ts';
+import { createMountPoint, planCapturedRoot, type RootFolders, type RootPlan, STAGE } from './user-root.ts';
 
 /**
  * The folder of one sandbox on the agent's disk:
  *
- *   work, tmp   /work and /tmp. An overlay is mounted over /work, and keeps its own folders below it
+ *   work        the working directory. An overlay is mounted over it, and keeps its own folders below it
+ *   root        /tmp, and the user's writable folders of job-paths.ts, at their paths
  *   in          /corpgrid/in, read-only: the supervisor, and hard links to the files of the running command
  *   out         /corpgrid/out: a hard link to the file that is the command's stdout
  *   etc         the generated files of /etc
@@ -53,7 +57,7 @@ export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';
 
 const etcOf = (
   addresses: HostAddresses | undefined,
-  { user = 'job', home = '/tmp' } = {},
+  { user = 'job', home = '/tmp' }: { readonly user?: string | undefined; readonly home?: string | undefined } = {},
 ): Readonly<Record<(typeof GENERATED_ETC)[number], string>> => ({
   passwd: `${user === 'root' ? '' : 'root:x:0:0::/:/bin/false\n'}${user}:x:${JOB_USER}:${JOB_USER}::${home}:/bin/sh\n`,
   group: `root:x:0:\njob:x:${JOB_USER}:\n`,
@@ -75,6 +79,8 @@ export interface TreeFolder {
   readonly scratchFolders: readonly string[];
   /** Arguments for bubblewrap. */
   readonly mounts: readonly string[];
+  /** The folders beside the working directory that the supervisor empties for each command. */
+  readonly emptied: readonly string[];
   /** With `TreeOptions.root`: what must be mounted before its command runs. */
   readonly rootPlan: RootPlan | undefined;
   /** Where the supervisor finds a file of `TreeOptions.entries`. */
@@ -85,37 +91,56 @@ export interface TreeFolder {
   remove(): Promise<void>;
 }
 
-export async function createTreeFolder(options: TreeOptions, switchesUser: boolean, addresses?: HostAddresses): Promise<TreeFolder> {
+export async function createTreeFolder(
+  options: TreeOptions,
+  paths: JobPaths,
+  switchesUser: boolean,
+  addresses?: HostAddresses,
+): Promise<TreeFolder> {
   const root = await realpath(await mkdtemp(path.join(options.parentFolder, 'sandbox-')));
   try {
-    return await populate(root, options, switchesUser, addresses);
+    return await populate(root, options, paths, switchesUser, addresses);
   } catch (error) {
     await removeSandboxFolder(root);
     throw error;
   }
 }
 
-function planRoot(options: TreeOptions, folders: RootFolders): RootPlan | Promise<RootPlan> | undefined {
+function planRoot(options: TreeOptions, paths: JobPaths, folders: RootFolders): RootPlan | Promise<RootPlan> | undefined {
   const { root } = options;
   if (root === undefined) return undefined;
-  return 'allows' in root.files ? planTrialRoot(root, root.files, folders) : planCapturedRoot(root.workdir, root.files, folders, options);
+  return 'allows' in root.files ? planTrialRoot(root, root.files, folders) : planCapturedRoot(paths, root.files, folders, options);
+}
+
+/**
+ * Creates these folders and the mount points in them below `root`, and returns the arguments that mount them. Each is a mount of its own,
+ * because no command can rename a mount point. So the working directory stays at the path where work-overlay.pl mounts with privileges.
+ */
+function writableMounts(root: string, folders: readonly string[], { work, outer }: JobPaths): string[] {
+  for (const folder of folders) mkdirSync(root + folder, { recursive: true });
+  for (const mount of [{ option: '--bind', source: root, target: work }, ...outer])
+    if (folders.includes(path.dirname(mount.target))) createMountPoint(mount, root + mount.target);
+  return folders.flatMap((folder) => ['--bind', root + folder, folder]);
 }
 
 async function populate(
   root: string,
   options: TreeOptions,
+  paths: JobPaths,
   switchesUser: boolean,
   addresses: HostAddresses | undefined,
 ): Promise<TreeFolder> {
   const { entries, overlay, program, binds = [], checkpointFolder, homeFolder, cores, memoryBytes, gpus, environment, isWatched } = options;
   const at = (...names: string[]): string => path.join(root, ...names);
-  await Promise.all(['work', 'tmp', 'in', 'out', 'etc'].map((name) => mkdir(at(name))));
+  await Promise.all(['work', 'root', 'in', 'out', 'etc'].map((name) => mkdir(at(name))));
   // Without a name server in this file, resolvers ask 127.0.0.1. Many images name another one.
   const hasResolver = (image: string): boolean =>
     lstatSync(path.join(image, 'etc/resolv.conf'), { throwIfNoEntry: false })?.isFile() === true;
   const hidesResolver = addresses?.needsDns === true && environment?.layout === 'root' && hasResolver(environment.folder);
+  const { user } = options;
+  const isWhole = options.root !== undefined && user === undefined;
   const etc = {
-    ...etcOf(addresses, options.root ?? (homeFolder === undefined ? {} : { home: HOME_PATH })),
+    ...etcOf(addresses, isWhole ? options.root : { user: user?.user, home: homeFolder === undefined ? paths.home : HOME_PATH }),
     ...(hidesResolver && { 'resolv.conf': 'nameserver 127.0.0.1\n' }),
   };
   const generated = [
@@ -128,15 +153,26 @@ async function populate(
 
   const layers = overlay ?? [...new Set(entries.flatMap((entry) => (entry.kind === 'file' ? entry.layer : [])))];
   const changes = overlay && at('work', 'upper');
-  const rootPlan = await planRoot(options, { stage: at('stage'), work: at('work'), etc, owner: switchesUser ? JOB_USER : undefined });
+  const rootPlan = await planRoot(options, paths, {
+    stage: at('stage'),
+    work: at('work'),
+    etc: isWhole ? etc : {},
+    owner: switchesUser ? JOB_USER : undefined,
+  });
+  const emptied = rootPlan ? [] : [...new Set(['/tmp', ...paths.folders.flatMap(({ target, isWritable }) => (isWritable ? target : []))])];
+  const own = rootPlan
+    ? ['--bind', at('stage'), STAGE, ...rootPlan.options]
+    : [...writableMounts(at('root'), emptied, paths), '--bind', at('work'), paths.work];
+  const outside = rootPlan ? at('stage/upper') : user && at('root');
   const files = {
     workdir: at('work'),
-    tmp: rootPlan === undefined ? at('tmp') : at('stage/upper/tmp'),
-    outside: rootPlan && at('stage/upper'),
+    seenAs: [paths.work, ...(paths.linksWork ? [WORK_PATH] : [])],
+    tmp: path.join(outside ?? at('root'), 'tmp'),
+    outside,
     changes,
     movable: changes ?? at('work'),
   };
-  const besideWork = [at('tmp'), at('out'), checkpointFolder ?? [], homeFolder ?? []].flat();
+  const besideWork = [user || rootPlan ? at('root') : files.tmp, at('out'), checkpointFolder ?? [], homeFolder ?? []].flat();
   const writable = binds.filter(({ isWritable }) => isWritable).map(({ source }) => source);
   if (switchesUser) {
     for (const folder of [at('work'), ...besideWork]) await giveToJob(folder);
@@ -149,20 +185,14 @@ async function populate(
   const mounts = [
     // Bubblewrap would create these folders with the mode 700.
     ['--dir', '/corpgrid', '--dir', '/corpgrid/layers'],
-    rootPlan === undefined
-      ? [
-          '--bind',
-          at('work'),
-          '/work',
-          '--bind',
-          at('tmp'),
-          '/tmp',
-          ...Object.keys(etc).flatMap((name) => ['--ro-bind', at('etc', name), `/etc/${name}`]),
-        ]
-      : ['--bind', at('stage'), STAGE, ...rootPlan.options],
+    ...(rootPlan ? [] : paths.folders.map(({ target }) => ['--dir', target])),
+    own,
+    ...paths.outer.map(({ words }) => words),
+    paths.linksWork ? ['--symlink', paths.work, WORK_PATH] : [],
+    ...(isWhole ? [] : Object.keys(etc).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`])),
     ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
-    isWatched === true && environment?.layout !== 'root' && rootPlan === undefined ? await localeMounts(at('locales')) : [],
+    isWatched === true && !bringsSystem(options) ? await localeMounts(at('locales')) : [],
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
     ...binds.map(({ source, target, isWritable }) => [
       ...foldersAbove(target).flatMap((folder) => ['--dir', folder]),
@@ -185,6 +215,7 @@ async function populate(
     scratchFolders: [...besideWork, files.changes ?? files.workdir, ...writable, ...(rootPlan === undefined ? [] : [at('stage/upper')])],
     files,
     mounts,
+    emptied: rootPlan ? [] : [...emptied, '/dev/shm'],
     rootPlan,
     sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
     async handOver({ stdinPath, stdoutPath, entries: own }) {

@@ -12,17 +12,25 @@ import { treeFilters } from '../calls/command-filters.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
 import { listenerProblem } from '../calls/supervisor-text.ts';
 import type { Cgroup, Cgroups } from '../cgroup.ts';
-import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, NETWORK_PORT, type ProcessTree, type TreeOptions } from '../process-tree.ts';
+import {
+  bringsSystem,
+  CHECKPOINT_PATH,
+  type CommandEnd,
+  FILE_TIME,
+  NETWORK_PORT,
+  type ProcessTree,
+  type TreeOptions,
+} from '../process-tree.ts';
 import { DirectConnections } from './direct-connections.ts';
 import { hasTimeZone, IMAGE_AUTHORITIES, imageMounts, prefixMounts } from './environment-view.ts';
 import { HostAddresses } from './host-addresses.ts';
 import { type HostPerl, type Perl, perlCommand } from './host-perl.ts';
+import { type JobPaths, needsRoomIn, placeJob } from './job-paths.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
 import { LoopbackConnector } from './loopback-connector.ts';
 import { checkMountPoints } from './mount-points.ts';
 import { receivePort } from './network-port.ts';
-import { withOuterInputs } from './outer-mounts.ts';
 import { randomizeIds } from './random-ids.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
 import { encodeMessage, entryFields, listOf } from './supervisor-link.ts';
@@ -92,22 +100,23 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   const perl = perlCommand(tools.perl);
   const unwatched = await listenerProblem(perl, tools.arch);
   const listens = unwatched === undefined;
-  const { root } = options;
+  const { root, user } = options;
   const trial = root !== undefined && 'allows' in root.files ? root.files : undefined;
-  const workdir = root?.workdir ?? ENVIRONMENT.PWD;
   if ((options.overlay ?? trial) !== undefined && !listens)
     throw new Error(`an overlay needs seccomp notifications and permission to use ptrace: ${unwatched.reason}`);
   // A trial must be able to read its user's files.
   const asNobody = trial === undefined && switchesUser();
   const addresses = options.hosts?.length ? new HostAddresses(options.hosts) : undefined;
-  const folder = await createTreeFolder(options, asNobody, addresses);
+  const system = systemOf(tools, options);
+  const paths = placeJob(system.first, options, tools.hostPerl !== undefined);
+  const workdir = paths.work;
+  const folder = await createTreeFolder(options, paths, asNobody, addresses);
   let cgroup: Cgroup | undefined;
   let child: ChildProcess | undefined;
   try {
     const { memoryBytes, tasks, entries, gpus, hasNetwork = false } = options;
     const groups = asNobody ? groupsOf(gpus?.devices ?? []) : [];
-    const system = withOuterInputs(systemOf(tools, options), options, tools.hostPerl);
-    const args = optionsOf(options, system, folder, { asNobody, sizesTmpfs: tools.sizesTmpfs });
+    const args = optionsOf(options, { ...system, first: paths.system }, folder, { asNobody, sizesTmpfs: tools.sizesTmpfs });
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
     const hasWorkerPipes = options.hasChannel === true || trial !== undefined;
     // Three extra tasks: bubblewrap, the supervisor, and one that lets the agent detect that the limit was exceeded.
@@ -136,12 +145,12 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     preferForOomKill(supervisor);
     // Any byte tells a waiting bubblewrap that the users are mapped.
     pipeOf(child, USERS_PIPE).end('x');
-    const stack = root === undefined ? RESOURCE_LIMITS.stack : (root.stackBytes ?? UNLIMITED);
+    const stack = (user ?? root ?? { stackBytes: RESOURCE_LIMITS.stack }).stackBytes ?? UNLIMITED;
     const limits = { ...RESOURCE_LIMITS, stack, ...(kernelLimitsTasks() && { nproc: tasks + 2 }) };
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
     const port = hasNetwork ? receivePort(child) : undefined;
     const followsPaths = trial !== undefined || options.isChecked === true;
-    const filters = treeFilters(tools.arch, options, { listens, followsPaths, hasCgroup: cgroup !== undefined });
+    const filters = treeFilters(tools.arch, options, { listens, followsPaths, hasCgroup: cgroup !== undefined, work: workdir });
     const settings = [
       JOB_USER,
       FILE_TIME,
@@ -155,7 +164,8 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       Number(options.isChecked === true),
     ];
     const workerPipes = hasWorkerPipes ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
-    const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
+    const outer = paths.outer.map(({ target }) => target);
+    const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat(), folder.emptied, outer].flatMap(listOf);
     pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
     const randomized = options.randomIds === true ? randomizeIds(perl, tools.arch, supervisor) : undefined;
     const direct = port && addresses && new DirectConnections(addresses);
@@ -171,9 +181,10 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       { child, pid: supervisor, ended, cgroup, port },
       { direct, overlay, placeRoot, isProxyPort, openConnector },
       folder,
+      paths,
       options,
     );
-    return Object.assign(tree, { unplaced: system.unplaced, idsProblem: await randomized });
+    return Object.assign(tree, { unplaced: paths.unplaced, idsProblem: await randomized });
   } catch (error) {
     if (child !== undefined) killSandbox(child);
     await Promise.all([cgroup?.remove(), folder.remove()]);
@@ -181,20 +192,27 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   }
 }
 
+function variablesOf({ work, home }: JobPaths, { user, root, environment }: TreeOptions): Record<string, string> {
+  if (root !== undefined && user === undefined) return { PWD: work, HOME: root.home };
+  const own = user && { PWD: work, HOME: home ?? ENVIRONMENT.HOME, USER: user.user };
+  return { ...ENVIRONMENT, ...own, ...(!hasTimeZone(environment) && { TZ: 'UTC' }) };
+}
+
 /** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */
-function systemOf(
-  { perl, hostPerl }: TreeTools,
-  { environment, hasNetwork, gpus, settings, software, sharedFolders = [], root }: TreeOptions,
-): SystemView & { readonly perl: readonly string[] } {
-  if (environment?.layout === 'root' || root !== undefined) {
+function systemOf({ perl, hostPerl }: TreeTools, given: TreeOptions): SystemView & { readonly perl: readonly string[] } {
+  const { environment, hasNetwork, gpus, settings, software, sharedFolders = [], outer = [] } = given;
+  if (bringsSystem(given)) {
     if (hostPerl === undefined) throw new Error('this machine cannot run container images');
-    const image = environment === undefined ? [] : imageMounts(environment.folder, sharedFolders.length > 0, gpus?.driverStore);
+    const isOpened = (folder: string): boolean => needsRoomIn(folder, given);
+    const image = environment === undefined ? [] : imageMounts(environment.folder, sharedFolders.length > 0, isOpened, gpus?.driverStore);
     return { first: [...image, ...hostPerl.options, ...(hasNetwork === true ? IMAGE_AUTHORITIES : [])], last: [], perl: hostPerl.argv };
   }
   const { first, last } = systemPrograms(settings);
   const parents = ['/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
   const prefix = environment === undefined ? [] : prefixMounts(environment.folder);
-  const { options, argv } = typeof perl === 'string' ? { options: [], argv: [perl] } : perl;
+  // Outer inputs are there before the supervisor starts. As in an image, it then uses `hostPerl`, which loads nothing from the root.
+  const chosen = outer.length > 0 ? (hostPerl ?? perl) : perl;
+  const { options, argv } = typeof chosen === 'string' ? { options: [], argv: [chosen] } : chosen;
   return {
     first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...softwareMounts(software), ...prefix, ...options],
     last,
@@ -203,24 +221,27 @@ function systemOf(
 }
 
 function optionsOf(
-  { memoryBytes, reservedBytes, gpus, environment, sharedFolders, root }: TreeOptions,
+  options: TreeOptions,
   system: SystemView,
   folder: TreeFolder,
   { asNobody, sizesTmpfs }: { readonly asNobody: boolean; readonly sizesTmpfs: boolean },
 ): readonly string[] {
+  const { memoryBytes, reservedBytes, gpus, environment, sharedFolders } = options;
   // Killing a process frees no file, so the files of a session must leave room for its server.
   const sharedBytes = reservedBytes === undefined ? memoryBytes + MIB : reservedBytes - Math.min(SERVER_BYTES, reservedBytes / 2);
   const mounts = [
     system.first,
     ['--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys', '--dev', '/dev'],
     ['--perms', '1777', ...(sizesTmpfs ? ['--size', String(sharedBytes)] : []), '--tmpfs', '/dev/shm'],
-    gpus === undefined ? [] : ['--dir', '/dev/dri', ...gpuMounts(gpus, root === undefined ? environment : { layout: 'root', folder: '/' })],
+    gpus === undefined
+      ? []
+      : ['--dir', '/dev/dri', ...gpuMounts(gpus, bringsSystem(options) ? { layout: 'root', folder: '/' } : environment)],
     folder.mounts,
     sharedFolderMounts(sharedFolders),
     system.last,
     ['--remount-ro', '/dev', '--remount-ro', '/'],
   ].flat();
-  if (environment?.layout === 'root' || root !== undefined) checkMountPoints(mounts);
+  if (bringsSystem(options)) checkMountPoints(mounts);
   // For a root agent the supervisor starts as root, and gives up these capabilities when it changes its user.
   const user = asNobody
     ? ['--userns-block-fd', String(USERS_PIPE), '--cap-add', 'CAP_SETUID', '--cap-add', 'CAP_SETGID']
@@ -262,11 +283,13 @@ function createProcessTree(
   started: StartedSupervisor,
   { direct, overlay, placeRoot, isProxyPort, openConnector }: HostServices,
   folder: TreeFolder,
+  paths: JobPaths,
   options: TreeOptions,
 ): ProcessTree {
   const { child, cgroup } = started;
-  const { scheduler, memoryBytes, reservedBytes, tasks, environment, hasChannel = false } = options;
+  const { scheduler, memoryBytes, reservedBytes, tasks, hasChannel = false } = options;
   const root = `/proc/${started.pid}/root`;
+  const scratch = folder.emptied.filter((each) => each !== '/dev/shm');
   let hasLowestPriority = false;
   let isClean = !hasChannel && options.root === undefined;
   let connector: LoopbackConnector | undefined;
@@ -304,11 +327,7 @@ function createProcessTree(
         }
       : undefined,
     scratchFolders: folder.scratchFolders,
-    environment: options.root
-      ? { PWD: options.root.workdir, HOME: ENVIRONMENT.HOME }
-      : hasTimeZone(environment)
-        ? ENVIRONMENT
-        : { ...ENVIRONMENT, TZ: 'UTC' },
+    environment: variablesOf(paths, options),
     checkpointPath: CHECKPOINT_PATH,
     get isReusable() {
       return supervisor.state === 'idle' && isClean && !isEntered();
@@ -358,7 +377,7 @@ function createProcessTree(
     oomKills: cgroup && (() => cgroup.oomKills()),
     activity: async () => activityOf(root, await listProcesses(root)),
     openFiles: async () =>
-      isRunning() ? listOpenFiles(await listProcesses(root), options.root ? [''] : ['/work', '/tmp', '/corpgrid']) : [],
+      isRunning() ? listOpenFiles(await listProcesses(root), options.root ? [''] : [paths.work, '/corpgrid', ...scratch]) : [],
     async signalHandlers(signal) {
       const handlers = isRunning() ? handlersOf(await listProcesses(root), signal) : [];
       if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers]);

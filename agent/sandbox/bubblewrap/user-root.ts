@@ -1,5 +1,16 @@
 import { execFile } from 'node:child_process';
-import { chmodSync, constants, lchownSync, lutimesSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  constants,
+  existsSync,
+  lchownSync,
+  lutimesSync,
+  mkdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { chmod, copyFile, mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
@@ -7,8 +18,10 @@ import { promisify } from 'node:util';
 import { RESERVED_PATH } from '#contract/environments/capture.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
-import { type CapturedFiles, secondsOf, SHARED_FOLDERS_PATH, type TreeOptions, type WorkEntry } from '../process-tree.ts';
+import { type CapturedFiles, secondsOf, type TreeOptions, type WorkEntry } from '../process-tree.ts';
 import { foldersAbove } from './environment-view.ts';
+import { type JobPaths, SYSTEM_FOLDER } from './job-paths.ts';
+import type { Mount } from './mount-points.ts';
 
 /**
  * The root of a sandbox in which commands see their user's paths (decision 0113). Bubblewrap mounts the parts below `STAGE` and creates
@@ -51,15 +64,23 @@ export function overlayOptions(lower: readonly string[], upper: string, state: s
   return `userxattr,volatile,lowerdir=${folders.join(':')},upperdir=${STAGE}/${upper},workdir=${STAGE}/${state}`;
 }
 
+/** Creates what a mount needs at `location`. A file is empty and has the default time, which tells it from one that a command wrote. */
+export function createMountPoint({ option, source }: Omit<Mount, 'words'>, location: string): void {
+  if (option === '--symlink') return symlinkSync(source, location);
+  if (statSync(source).isDirectory()) return mkdirSync(location);
+  writeFileSync(location, '', { flag: 'wx' });
+  lutimesSync(location, secondsOf(), secondsOf());
+}
+
 /**
  * The captured files, under an overlay or as copies. The sandbox's own entries come first, and hide those of the job. So every mount
- * point is a folder that no link leads to.
+ * point is a folder that no link leads to. A plain job keeps the system folders. The sandbox's other mounts are repeated among the files.
  */
 export async function planCapturedRoot(
-  workdir: string,
+  paths: JobPaths,
   { folders: layers, entries, isCopied }: CapturedFiles,
   { stage, work, etc, owner }: RootFolders,
-  { gpus, sharedFolders = [] }: TreeOptions,
+  { gpus, user }: TreeOptions,
 ): Promise<RootPlan> {
   const upper = path.join(stage, 'upper');
   const own = new Set<string>();
@@ -76,7 +97,8 @@ export async function planCapturedRoot(
       chmodSync(at, name === '/tmp' ? 0o1777 : mode);
     });
 
-  const binds = [[work, workdir], ...(gpus?.driverStore === undefined ? [] : [[gpus.driverStore, gpus.driverStore]])] as [string, string][];
+  const driverStore = user === undefined ? gpus?.driverStore : undefined;
+  const binds = [[work, paths.work], ...(driverStore === undefined ? [] : [[driverStore, driverStore]])] as [string, string][];
   const lower = layers.map((_, n) => `lower-${n}`);
   for (const name of ['state', 'merged', ...lower, ...binds.keys()]) await mkdir(path.join(stage, String(name)), { recursive: true });
   for (const name of ['', '/tmp', '/etc', ...binds.flatMap(([, target]) => [...foldersAbove(target), target])]) await createFolder(name);
@@ -85,8 +107,19 @@ export async function planCapturedRoot(
       writeFileSync(at, text);
       chmodSync(at, 0o644);
     });
+  const others = [...paths.others, ...paths.outer];
+  for (const { target } of others) for (const name of foldersAbove(target)) await createFolder(name);
+  const repeated = others.filter(
+    ({ option, source, target }) => target.lastIndexOf('/') > 0 && (option === '--symlink' || existsSync(source)),
+  );
+  for (const mount of repeated) await create(mount.target, (at) => createMountPoint(mount, at));
+  const toHome = paths.folders.map(({ target }) => target);
+  // The job may have a link on the way to its home folder, and its files where that leads.
+  if (user !== undefined && toHome.every((name) => own.has(name) || (entries.get(name.slice(1))?.kind ?? 'folder') === 'folder'))
+    for (const name of toHome) await createFolder(name);
 
-  const isFree = (name: string): boolean => !RESERVED_PATH.test(name) && (sharedFolders.length === 0 || name !== SHARED_FOLDERS_PATH);
+  const isFree = (name: string): boolean =>
+    !(user === undefined ? RESERVED_PATH : SYSTEM_FOLDER).test(name) && !others.some(({ target }) => target === name);
   const tops = [...entries.values()].filter((entry) => !entry.path.includes('/') && entry.kind !== 'file' && !own.has(`/${entry.path}`));
   const links = tops.flatMap((entry) => (entry.kind === 'link' && isFree(`/${entry.path}`) ? entry : []));
   const folders = [...own, ...tops.flatMap((entry) => (entry.kind === 'folder' ? `/${entry.path}` : []))].filter(
@@ -128,6 +161,9 @@ export async function planCapturedRoot(
             } as const,
           ]),
       ...binds.map(([, target], n): MountStep => ({ type: 'bind', source: `${STAGE}/${n}`, target: merged + target })),
+      ...repeated.flatMap(({ option, target }): MountStep[] =>
+        option === '--symlink' ? [] : [{ type: 'bind', source: target, target: merged + target }],
+      ),
       ...folders.map((target): MountStep => ({ type: 'bind', source: merged + target, target })),
     ],
   };

@@ -174,11 +174,17 @@ function filterOf(arch: FilteredArch, all: readonly Handled[], rules: readonly R
   return assemble(arch, [...all.map(({ rule }) => rule), ...rules]).toString('hex');
 }
 
+interface TreeFacts extends Partial<Pick<View, 'work'>> {
+  readonly listens: boolean;
+  readonly hasCgroup: boolean;
+  readonly followsPaths?: boolean;
+}
+
 /** Under bubblewrap: the filters of the main command and of those of `corpgrid exec` (`entered`), in hexadecimal digits. */
 export function treeFilters(
   arch: FilteredArch,
   options: TreeOptions,
-  { listens, hasCgroup, followsPaths = false }: { readonly listens: boolean; readonly hasCgroup: boolean; readonly followsPaths?: boolean },
+  { listens, hasCgroup, followsPaths = false, work = '/work' }: TreeFacts,
 ): { readonly main: string; readonly entered: string; readonly listening: Listening } {
   const listsTimers = existsSync('/proc/self/timers');
   const facts = { hasCgroup, hasGpus: options.gpus !== undefined };
@@ -199,7 +205,7 @@ export function treeFilters(
   return {
     main: filterOf(arch, main),
     entered: filterOf(arch, shared, enteredRules),
-    listening: listeningOf(arch, main, options, { work: options.root?.workdir ?? '/work', ignored }),
+    listening: listeningOf(arch, main, options, { work, ignored }),
   };
 }
 

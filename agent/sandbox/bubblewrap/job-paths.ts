@@ -1,0 +1,106 @@
+import path from 'node:path';
+
+import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
+import { pathProblem } from '#runtime/files/relative-path.ts';
+
+import { type CapturedFiles, type OuterTree, STAND_IN_TIME, type TreeOptions } from '../process-tree.ts';
+import { foldersAbove } from './environment-view.ts';
+import { type Mount, mountsIn } from './mount-points.ts';
+import { sharedFolderMounts } from './system-view.ts';
+
+/**
+ * Decides which of the paths that a job names its sandbox can have: the user's working directory and home folder, and outer inputs such as
+ * `../data`. None may be in a system folder, where the supervisor's loader searches, or inside another mount, where bubblewrap would follow
+ * links. None covers a mount.
+ */
+
+/** The sandbox needs these folders for itself and for the system's software. */
+export const SYSTEM_FOLDER = /^\/(s?bin|lib(x?32|64)?|usr|etc|proc|sys|dev|run|corpgrid)(\/|$)/;
+
+const isWithin = (folder: string, file: string): boolean => `${file}/`.startsWith(`${folder}/`);
+
+export interface JobPaths {
+  readonly work: string;
+  /** Undefined unless the sandbox has the user's home folder at its own path. */
+  readonly home: string | undefined;
+  readonly linksWork: boolean;
+  /** What remains of the system's options beside the captured files of a plain job, and its mounts outside the system folders. */
+  readonly system: readonly string[];
+  readonly others: readonly Mount[];
+  readonly outer: readonly Mount[];
+  readonly unplaced: readonly OuterTree[];
+  /** The home folder and the folders above the job's paths, from the top down. One that has any of `others` below it is read-only. */
+  readonly folders: readonly { readonly target: string; readonly isWritable: boolean }[];
+}
+
+function capturedEntries({ user, root }: TreeOptions): CapturedFiles['entries'] | undefined {
+  return user && root && 'entries' in root.files ? root.files.entries : undefined;
+}
+
+/** Whether the job may need room in this folder of an image. */
+export function needsRoomIn(folder: string, options: TreeOptions): boolean {
+  const { user } = options;
+  if (user === undefined || SYSTEM_FOLDER.test(folder)) return false;
+  return isWithin(folder, user.workdir) || isWithin(folder, user.home) || capturedEntries(options)?.has(folder.slice(1)) === true;
+}
+
+/** Whether a mount of this input at `target` would hide a captured file that the input lacks. */
+function hidesCaptured({ place, entries }: OuterTree, target: string, { root }: TreeOptions): boolean {
+  if (root === undefined || !('entries' in root.files)) return false;
+  const names = new Set(entries.map((entry) => target + entry.path.slice(place.length)));
+  return [...root.files.entries.values()].some(
+    ({ path: name, time }) => time !== STAND_IN_TIME && isWithin(target, `/${name}`) && !names.has(`/${name}`),
+  );
+}
+
+/** @param given the options that mount the system's software */
+export function placeJob(given: readonly string[], options: TreeOptions, placesOuter: boolean): JobPaths {
+  const { user, root, homeFolder, sharedFolders } = options;
+  const captured = capturedEntries(options);
+  // A captured file takes precedence over the machine's software and the image.
+  const system = mountsIn(given).filter(
+    ({ option, target }) => option === '--dir' || SYSTEM_FOLDER.test(target) || captured?.has(target.slice(1)) !== true,
+  );
+  const others = [...system, ...mountsIn(sharedFolderMounts(sharedFolders))].filter(
+    ({ option, target }) => option !== '--dir' && target !== '' && !SYSTEM_FOLDER.test(target),
+  );
+  const taken = others.map(({ target }) => target);
+  const isOutside = (location: string): boolean =>
+    pathProblem(location.slice(1)) === null && !SYSTEM_FOLDER.test(location) && !taken.some((each) => isWithin(each, location));
+  const isFree = (location: string): boolean =>
+    isOutside(location) && location !== '/tmp' && !taken.some((each) => isWithin(location, each));
+
+  const work = user === undefined ? (root?.workdir ?? WORK_PATH) : isFree(user.workdir) ? user.workdir : WORK_PATH;
+  taken.push(work);
+  const outer: Mount[] = [];
+  const unplaced: OuterTree[] = [];
+  for (const tree of options.outer ?? []) {
+    const target = path.resolve(work, tree.relative);
+    if (placesOuter && isFree(target) && !hidesCaptured(tree, target, options)) {
+      outer.push(...mountsIn(['--ro-bind', path.join(tree.layer.folder, tree.place), target]));
+      taken.push(target);
+    } else unplaced.push(tree);
+  }
+
+  const hasOthersIn = (folder: string): boolean => others.some(({ target }) => isWithin(folder, target));
+  function homeOf({ workdir, home }: Capture): string | undefined {
+    if (isWithin(workdir, home)) return work === workdir ? home : undefined;
+    // The root of a job with captured files is writable around the other mounts too.
+    return isOutside(home) && (captured !== undefined || !hasOthersIn(home)) ? home : undefined;
+  }
+  const home = user && homeFolder === undefined ? homeOf({ ...user, home: path.resolve(user.home) }) : undefined;
+  const ownHome = home === undefined || isWithin(work, home) ? [] : [home];
+  const ends = [work, ...ownHome, ...outer.map(({ target }) => target)];
+  const folders = new Set([...ends.flatMap(foldersAbove), ...ownHome]);
+  return {
+    work,
+    home,
+    linksWork:
+      user !== undefined && captured?.has(WORK_PATH.slice(1)) !== true && ![...ends, ...taken].some((each) => isWithin(WORK_PATH, each)),
+    system: system.flatMap(({ words }) => words),
+    others,
+    outer,
+    unplaced,
+    folders: [...folders].sort().map((target) => ({ target, isWritable: user !== undefined && !hasOthersIn(target) })),
+  };
+}
