@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { createAttemptReporter, progressIn } from '#agent/attempt/attempt-reporter.ts';
 import { LogBuffer } from '#agent/attempt/log-buffer.ts';
 import { AttemptReportMessage, LOG_HEAD_BYTES, LOG_TAIL_BYTES, type LogChunk } from '#contract/agent/attempt-report.ts';
+import type { WatchRecord } from '#contract/agent/watch-record.ts';
 
 function reporting(resultLogBytes?: number) {
   const sent: AttemptReportMessage[] = [];
@@ -96,4 +97,19 @@ it.each([
   ['no progress 1/2\n', undefined],
 ])('reads %j as %s', (lines, share) => {
   expect(progressIn(lines)).toBe(share);
+});
+
+it('sends only the latest record of a running command, once, and then its last record', () => {
+  const { reporter, sent, tick, take } = reporting();
+  const record = (path: string): WatchRecord => ({ observations: [['missing', path, '']], seconds: 0, failed: false });
+  reporter.recordSoFar(record('a'));
+  reporter.recordSoFar(record('b'));
+  tick();
+  take();
+  tick();
+  reporter.recordSoFar(record('unsent'));
+  reporter.record(record('c'));
+  reporter.end(null);
+  tick();
+  expect(sent.map((each) => each.record)).toEqual([record('b'), record('c')]);
 });
