@@ -178,6 +178,15 @@ function resultOf(report: ShardReport, read: Record<ShardAttachment['kind'], Ret
     if (set === undefined) return contents;
     return readFileSet([await read.files(set)], async (reader) => {
       for (const entry of reader.entries) if (entry.type === 'file') contents.set(entry.path, await buffer(reader.contents(entry)));
+      const links = reader.entries.filter((entry) => entry.type === 'link');
+      // Each pass follows one more link of a chain.
+      for (let size = 0; size < contents.size;) {
+        size = contents.size;
+        for (const { path: name, target } of links) {
+          const linked = contents.get(path.posix.join(name, '..', target));
+          if (linked !== undefined) contents.set(name, linked);
+        }
+      }
       return contents;
     });
   }

@@ -51,8 +51,8 @@ export interface ShardResult {
   /** The output, decoded as UTF-8. */
   text(): Promise<string>;
   /**
-   * The contents of the files that it returned, by path. They are all in memory. `Job.download` takes files of any size, and also has links,
-   * empty folders and permissions.
+   * The contents of the files that it returned, and of the links to them, by path. They are all in memory. `Job.download` takes files of any
+   * size, and also has other links, empty folders and permissions.
    *
    * @throws GridError CONFLICT unless `ok`; HASH_MISMATCH
    */

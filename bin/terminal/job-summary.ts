@@ -54,7 +54,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     (isSuspended(job) ? repetitionsText : interruptionsText)(job.interruptions) ?? [],
     job.inherited === undefined
       ? []
-      : `${job.inherited.shards} results are inherited from job ${shortId(job.inherited.job)}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
+      : `${counted(job.inherited.shards, 'result')} inherited from job ${shortId(job.inherited.job)}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
     job.repairOf === undefined ? [] : `it repeats the shards of job ${shortId(job.repairOf)} that lacked files`,
     job.repairedBy === undefined ? [] : `some shards lacked files; job ${shortId(job.repairedBy)} repeats them, and has the results`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,

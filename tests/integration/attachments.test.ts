@@ -54,9 +54,9 @@ it('returns stdout and files on both sides of the inline and batch limits, signe
 });
 
 it('returns no files with `outputs: none`, and does not reuse such a result for a job that wants them', async () => {
-  const job = { run: 'echo text; echo file > f', cache: true };
+  const job = { run: 'echo text; echo file > f; ln -s g a; ln -s f g', cache: true };
   expect(await contentsOf(await run({ ...job, outputs: 'none' }))).toEqual([['text\n', {}]]);
-  expect(await contentsOf(await run(job))).toEqual([['text\n', { f: 'file\n' }]]);
+  expect(await contentsOf(await run(job))).toEqual([['text\n', { f: 'file\n', g: 'file\n', a: 'file\n' }]]);
 });
 
 it('accepts equal stdout with differing files, and marks them as unverified', async () => {

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 
 import { localCommand } from '#bin/commands/jobs/run/local-command.ts';
 import { AppendAnswer, ResultsPage } from '#contract/api/open-jobs.ts';
+import { removeScan } from '#runtime/files/scan-cache.ts';
 import { connect, type Job } from '#sdk/index.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { runInside, startWaitingJob } from '#tests/support/entered-jobs.ts';
@@ -111,9 +112,11 @@ it('names a cache that is left out in a note', async () => {
 });
 
 it('applies no deletion without the file that holds its contents', async () => {
-  const kept = { 'cached.txt': '1', 'hidden.txt': '2', 'packed.txt': '3' };
+  const kept = { 'cached.txt': '1', 'hidden.txt': '2', 'packed.txt': '3', 'written.txt': '6' };
   const { folder, corpgrid } = await userFolder(grid, { ...kept, 'moved.txt': '4', 'removed.txt': '5' });
-  const step = 'case $0 in c*) mkdir .cache; mv $0 .cache;; h*) mv $0 .h.txt;; p*) gzip $0;; m*) mv $0 new.txt; : > log;; r*) rm $0; esac';
+  const step =
+    'case $0 in c*) mkdir .cache; mv $0 .cache;; h*) mv $0 .h.txt;; p*) gzip $0;; m*) mv $0 new.txt; : > log;; r*) rm $0;; ' +
+    'w*) mv $0 .w.txt; echo new > $0; esac';
   const run = await corpgrid(
     'run',
     '--each',
@@ -159,25 +162,46 @@ it('continues from its applied files that git ignores, and gives them one time t
 });
 
 it('leaves no stale product that `make` takes for current, after local work during a job', async () => {
-  const { folder, corpgrid } = await userFolder(grid, { source: '1', header: '1' });
+  const { folder, corpgrid } = await userFolder(grid, { source: '1', header: '1', tracked: '', app: '\x7fELF1' });
   const timeOf = async (name: string) => (await stat(path.join(folder, name))).mtimeMs;
-  await corpgrid('run', '--name', 'timed', '--no-wait', '--', 'sh', '-c', 'printf 2 > source; cat header > product');
-  await writeFiles(folder, { header: '2', 'built-here': '1' });
+  await corpgrid('run', '--name', 'timed', '--no-wait', '--', 'sh', '-c', 'printf 2 > source; cat header | tee tracked > product');
+  await writeFiles(folder, { header: '2', 'built-here': '1', app: '\x7fELF2' });
   expect(await corpgrid('results', 'timed', '--wait', '--apply')).toMatchObject({ code: 0 });
-  expect(await timeOf('source')).toBeGreaterThan(await timeOf('built-here'));
-  expect(await timeOf('product')).toBeLessThan(await timeOf('header'));
+  for (const name of ['built-here', 'app']) expect(await timeOf(name), name).toBeLessThan(await timeOf('source'));
+  for (const name of ['product', 'tracked']) expect(await timeOf(name), name).toBeLessThan(await timeOf('header'));
 });
 
-it.runIf(process.platform === 'linux')('deletes no file whose new place cannot be written', async () => {
-  const { folder } = await userFolder(grid, { 'a.txt': 'precious', 'archive/old': '' });
+it('does not take the equal appends of two jobs for one', async () => {
+  const { folder } = await userFolder(grid, { log: '0' });
+  const client = await connect({ url: grid.url, key: grid.adminKey });
+  const submit = () => client.run({ workdir: folder, run: 'printf x >> log' });
+  const [first, second] = [await submit(), await submit()];
+  expect([(await first.apply(folder)).refused, (await first.apply(folder)).refused]).toEqual([[], []]);
+  expect((await second.apply(folder)).refused).toEqual([{ path: 'log', reason: expect.stringContaining('another run') }]);
+});
+
+it('replaces an absolute link and an unedited download without a conflict', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { v1: '1', v2: '2' });
+  await symlink(path.join(folder, 'v1'), path.join(folder, 'current'));
+  await corpgrid('run', '--', 'sh', '-c', 'printf 1 > r');
+  const run = await corpgrid('run', '--apply', '--', 'sh', '-c', 'ln -sfn v2 current; mkdir -p results; printf 2 > results/r');
+  expect([run.code, await readlink(path.join(folder, 'current'))], run.stderr).toEqual([0, 'v2']);
+  expect(await readFile(path.join(folder, 'results/r'), 'utf8')).toBe('2');
+  expect(await corpgrid('run', '--apply', '--output', 'none', '--', 'true')).toMatchObject({ code: 2 });
+});
+
+it.runIf(process.platform === 'linux')('deletes and replaces no file whose new place cannot be written', async () => {
+  const files = { 'a.txt': 'precious', b: 'b', c: 'c', 'd/e': 'e', f: 'f', g: 'g', 'archive/old': '' };
+  const { folder } = await userFolder(grid, files);
   await chmod(path.join(folder, 'archive'), 0o555);
   onTestFinished(() => chmod(path.join(folder, 'archive'), 0o755));
   const asUser = process.getuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override'] : [];
-  const args = [...asUser, process.execPath, CORPGRID, 'run', '--apply', '--', 'mv', 'a.txt', 'archive'];
+  const script = 'chmod u+w archive; mv a.txt b d f archive; gzip < c > archive/old; echo new | tee b c d; mv g f; chmod u-w archive';
+  const args = [...asUser, process.execPath, CORPGRID, 'run', '--apply', '--', 'sh', '-c', script];
   const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
   const { status, stderr } = spawnSync('env', args, { cwd: folder, env, encoding: 'utf8', timeout: 120_000 });
   expect([status, stderr]).toEqual([1, expect.stringContaining('archive/a.txt was not applied: EACCES: permission denied. Correct')]);
-  expect(await readFile(path.join(folder, 'a.txt'), 'utf8')).toBe('precious');
+  expect(await readFiles(folder), stderr).toMatchObject(files);
   expect(stderr).not.toContain('deletes them here too');
 });
 
@@ -269,6 +293,19 @@ it('applies no change twice, when a retry takes the present files', async () => 
   const last = await corpgrid('retry', 'twice', '--failed', '--update');
   const files = await readFiles(folder);
   expect([last.code, files], last.stderr).toEqual([0, { 'a.txt': 'a+', 'b.txt': 'b+', log: 'a.txtc.txtb.txt' }]);
+});
+
+it('applies each change of a retry once, without the client’s cache', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'b', 'step.sh': '[ $1 = a.txt ] && printf + >> $1' });
+  const first = await corpgrid('run', '--each', '*.txt', '--apply', '--', 'sh', 'step.sh', '{file}');
+  const [, id = ''] = /^job ([\w-]{36})/m.exec(first.stderr) ?? [];
+  for (const record of ['origin', 'delivery', 'applied-job']) removeScan(`${record}-${id}`);
+  const retry = () => corpgrid('retry', id, '--failed', '--update');
+  await writeFiles(folder, { 'a.txt': 'a+edited' });
+  expect(await retry()).toMatchObject({ code: 2, stderr: expect.stringContaining('no record of whether the job was applied') });
+  await writeFiles(folder, { 'a.txt': 'a+', 'step.sh': 'printf + >> $1' });
+  const { code, stderr } = await retry();
+  expect([code, await readFiles(folder)], stderr).toMatchObject([0, { 'a.txt': 'a+', 'b.txt': 'b+' }]);
 });
 
 it('runs one command with few modules and requests, and without `fetch`', async () => {

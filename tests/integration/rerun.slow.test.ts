@@ -70,7 +70,7 @@ describe('retry', () => {
     const run = exited(1, await corpgrid('run', '--each', 'in/*', '--', 'grep', '[0-9]', '{file}'));
     await writeFiles(folder, { 'in/b': '2', 'in/c': '33' });
     const retry = exited(0, await corpgrid(...hint(run, 'retry'), '--update', '--out', 'got'));
-    expect([retry.stdout, retry.stderr]).toEqual(['1\n2\n33\n', expect.stringContaining('1 results are inherited')]);
+    expect([retry.stdout, retry.stderr]).toEqual(['1\n2\n33\n', expect.stringContaining('1 result inherited')]);
     exited(0, await corpgrid('verify', 'got', '--grid-key', grid.gridKey));
   });
 

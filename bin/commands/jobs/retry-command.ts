@@ -17,7 +17,7 @@ import { retryJob } from '#sdk/client/retry/retry-job.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { coresOf, limitsOf, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
-import { productsIn } from '#sdk/client/sessions/applied-record.ts';
+import { appliedOf, productsIn } from '#sdk/client/sessions/applied-record.ts';
 
 import { deliver, finishRun } from './finish-run.ts';
 import { recallDelivery, rememberDelivery } from './first-delivery.ts';
@@ -53,8 +53,11 @@ export async function retryCommand(ids: readonly string[], options: RetryOptions
     const places = hasPlace ? { ...first, ...(out !== undefined && { out, project: undefined }), table: table ?? first?.table } : first;
     if (places !== undefined && wait) checkWritable({ ...places, json }, false);
     const job = await submitAgain(client, id, changes, options, places ?? {});
-    if (places !== undefined) rememberDelivery(job.id, places);
-    return [job, places];
+    // Without a record of the first run, the retry completes the folder that has its changes.
+    const project = appliedOf(id)?.folder;
+    const delivery = places ?? (project === undefined ? undefined : { project });
+    if (delivery !== undefined) rememberDelivery(job.id, delivery);
+    return [job, delivery];
   }
   if (hasPlace) return submit(ids[0] ?? '').then(([job, places]) => finishRun(client, job, { ...places, json, wait }));
   const submitted = new Map<string, Awaited<ReturnType<typeof submit>>>();

@@ -50,26 +50,15 @@ async function* readReceipts(file: string): AsyncGenerator {
   if (count === 0) throw new GridError('BAD_REQUEST', `${file} contains no receipt`, { path: 'receipt' });
 }
 
-async function readAnswer(file: string): Promise<string> {
-  return readFile(file, 'utf8').catch((cause: unknown) => {
-    throw new GridError('BAD_REQUEST', `cannot read ${file}`, {
-      path: '--answer',
-      fix: 'give a file that contains only the unmodified completion text',
-      cause,
-    });
-  });
-}
-
-function readImage(file: string): Promise<Uint8Array> {
-  return readFile(file).catch((cause: unknown) => {
-    throw new GridError('BAD_REQUEST', `cannot read ${file}`, { path: '--image', fix: 'give the image file as it was sent', cause });
-  });
-}
-
 async function readCompletionFiles({ answer, image }: VerifyOptions): Promise<AnswerInHand> {
+  const read = (file: string, path: string, fix: string): Promise<Buffer> =>
+    readFile(file).catch((cause: unknown) => {
+      throw new GridError('BAD_REQUEST', `cannot read ${file}`, { path, fix, cause });
+    });
+  const textFix = 'give a file that contains only the unmodified completion text';
   return {
-    ...(answer !== undefined && { text: await readAnswer(answer) }),
-    ...(image !== undefined && { images: await Promise.all(image.map(readImage)) }),
+    ...(answer !== undefined && { text: String(await read(answer, '--answer', textFix)) }),
+    ...(image && { images: await Promise.all(image.map((file) => read(file, '--image', 'give the image file as it was sent'))) }),
   };
 }
 

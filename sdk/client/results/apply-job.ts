@@ -1,4 +1,4 @@
-import { chmodSync, lstatSync, lutimesSync, realpathSync } from 'node:fs';
+import { chmodSync, lstatSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
@@ -16,22 +16,28 @@ import { recallOrigin } from '../missed/job-misses.ts';
 import { listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { outerInputsOf } from '../pack/job-origin.ts';
-import { appliedOf, productsIn, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
+import { appliedOf, rememberAppliedJob, rememberProducts } from '../sessions/applied-record.ts';
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
 import { keepGroup } from '../sessions/keep-group.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
+import { isEditedSince, setTimes } from './applied-times.ts';
+import { downloadedIn } from './downloaded-paths.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
+import { isResultsFolder } from './is-results-folder.ts';
 import { inputsOf, type ShardInputs } from './job-inputs.ts';
 import { Staging } from './staging.ts';
 
 interface ShardChange extends Change {
   readonly report: Pick<ShardReport, 'shard' | 'input'>;
-  /** For a deleted file: the new path with its contents. */
+  /** For a deleted or replaced file: the path that has its former contents. */
   readonly movedTo?: string | undefined;
   readonly omitsWrites?: true | undefined;
 }
 
 type Refusal = AppliedChanges['refused'][number];
+
+const MADE_ALREADY =
+  'it has the job’s contents already, and this machine has no record that the job wrote them. If another run did, and both must count, run the command again';
 
 /**
  * Writes the changes of an ended job's accepted shards into a folder, as `applyChanges` does for a session. It refuses unverified files, and
@@ -68,8 +74,9 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         inputs.set(source, inputsOfShard);
         const inputAt = await inputsOfShard.of(shard);
         const versionAt = (path: string): string => versionOf(inputAt(path));
-        const deletedByHash = new Map(deleted.map((path) => [versionAt(path).split(' ').at(-1), path]));
-        const moves = new Map<string, string>();
+        const hashAt = (path: string): string | undefined => versionAt(path).split(' ').at(-1);
+        const deletedByHash = new Map(deleted.map((path) => [hashAt(path), path]));
+        const places = new Map<unknown, string>(entries.map((entry) => [entry.type === 'file' ? entry.sha256 : null, entry.path]));
         const inherited = inheritedFrom === undefined ? [] : [...entries.map(({ path }) => path), ...deleted];
         await local.read(inherited.filter((path) => done.has(path)));
         // The user or a shard of the retry may have built on an applied change. It is made again only if it was undone.
@@ -87,7 +94,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
             before: [isLink && after === undefined ? local.versionAt(path) : versionAt(path)],
             after,
             report: { shard, input },
-            movedTo: moves.get(path),
+            movedTo: versionOf(after).endsWith(` ${hashAt(path)}`) ? undefined : places.get(hashAt(path)),
             omitsWrites,
           });
         };
@@ -95,7 +102,6 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
           add(entry.path, after);
           const movedFrom = entry.type === 'file' ? deletedByHash.get(entry.sha256) : undefined;
-          if (movedFrom !== undefined) moves.set(movedFrom, entry.path);
           const mode = appliedMode(entry, inputAt(movedFrom ?? entry.path), join(folder, movedFrom ?? entry.path));
           if (mode !== undefined) modes.set(after, mode);
           if (mode !== undefined && movedFrom !== undefined && entry.type === 'file') chmodSync(entry.staged, mode);
@@ -114,33 +120,31 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     let written: readonly Change[] = [];
     const source: ChangeSource = {
       side: 'job',
-      changes,
+      changes: await replacingDownloads(changes, folder),
       modes,
       stage,
-      unsafeDeletions(unapplied) {
+      unsafeChanges(unapplied) {
         for (const path of unapplied) combined.delete(path);
-        return unsafeDeletions(all, combined);
+        return unsafeChanges(all, combined);
       },
       onApplied: (each) => (written = each),
     };
     // The jobs of a parallel `make` share the record of the folder.
     const applied = await staging.exclusively(async () => {
-      const submittedAt = origin?.packedAt ?? Infinity;
-      const isEdited = (name: string): boolean => (ifPossible(() => lstatSync(join(folder, name)).mtimeMs) ?? 0) > submittedAt;
-      const isOutdated = [...inputs.values()].some(({ paths }) => [...paths].some(isEdited));
-      // `make` must find these older than an input that was edited while the job ran.
-      const created = changes.flatMap(({ path, before }) => (before[0] === ABSENT ? path : []));
-      const outdated = new Set(isOutdated ? [...productsIn(folder), ...created] : []);
       const outcome = await applyFrom(source, folder, options);
       const beside = new Set(outcome.conflicts.map(({ path }) => path));
       const made = written.filter(({ path }) => !parentsOf(`${path}/`).some((name) => beside.has(name)));
-      const leaves = made.flatMap(({ path, after }) => (after === undefined || after.type === 'folder' ? [] : path));
-      const now = Date.now();
-      for (const name of leaves) setTime(join(folder, name), outdated.has(name) ? submittedAt : now);
+      const leaves = new Set(made.flatMap(({ path, after }) => (after === undefined || after.type === 'folder' ? [] : path)));
+      const packedAt = Math.min(...[job.id, ...inputs.keys()].map((id) => recallOrigin(id)?.packedAt ?? job.submittedAt));
+      const touched = new Set([...(earlier?.writer === job.id ? done : []), ...outcome.changes.map(({ path }) => path)]);
+      for (const { path } of made.filter((change) => isRewritten(change) && !touched.has(change.path)))
+        if (isEditedSince(folder, path, packedAt)) refused.push({ path, reason: MADE_ALREADY });
+      const inputPaths = [...inputs.values()].flatMap(({ paths }) => [...paths]);
+      setTimes(folder, leaves, inputPaths, packedAt);
       const added = outcome.changes.flatMap(({ path, action }) => (action === 'added' ? path.replace(/\/$/, '') : []));
       const paths = made.flatMap(({ path, after }) => (after === undefined ? [] : parentsOf(`${path}/`)));
       rememberProducts(folder, paths, new Set(added));
-      rememberAppliedJob(job.id, { folder, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
+      rememberAppliedJob(job.id, { folder, writer: job.id, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
       return outcome;
     }, signal);
     return { ...applied, refused: [...applied.refused, ...refused, ...conflicts] };
@@ -150,9 +154,19 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   }
 }
 
-function setTime(location: string, modifiedMs: number): void {
-  // Some network shares refuse this.
-  ifPossible(() => lutimesSync(location, new Date(), new Date(modifiedMs)));
+/** Two such changes with equal contents may be two appends. */
+function isRewritten({ before, after }: Change): boolean {
+  return after?.type === 'file' && after.size > 0 && before[0]?.endsWith(after.sha256) !== true;
+}
+
+/** An unedited download is not uploaded, and a new file may take its place. */
+async function replacingDownloads(changes: readonly Change[], folder: string): Promise<Change[]> {
+  const parents = [...new Set(changes.flatMap(({ path }) => parentsOf(path)))].map((name) => join(folder, name));
+  const downloads = new Set((await Promise.all(parents.filter(isResultsFolder).map(downloadedIn))).flat());
+  const isDownload = (name: string): boolean => parentsOf(`${name}/`).some((each) => downloads.has(join(folder, each)));
+  const replaced = new Set(changes.flatMap(({ path }) => (isDownload(path) ? path : [])));
+  const local = await new ProjectFiles(folder).read(replaced);
+  return changes.map((each) => (replaced.has(each.path) ? { ...each, before: [...each.before, local.versionAt(each.path)] } : each));
 }
 
 /**
@@ -169,12 +183,15 @@ function settleLinks(links: ReadonlyMap<string, Item>, all: readonly ShardChange
   });
 }
 
-/** A shard may have moved or packed a deleted file into one that does not arrive. `applied` are the paths that do. */
-function unsafeDeletions(all: readonly ShardChange[], applied: ReadonlySet<string>): Refusal[] {
+/** A shard may have moved or packed a deleted or replaced file into one that does not arrive. `applied` are the paths that do. */
+function unsafeChanges(all: readonly ShardChange[], applied: ReadonlySet<string>): Refusal[] {
   const incomplete = new Set(all.flatMap(({ path, report }) => (applied.has(path) ? [] : report.shard)));
-  return all.flatMap(({ path, before, after, movedTo, omitsWrites, report }) => {
-    if (after !== undefined || before[0] === FOLDER || !applied.has(path) || applied.has(movedTo ?? '')) return [];
-    const deleted = `${shardLabel(report)} deleted it, but`;
+  const created = new Set(all.flatMap(({ path, before }) => (before[0] === ABSENT ? path : [])));
+  return all.flatMap(({ path, before: [before], after, movedTo = '', omitsWrites, report }) => {
+    const isLost = before !== FOLDER && (after === undefined || movedTo !== '');
+    const isMoved = applied.has(movedTo) && (created.has(movedTo) || !incomplete.has(report.shard));
+    if (!isLost || isMoved || !applied.has(path)) return [];
+    const deleted = `${shardLabel(report)} ${after === undefined ? 'deleted' : 'replaced'} it, but`;
     if (omitsWrites) return { path, reason: `${deleted} wrote files in a cache or outside --output. Name those with --output too` };
     return incomplete.has(report.shard) ? { path, reason: `${deleted} some of its other changes were not applied` } : [];
   });
@@ -234,8 +251,7 @@ function combine(
     if (first === undefined || parentsOf(`${path}/`).some((name) => disputed.has(name))) continue;
     const { after, before } = first;
     changes.push({ path, before, after });
-    const isRewritten = after?.type === 'file' && after.size > 0 && before[0]?.endsWith(after.sha256) !== true;
-    if (others.length > 0 && isRewritten) {
+    if (others.length > 0 && isRewritten(first)) {
       const reason = `it is a conflict between ${shardsOf([first, ...others])}, which wrote equal contents. The file has those of one shard`;
       conflicts.push({ path, reason });
     }

@@ -79,7 +79,11 @@ export class EarlierResults {
       [...superseded.map(({ savedAs }) => savedAs), ...obstacles].map((name) => [name, this.#present.get(keyOf(name))]),
     );
     for (const name of leaving.keys()) this.#present.delete(keyOf(name));
-    const staying = this.#shards.flatMap((shard) => this.#whatStays(shard));
+    const taken = new Set([...leaving.keys(), ...versions.keys()].map(keyOf));
+    // A file that the user has deleted stays on record while its job has others here, so that `verify` misses it.
+    const jobs = new Set(Array.from(this.#present.values(), ({ shard }) => shard.job).filter((id) => !supersedes.includes(id)));
+    const ownerOf = (key: string, id: string) => this.#present.get(key)?.shard.job ?? (jobs.has(id) && !taken.has(key) ? id : undefined);
+    const staying = this.#shards.flatMap((shard) => whatStays(shard, (name) => ownerOf(keyOf(name), shard.job) !== shard.job));
     const needed = new Set(staying.flatMap(({ files = [], gone }) => goneFiles(files, gone)));
     const hashes = new Set(versions.values());
     const isOnlyCopy = onlyCopyTest(results);
@@ -121,13 +125,6 @@ export class EarlierResults {
     return moved;
   }
 
-  /** The shard with the places that it has lost, unless it has lost all. */
-  #whatStays(shard: RecordedShard): RecordedShard[] {
-    const names = writtenFor(shard).map(({ savedAs }) => savedAs);
-    const lost = names.filter((name) => this.#present.get(keyOf(name))?.shard.job !== shard.job);
-    return lost.length === names.length ? [] : [{ ...shard, gone: [...(shard.gone ?? []), ...lost] }];
-  }
-
   async #record(shards: readonly RecordedShard[], needed: ReadonlySet<string>, staging: string): Promise<void> {
     const at = (name: string): string => path.join(this.#folder, name);
     const namesIn = (name: string): string[] => ifPossible(() => readdirSync(at(name))) ?? [];
@@ -155,6 +152,13 @@ export class EarlierResults {
     }
     return statsOf(name) !== undefined;
   }
+}
+
+/** The shard with the places that it has lost, unless it has lost all. */
+function whatStays(shard: RecordedShard, isLost: (name: string) => boolean): RecordedShard[] {
+  const names = writtenFor(shard).map(({ savedAs }) => savedAs);
+  const lost = names.filter(isLost);
+  return lost.length === names.length ? [] : [{ ...shard, gone: [...(shard.gone ?? []), ...lost] }];
 }
 
 /** The hashes of the files that are gone from their places. */

@@ -62,7 +62,6 @@ export function earlierReceiptsOf(job: string): string {
 
 export function fileExistsError(folder: string, name: string, job: string): GridError {
   return new GridError('BAD_REQUEST', `${path.join(folder, name)} exists and was not written by CorpGrid`, {
-    path: '--out',
     fix: `move it away, or name another folder: corpgrid results ${shortId(job)} --wait --out DIR`,
   });
 }

@@ -1,3 +1,4 @@
+import { statSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -85,6 +86,7 @@ export interface SavedResults extends Readonly<MovedAside> {
  */
 export async function saveResults(folder: string, source: ResultSource, options: SaveOptions = {}): Promise<SavedResults> {
   try {
+    if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() === false) throw fileExistsError(folder, '', source.job);
     const staging = options.staging ?? new Staging(folder);
     await mkdir(folder, { recursive: true });
     try {

@@ -1,18 +1,21 @@
+import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import { MIB } from '#contract/primitives.ts';
 import { isCapturedRoot } from '#contract/environments/capture.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
 import { reportedLeftOut } from '../pack/left-out.ts';
+import { listed } from '../pack/amounts.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { appliedOf, rememberAppliedJob, supersededIn } from '../sessions/applied-record.ts';
 import type { SubmitListener } from '../submit-job.ts';
 import { uploadAll } from '../upload-all.ts';
+import { findApplied } from './find-applied.ts';
 import { packPresentFiles, type Place } from './present-files.ts';
 
 export interface RetryOrder extends Place, Pick<RetryChanges, 'limits' | 'resources' | 'out'>, Pick<SubmitListener, 'onBytes'> {
@@ -38,16 +41,23 @@ const isCaptured = ({ bundles }: JobFiles): boolean => bundles.some(({ entries }
 /** Runs a failed or cancelled job again, with its own files or the present ones. @throws GridError CONFLICT, BAD_REQUEST, BAD_SPEC */
 export async function retryJob(client: GridClient, id: string, order: RetryOrder): Promise<Retried> {
   const { limits, resources, out } = order;
+  const job = await client.job(id);
+  const origin = recallOrigin(job.id);
+  const folder = ifPossible(() => realpathSync(path.resolve(order.folder, order.workdir ?? '.'))) ?? '';
+  const isUnknown = (origin ?? appliedOf(id) ?? job.session) === undefined && (job.hasChanges ?? job.hasOutputs) === true;
+  const unclear = isUnknown && folder !== '' ? await findApplied(client, job, folder) : [];
+  if (order.update && unclear.length > 0) {
+    const message = `job ${id} and you changed ${listed(unclear)}, and this machine has no record of whether the job was applied`;
+    throw new GridError('BAD_REQUEST', message, { fix: 'leave --update out, or submit a new job' });
+  }
   const applied = appliedOf(id);
   if (order.failed) rememberAppliedJob(order.id, applied);
   const retry = (changes?: RetryChanges): Promise<JobSummary> =>
     client.retry(id, order.id, order.failed, { limits, resources, out, ...changes });
-  const job = await client.job(id);
   // The grid explains why it refuses any other job. It accepts one that is done only if it is a session, or an output is lost.
   if (job.state !== 'failed' && job.state !== 'cancelled' && !(job.state === 'done' && (order.update || job.session)))
     return { job: await retry(), notes: [] };
-  const origin = recallOrigin(job.id);
-  rememberOrigin(order.id, origin && { ...origin, packedAt: Date.now() });
+  rememberOrigin(order.id, origin && order.update ? { ...origin, packedAt: Date.now() } : origin);
   if (!order.update) return { notes: await staleFilesNotes(client, job, order), job: await retry() };
 
   if (applied !== undefined && !order.failed) {
@@ -67,8 +77,7 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   try {
     const objects = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
     await uploadAll(client, [...new Map(objects.map((each) => [each.ref.sha256, each])).values()], order);
-    const superseded =
-      job.session?.project === undefined ? undefined : await supersededIn(path.resolve(order.folder, order.workdir ?? '.'));
+    const superseded = job.session?.project === undefined ? undefined : await supersededIn(folder);
     const retried = await retry({ ...changes, superseded, ...(times && { fileTimes: times.ref }) });
     const fixed = [...fixedParts(job, files), ...kept];
     const notes = [

@@ -38,7 +38,8 @@ export async function supersededIn(folder: string): Promise<Project['superseded'
   return { workspace: applied.workspace, paths: [...paths].slice(0, MAX_SUPERSEDED_PATHS) };
 }
 
-const AppliedJob = z.object({ folder: z.string(), paths: z.array(z.string()) });
+/** A retry starts with the record of its job. `writer` is the job that was applied last. */
+const AppliedJob = z.object({ folder: z.string(), writer: z.string().optional(), paths: z.array(z.string()) });
 type AppliedJob = z.infer<typeof AppliedJob>;
 
 /** The changes of a job, or of the one whose results it has inherited, that were applied on this machine. */

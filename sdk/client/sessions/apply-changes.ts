@@ -1,4 +1,4 @@
-import { chmodSync, lstatSync, mkdirSync, rmdirSync, symlinkSync, unlinkSync } from 'node:fs';
+import { chmodSync, cpSync, linkSync, lstatSync, mkdirSync, rmdirSync, rmSync, type Stats, symlinkSync, unlinkSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -42,14 +42,15 @@ export interface ChangeSource {
   readonly modes?: ReadonlyMap<Item, number>;
   /** Provides the verified contents of the changes' files, by path. `staging` is a private folder for them. */
   stage(changes: readonly Change[], staging: string): Promise<ReadonlyMap<string, string>>;
-  /** The deletions that must not be made while the changes of these paths are not. */
-  unsafeDeletions?(unapplied: readonly string[]): AppliedChanges['refused'];
+  /** The deletions and replacements that must not be made while the changes of these paths are not. */
+  unsafeChanges?(unapplied: readonly string[]): AppliedChanges['refused'];
   /** Gets the changes that the folder now has. */
   onApplied?(changes: readonly Change[]): void;
 }
 
 const outermost = (name: string, test: (part: string) => boolean): string | undefined =>
   parentsOf(`${name}/`).find((each) => test(path.posix.basename(each)));
+const isBelow = (name: string, paths: Pick<Set<string>, 'has'>): boolean => parentsOf(`${name}/`).some((each) => paths.has(each));
 const hiddenPartOf = (name: string): string | undefined => outermost(name, (part) => /^\p{Cf}*\./u.test(part));
 
 /** A device chose the paths and the targets of links. */
@@ -113,20 +114,18 @@ export async function applyFrom(source: ChangeSource, folder: string, { hidden =
     const asked = [...new Set(merge(safe).changes.flatMap((change) => hiddenPartOf(change.path) ?? []))];
     const isAllowed = asked.length === 0 || (typeof hidden === 'boolean' ? hidden : await hidden(asked));
     const allowed = new Set(safe.filter((change) => isAllowed || hiddenPartOf(change.path) === undefined));
-    const unsafe = source.unsafeDeletions?.(source.changes.flatMap((change) => (allowed.has(change) ? [] : change.path))) ?? [];
+    const unsafe = source.unsafeChanges?.(source.changes.flatMap((change) => (allowed.has(change) ? [] : change.path))) ?? [];
     for (const refusal of unsafe) refused.set(refusal.path, refusal);
     const staying = new Set(unsafe.flatMap((refusal) => parentsOf(`${refusal.path}/`)));
-    const wanted = [...allowed].filter((change) => change.after !== undefined || !staying.has(change.path));
+    const wanted = [...allowed].filter(({ path: name, after }) => (after ? !isBelow(name, refused) : !staying.has(name)));
     const { changes, conflicts } = merge(wanted);
     staging = await mkdtemp(path.join(folder, STAGING_PREFIX));
-    const conflicting = conflicts.map((conflict) => conflict.path);
-    const withheld = (names: readonly string[]) => source.unsafeDeletions?.([...names, ...conflicting]) ?? allDeletions(changes);
-    const failed = write(folder, local, changes, await source.stage(changes, staging), modes, withheld);
-    const unwritten = new Set([...failed.keys(), ...(failed.size === 0 ? [] : conflicting)]);
-    source.onApplied?.(wanted.filter((change) => !parentsOf(`${change.path}/`).some((name) => unwritten.has(name))));
+    const failed = write(folder, staging, local, changes, await source.stage(changes, staging), modes);
+    const unwritten = new Set([...failed.keys(), ...(failed.size === 0 ? [] : conflicts.map((conflict) => conflict.path))]);
+    source.onApplied?.(wanted.filter((change) => !isBelow(change.path, unwritten)));
     return {
       folder,
-      changes: changes.flatMap((change) => (failed.has(change.path) ? [] : describe(change))),
+      changes: changes.flatMap((change) => (isBelow(change.path, failed) ? [] : describe(change))),
       conflicts,
       hidden: isAllowed ? [] : asked,
       refused: [...refused.values()],
@@ -139,10 +138,6 @@ export async function applyFrom(source: ChangeSource, folder: string, { hidden =
   } finally {
     if (staging !== undefined) await rm(staging, { recursive: true, force: true });
   }
-}
-
-function allDeletions(changes: readonly Change[]): AppliedChanges['refused'] {
-  return changes.flatMap(({ path: name, after }) => (after ? [] : { path: name, reason: 'another change could not be written' }));
 }
 
 /** The message of a system error ends with the call and its paths, which may be those of staged files. */
@@ -180,18 +175,31 @@ function modeChanges(folder: string, local: ProjectFiles, changes: readonly Chan
   });
 }
 
+/** Returns a function that puts the file or the empty folder back, in the place of whatever the changes have written there. */
+function backUp(location: string, backup: string, stats: Stats): () => void {
+  try {
+    if (stats.isDirectory()) mkdirSync(backup, stats.mode);
+    else linkSync(location, backup);
+  } catch {
+    cpSync(location, backup, { verbatimSymlinks: true });
+  }
+  return () => {
+    rmSync(location, { recursive: true, force: true });
+    renameSync(backup, location);
+  };
+}
+
 /**
- * Replaces and creates files, and then deletes. Returns the reasons of the failures, by path.
- *
- * @param withheld the deletions that are not made after these paths have failed
+ * Replaces and creates files, and then deletes. If a write fails, all former files stay or return, because that write may have held their
+ * contents. Returns the reasons of the failures, by path.
  */
 function write(
   folder: string,
+  staging: string,
   local: ProjectFiles,
   changes: readonly Change[],
   staged: ReadonlyMap<string, string>,
   modes: ReadonlyMap<Item, number>,
-  withheld: (failed: readonly string[]) => AppliedChanges['refused'],
 ): Map<string, string> {
   const failed = new Map<string, string>();
   const statsOf = (name: string) => lstatSync(path.join(folder, name), { throwIfNoEntry: false });
@@ -204,19 +212,22 @@ function write(
     }
   }
   const replaced = new Set<string>();
+  const backups = new Map<string, () => void>();
   const folderModes: (readonly [string, number])[] = [];
   /** The folder is closed to others before its files arrive, and to its owner afterwards. */
   function protect(name: string, mode: number): void {
     chmodSync(path.join(folder, name), mode | 0o700 | ((statsOf(name)?.mode ?? 0) & 0o2000));
     if ((mode & 0o700) !== 0o700) folderModes.push([name, mode]);
   }
-  function replaceOrDelete({ path: name, before, after }: Change): void {
+  function replaceOrDelete({ path: name, before, after }: Change, isEarly = false): void {
     if (before[0] === ABSENT) return;
     attempt(name, (location) => {
       const file = staged.get(name);
       if (local.versionAt(name) !== before[0]) throw new Error('it was edited meanwhile');
       const stats = lstatSync(location);
       const mode = after && (modes.get(after) ?? modeAfter(stats.mode, after));
+      if (isEarly && !(stats.isDirectory() && after?.type === 'folder'))
+        backups.set(name, backUp(location, path.join(staging, `former-${backups.size}`), stats));
       if (stats.isDirectory() && after?.type === 'folder') protect(name, mode ?? stats.mode);
       else if (stats.isDirectory()) return rmdirSync(location);
       else if (file === undefined) return unlinkSync(location);
@@ -231,7 +242,7 @@ function write(
     });
   }
   const obstacles = obstaclesIn(changes);
-  for (const change of changes.toReversed()) if (change.after !== undefined || obstacles.has(change)) replaceOrDelete(change);
+  for (const change of changes.toReversed()) if (change.after !== undefined || obstacles.has(change)) replaceOrDelete(change, true);
   for (const { path: name, after } of changes) {
     if (after === undefined || failed.has(name) || replaced.has(name)) continue;
     attempt(name, (location) => {
@@ -243,12 +254,13 @@ function write(
       if (mode !== undefined) protect(name, mode);
     });
   }
-  const reasons = new Map(failed.size === 0 ? [] : withheld([...failed.keys()]).map((each) => [each.path, each.reason]));
-  for (const change of changes.toReversed().filter((each) => each.after === undefined && !obstacles.has(each))) {
-    const reason = reasons.get(change.path);
-    if (reason === undefined) replaceOrDelete(change);
-    else failed.set(change.path, reason);
-  }
+  const deletions = changes.toReversed().filter((each) => each.after === undefined && !obstacles.has(each));
+  if (failed.size === 0) for (const change of deletions) replaceOrDelete(change);
+  else
+    for (const name of [...[...backups.keys()].toReversed(), ...deletions.map((each) => each.path)].filter((each) => !failed.has(each))) {
+      failed.set(name, 'another change could not be written');
+      attempt(name, () => backups.get(name)?.());
+    }
   for (const [name, mode] of folderModes.sort(([a], [b]) => b.length - a.length)) attempt(name, (location) => chmodSync(location, mode));
   return failed;
 }

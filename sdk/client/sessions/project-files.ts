@@ -1,4 +1,4 @@
-import { lstatSync, readdirSync, readlinkSync } from 'node:fs';
+import { lstatSync, readdirSync, readlinkSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 
 import type { LocalTree } from '#contract/exec/merge-changes.ts';
@@ -6,6 +6,8 @@ import { ABSENT, FOLDER, versionOf } from '#contract/exec/workspace.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import { targetInside } from '../pack/walk-tree.ts';
 
 /** The version of a file that has not been read, or that is no regular file. No change supersedes it. */
 const UNKNOWN = 'unknown';
@@ -44,7 +46,12 @@ export class ProjectFiles implements LocalTree {
     const stats = this.#list(parentsOf(name).at(-1) ?? '').has(name) ? lstatSync(location, { throwIfNoEntry: false }) : undefined;
     if (stats === undefined) return ABSENT;
     if (stats.isDirectory()) return FOLDER;
-    if (stats.isSymbolicLink()) return versionOf({ type: 'link', target: readlinkSync(location) });
+    if (stats.isSymbolicLink() && !this.#files.has(name)) {
+      // The upload makes an absolute link relative. That needs its target, which may be deleted later.
+      const root = realpathSync(this.#root);
+      const target = targetInside(root, name, path.join(root, name)) ?? readlinkSync(location);
+      this.#files.set(name, { stamp: stampOf(this.#root, name), version: versionOf({ type: 'link', target }) });
+    }
     const known = this.#files.get(name);
     return known !== undefined && known.stamp === stampOf(this.#root, name) ? known.version : UNKNOWN;
   }

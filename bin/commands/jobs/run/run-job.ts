@@ -52,6 +52,8 @@ export async function runJob(operands: readonly string[], typed: readonly string
     throw badFlag('--publish', 'a local run has no published ports', 'leave --local out, or start the program without corpgrid');
   if (options.local !== true && options.shard !== undefined) throw badFlag('--shard', 'it selects the shard of a local run', 'add --local');
   if (options.local === true && options.notify !== undefined) note('note: a local run sends no notice');
+  if (options.apply === true && options.output?.[0] === 'none')
+    throw badFlag('--apply', '--output none returns no files', 'leave one of the two out');
   if (wait) checkWritable(options, job.outputs !== undefined && options.apply !== true);
   noteExpansion(options.each ?? [], typed);
   const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options, options.clean !== true);

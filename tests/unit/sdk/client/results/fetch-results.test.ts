@@ -98,6 +98,15 @@ it('`verify` checks the files of earlier jobs too, and no file passes for the ou
   expect(await verify()).toMatchObject({ code: 1, invalid: 1, unproven: ['shard-000009'] });
 });
 
+it('`verify` still misses a deleted file after the download of another job', async () => {
+  const folder = await temporaryFolder('results');
+  const large = doneJob('large', 5);
+  await fetchResults(await gridWith({}, large), large.summary.id, folder);
+  await rm(path.join(folder, 'shard-000004'));
+  await fetchResults(await gridWith(stillHas(large)), id, folder);
+  expect(await runCorpgrid(['verify', folder, ...keyFlag])).toMatchObject({ code: 1, stdout: expect.stringContaining('has no file') });
+});
+
 it('`verify` fails without a grid key, and if a shard’s receipt and output were removed', async () => {
   const folder = await temporaryFolder('results');
   await fetchResults(await gridWith(), id, folder);
@@ -152,7 +161,10 @@ it('a truncated or non-JSON response is not reported as an internal error', asyn
 it('a file in place of the folder is not reported as an internal error', async () => {
   const file = path.join(await temporaryFolder('results'), 'file');
   await writeFile(file, 'mine');
-  await expect(fetchResults(await gridWith(), id, file)).rejects.toMatchObject({ code: 'BAD_REQUEST', path: '--out' });
+  await expect(fetchResults(await gridWith(), id, file)).rejects.toMatchObject({
+    code: 'BAD_REQUEST',
+    message: `${file} exists and was not written by CorpGrid`,
+  });
   expect(await readFile(file, 'utf8')).toBe('mine');
 });
 

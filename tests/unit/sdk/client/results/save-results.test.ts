@@ -310,7 +310,7 @@ it.each(['shards.json', 'receipts.json'])('refuses to replace a foreign %s', asy
   await writeFile(path.join(folder, name), '{"mine":true}');
   await expect(saveReports(folder, [reportOf(Buffer.from('out'), 0, undefined)])).rejects.toMatchObject({
     code: 'BAD_REQUEST',
-    path: '--out',
+    path: undefined,
     fix: expect.not.stringContaining('JOB'),
   });
   expect(await readdir(folder)).toEqual([name]);
