@@ -17,6 +17,7 @@ export function signedSpecOf(spec: JobSpec, castIn: string): JobSpec {
   const { shards } = spec;
   const signed = signedSpecs.get(run) ?? {
     ...spec,
+    ...(run.settings && { env: run.settings.env, run: run.settings.run, stdin: run.settings.stdin }),
     bundles: run.bundles,
     fileTimes: run.fileTimes,
     shards: run.table !== undefined && 'table' in shards ? { table: { ...shards.table, object: run.table } } : shards,

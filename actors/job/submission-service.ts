@@ -9,7 +9,7 @@ import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { isOwnerOrAdmin, mayChange } from '#contract/api/owner-check.ts';
 import type { Person } from '#contract/api/person.ts';
-import type { RetryChanges } from '#contract/api/retry.ts';
+import type { RepairRequest, RetryChanges } from '#contract/api/retry.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { JobWarning } from '#contract/jobs/job-warnings.ts';
@@ -41,7 +41,7 @@ import { isFinal } from './job.state.ts';
 import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
 import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
 import { requireJob } from './require-job.ts';
-import { checkRepairable, repairIdOf } from './retry/repair.ts';
+import { checkRepair, checkRepairable, repairIdOf, withSettings } from './retry/repair.ts';
 import { checkRepeatable, withChanges, withInheritance } from './retry/retry-spec.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { withWorkspace } from './sessions/continue-session.ts';
@@ -232,18 +232,19 @@ export function createSubmissionService(
     return jobSummary({ warnings, ...job }, { counts, votes: 0 });
   }
 
-  /** `repaired`: the shards that a repair repeats although they have a result. */
   async function submitAgain(
     row: JobRow,
     id: string,
     by: Submitter,
     changes: RetryChanges,
     failedOnly: boolean,
-    repaired?: ReadonlySet<number>,
+    repair?: RepairRequest,
   ): Promise<JobSummary> {
     const { tenant } = row;
     await shareObjects(store, row, by, clock.wall());
-    const wanted = withChanges({ ...(await specForRerun(store, row)), tenant, ...(repaired && { repairOf: row.id }) }, changes);
+    const earlier = { ...(await specForRerun(store, row)), tenant };
+    const wanted = withChanges(repair ? { ...withSettings(earlier, repair), repairOf: row.id } : earlier, changes);
+    if (repair) await checkRepair(store, row.spec, wanted, tenant);
     const usable = withUsableFileTimes(wanted);
     // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
     const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
@@ -253,7 +254,7 @@ export function createSubmissionService(
     const mayHaveWrongResults = failedOnly && row.isUnreliable === true;
     const { spec, inherited } =
       failedOnly && !mayHaveWrongResults && policyOf(changed).retry !== 'continue'
-        ? await withInheritance(services, row, changed, clock.wall(), repaired)
+        ? await withInheritance(services, row, changed, clock.wall(), repair && new Set(repair.shards))
         : { spec: changed };
     return submit({ id, spec, targets: row.notify }, by, {
       isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
@@ -298,10 +299,10 @@ export function createSubmissionService(
       }
       return submitAgain(row, id, by, changes, failedOnly);
     },
-    async repair(job, by, { shards, ...changes }) {
+    async repair(job, by, request) {
       const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
       checkRepairable(row, by);
-      return submitAgain(row, repairIdOf(row.id), by, changes, true, new Set(shards));
+      return submitAgain(row, repairIdOf(row.id), by, { bundles: request.bundles, fileTimes: request.fileTimes }, true, request);
     },
     async environment(wanted, id, by) {
       await checkPools(store, by.tenant, wanted.pools);

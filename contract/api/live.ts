@@ -103,7 +103,7 @@ export const JobSummary = z.strictObject({
     .optional(),
   /** The job has its submitter's files at their own paths. */
   isCaptured: z.literal(true).optional(),
-  /** The captured job whose marked shards this one repeats. */
+  /** The job whose marked shards this one repeats. */
   repairOf: JobId.optional(),
   /** The job that repeats the marked shards of this one, and so has its results. Lists of jobs omit it. */
   repairedBy: JobId.optional(),

@@ -37,7 +37,7 @@ export type RetryChanges = z.infer<typeof RetryChanges>;
 
 export const MAX_REPAIRED_SHARDS = 100_000;
 
-/** A repair is a retry of a captured job with more files. It repeats these shards and those without a result, and inherits the others. */
+/** A repair is a retry with more files. It repeats these shards and those without a result, and inherits the others. */
 export const RepairRequest = RetryChanges.pick({ bundles: true, fileTimes: true }).extend({
   shards: z.array(z.number().int().min(0).max(MAX_SHARDS)).min(1).max(MAX_REPAIRED_SHARDS),
   /** These replace the fields of the job. If `env` makes it a whole capture, it loses its environment. */

@@ -133,6 +133,9 @@ const Fields = z.strictObject({
 /** The limit of a shard's arguments after substitution, in characters. It equals the limit of arguments without placeholders. */
 const MAX_FILLED = 64 * 4096;
 
+/** False for the fields that only the coordinator sets. */
+export const isSpecField = (name: string): boolean => Object.hasOwn(Fields.shape, name);
+
 const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
   fitsOpen(spec, context);
   fitsSession(spec, context);
@@ -186,7 +189,7 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly retryOf?: string | undefined;
   readonly inheritedShards?: number | undefined;
   readonly earlierRuns?: readonly EarlierRun[] | undefined;
-  /** Only the coordinator sets this: the captured job whose marked shards this one repeats. */
+  /** Only the coordinator sets this: the job whose marked shards this one repeats. */
   readonly repairOf?: string | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
@@ -230,6 +233,8 @@ export interface EarlierRun {
   readonly bundles?: Bundle[] | undefined;
   readonly table?: ObjectRef | undefined;
   readonly fileTimes?: ObjectRef | undefined;
+  /** Only if a repair has changed them. */
+  readonly settings?: Pick<z.infer<typeof Fields>, 'env' | 'run' | 'stdin'> | undefined;
 }
 
 function cacheProblem(spec: z.infer<typeof Fields>): string | null {

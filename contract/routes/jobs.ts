@@ -321,7 +321,7 @@ export const JOB_ROUTES = {
   },
   'POST /api/jobs/:id/repair': {
     id: 'repairJob',
-    summary: 'Repeat the marked shards of a captured job with more files, as a new job',
+    summary: 'Repeat the shards that lacked something with more files, as a new job',
     roles: SUBMITTERS,
     params: ByJob,
     body: RepairRequest,

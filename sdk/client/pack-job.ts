@@ -244,7 +244,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const from = job.from && [...new Set(job.from.map((name, n) => idOf(name, `from[${n}]`)))];
     const { packEnvironment } = await import('./pack/environment/pack-environment.ts');
     const environment = await packEnvironment(packing, job);
-    const capture = environment?.capture ?? startView(packing, job);
+    const capture = environment?.capture ?? startView(packing, job, environment);
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files);
     bundles.push(...(environment?.bundles ?? []));

@@ -123,7 +123,9 @@ export async function withInheritance(
   const table = tableOf(before);
   const hasOtherRows = table?.sha256 !== tableOf(spec)?.sha256;
   const conditionsOf = ({ bundles, fileTimes, limits, resources }: JobSpec): unknown => [bundles, fileTimes, limits, resources?.cores ?? 1];
-  const isChanged = hasOtherRows || !isDeepStrictEqual(conditionsOf(before), conditionsOf(spec));
+  const settingsOf = ({ env, run, stdin }: JobSpec): EarlierRun['settings'] => ({ env, run, stdin });
+  const settings = isDeepStrictEqual(settingsOf(before), settingsOf(spec)) ? undefined : { settings: settingsOf(before) };
+  const isChanged = hasOtherRows || settings !== undefined || !isDeepStrictEqual(conditionsOf(before), conditionsOf(spec));
   const keyBefore = inputKeys(before, services.objects);
   const keyNow = inputKeys(spec, services.objects);
   const inherited: InheritedShard[] = [];
@@ -147,7 +149,10 @@ export async function withInheritance(
     ...(table && { table }),
     ...(before.fileTimes && { fileTimes: before.fileTimes }),
   };
-  const earlierRuns = [...computedBy].sort().flatMap((id) => earlierRunOf(before, id) ?? (isChanged ? { job: id, ...files } : []));
+  const earlierRuns = [...computedBy]
+    .sort()
+    .flatMap((id) => earlierRunOf(before, id) ?? (isChanged ? { job: id, ...files } : []))
+    .map((run) => ({ ...settings, ...run }));
   return {
     spec: { ...spec, retryOf: job.id, inheritedShards: inherited.length, ...(earlierRuns.length > 0 && { earlierRuns }) },
     inherited,

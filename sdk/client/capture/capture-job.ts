@@ -1,286 +1,214 @@
 import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 
-import { captureVariable, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { captureVariable } from '#contract/environments/capture.ts';
+import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
-import type { FileWork } from '#contract/jobs/job-file.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
+import { Constraints } from '#contract/jobs/requirements.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { sha256Of } from '#runtime/files/file-platform.ts';
 
-import { sharedReason } from '../installed/installation-folder.ts';
 import { listed } from '../pack/amounts.ts';
-import type { Captured, Capturing, Repair } from '../pack/environment/packed-environment.ts';
-import { pathBelow } from '../pack/find-inputs.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
+import type { Captured, Repair } from '../pack/environment/packed-environment.ts';
+import { OWN_STDIN, packStdin } from '../pack/pack-stdin.ts';
 import { packTimes } from '../pack/pack-times.ts';
-import type { CaptureHost, Packing, TrialResult } from '../pack/packing.ts';
-import { type FoundFile, isFolder, REASONS } from '../pack/walk-files.ts';
-import { type CaptureList, readCaptureList, writeCaptureList } from './capture-list.ts';
+import { type CaptureList, EMPTY_LIST, readCaptureList, writeCaptureList } from './capture-list.ts';
+import { baseOf, type CaptureBase } from './capture-base.ts';
 import { shortPath, summaryOf } from './capture-summary.ts';
-import { type CaptureBase, CapturedFiles } from './captured-files.ts';
-import type { CheckedShard } from './checked-shard.ts';
-import { chooseRepair } from './choose-repair.ts';
-import { INSTEAD_OF_EACH } from './describe-checks.ts';
-import { firstUploadOf } from './first-upload.ts';
-import { besideOriginal, type MovedFile, movedFile } from './moved-files.ts';
-import { outputPatternOf } from './outer-outputs.ts';
+import { CapturedFiles } from './captured-files.ts';
+import type { CheckedShard, Difference } from './checked-shard.ts';
+import { tryMarked } from './choose-repair.ts';
+import { withConsent, withMissed } from './consent.ts';
+import type { FirstUpload } from './first-upload.ts';
 import { renewList } from './renew-list.ts';
 import { SecretFiles } from './secret-files.ts';
-import { withFindings } from './trial-findings.ts';
-import { type UserSettings, userSettings } from './user-settings.ts';
-import { foldersToWiden } from './widen-folders.ts';
+import { TRIAL_SECONDS, trialObstacle, tryShard, tryToRepair } from './try-shard.ts';
 
-/** `capture`: tries a shard on this machine, and adds what it used to the job (decision 0113). */
+/** Adds what trials on this machine have used to a job, in advance or as a repair (decision 0113). */
 
-const TRIAL_SECONDS = 60;
-/** The trial of a repair gets this many times as long as its shard has run, and a minute. */
-const REPAIR_TIME_FACTOR = 3;
-const CUT_REPAIR_SECONDS = 600;
 const SECRET = 'looks secret; --input FILE sends it';
-/** The default working directory leaves files out for these reasons, but the capture sends what is used of them. */
-const SENT_IF_USED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.ignored, REASONS.outerLink]);
 
-interface Base extends CaptureBase {
-  /** Ends a trial. */
-  readonly signal?: AbortSignal;
-}
-
-const sizeOf = (list: CaptureList): number => list.used.length + list.listed.length + list.absent.length;
-
-function ownFileOf({ spec, shardFiles }: Base, shard: number): FoundFile | undefined {
-  return 'table' in spec.shards && spec.shards.table.placeFiles === true ? shardFiles[shard] : undefined;
-}
-
-function movedFileOf(base: Base, shard: number): MovedFile | undefined {
-  const own = ownFileOf(base, shard);
-  return own && movedFile(path.join(base.capture.workdir, own.path), own.location);
-}
-
-/** @throws GridError BAD_SPEC, NOT_FOUND */
-export function startCapture(packing: Packing, job: FileWork, host: CaptureHost): Capturing {
-  return new JobCapture(packing, job, host);
-}
-
-class JobCapture implements Capturing {
-  readonly work: FileWork;
-  readonly listName: string;
-  readonly #packing: Packing;
-  readonly #host: CaptureHost;
-  readonly #settings: UserSettings;
-  readonly #inputs: Readonly<Record<'inner' | 'outer', string[]>> = { inner: [], outer: [] };
-  readonly #earlier: CaptureList | undefined;
-  readonly #named: readonly string[];
+export class JobCapture {
+  readonly #first: FirstUpload;
+  readonly #listName: string;
   readonly #secrets: SecretFiles;
   readonly #shownLines = new Set<string>();
+  #base: CaptureBase;
+  #list: CaptureList | undefined;
+  /** What the job or its last repair has. */
+  #files: CapturedFiles | undefined;
+  #stdin: ObjectRef | undefined;
 
-  constructor(packing: Packing, job: FileWork, host: CaptureHost) {
-    this.#packing = packing;
-    this.#host = host;
-    const given = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.');
-    if (!isFolder(given))
-      throw new GridError('BAD_SPEC', `${given} is not a folder, so a trial cannot run in it`, { fix: 'unpack it first' });
-    const workdir = realpathSync(given);
-    const settings = userSettings(workdir, job, packing.options.variables ?? process.env);
-    const outputs = job.outputs?.map((pattern) => outputPatternOf(pattern, settings.capture));
-    const hasOuterOutputs = outputs?.some((pattern, n) => pattern !== job.outputs?.[n] && pattern.startsWith(`${OUTER_OUTPUTS}/`));
-    this.#settings = { ...settings, capture: { ...settings.capture, ...(hasOuterOutputs && { hasOuterOutputs }) } };
-    const inputs = job.inputs?.filter((name, n) => this.#addInput(name, `inputs[${n}]`));
-    this.work = { ...job, inputs, ...(outputs && { outputs }), ...(sharedReason(workdir) !== undefined && { workdir: false }) };
-    // Search paths decide which files a program uses, and so do the installed packages.
-    const paths = Object.entries({ ...this.#settings.variables, ...job.env }).filter(
-      ([name, value]) => /^(LANG|LC_|TZ)/.test(name) || value.includes('/'),
+  constructor(first: FirstUpload, listName: string) {
+    const { packing, job, view } = first;
+    const earlier = readCaptureList(listName);
+    // The list of a Debian package's files changes with its version.
+    const isOutdated =
+      Boolean(earlier?.system.length) && (ifPossible(() => statSync('/var/lib/dpkg/status').mtimeMs) ?? 0) > (earlier?.triedAt ?? 0);
+    const inputs = (job.inputs ?? []).flatMap((name) => ifPossible(() => realpathSync(path.resolve(packing.folder, name))) ?? []);
+    this.#first = first;
+    this.#listName = listName;
+    this.#list = isOutdated ? undefined : earlier;
+    // `capture` withholds the secrets in a folder from outside the project, because its input is new to the job.
+    const named = inputs.flatMap((each) => (view.scope === undefined && !each.startsWith(`${first.workdir}/`) ? each : [each, `${each}/`]));
+    this.#secrets = new SecretFiles(earlier?.cleared ?? [], named);
+    const isWhole = view.scope === undefined || Boolean(this.#list?.system.length) || packing.options.again?.isWhole === true;
+    this.#base = baseOf(first, this.#secrets, isWhole);
+    const { written } = first.disk;
+    first.disk.treatAsInputs([...(this.#list?.listed ?? []), ...(this.#list?.used ?? []).filter((each) => !written.includes(each))]);
+  }
+
+  get origin(): Captured['origin'] {
+    const { view, disk } = this.#base;
+    const ofWhole = view.scope === undefined && { scope: undefined, software: 'machine' as const };
+    return { captureList: this.#listName, outFolders: [...disk.written], ...ofWhole };
+  }
+
+  /** Packs what earlier runs have needed. Only a job with `capture` may run a trial first. */
+  async inAdvance(): Promise<Captured['changes']> {
+    const base = this.#base;
+    const { packing, job, capture } = base;
+    if (packing.options.again !== undefined) return {};
+    const renewed = this.#list && renewList(this.#list, base);
+    const files = await CapturedFiles.select(
+      base,
+      isCapturedInAdvance(job) ? await this.#tryFirst(renewed) : (renewed?.list ?? EMPTY_LIST),
     );
-    const packages = ifPossible(() => statSync('/var/lib/dpkg/status').mtimeMs);
-    this.listName = `capture-${sha256Of(Buffer.from(JSON.stringify([2, workdir, job.run, paths, packages])))}`;
-    this.#earlier = readCaptureList(this.listName);
-    this.#named = [...this.#inputs.outer.map((each) => realpathSync(each)), ...this.#inputs.inner.flatMap((each) => [each, `${each}/`])];
-    this.#secrets = new SecretFiles(this.#earlier?.cleared ?? [], this.#named);
-  }
-
-  /** Returns whether the input is packed as in any job. */
-  #addInput(name: string, field: string): boolean {
-    const { folder } = this.#packing;
-    const location = path.resolve(folder, name);
-    let real: string;
-    try {
-      real = realpathSync(location);
-    } catch (error) {
-      throw this.#packing.unreadable(name, field, error);
-    }
-    const reason = isFolder(real) ? sharedReason(real) : undefined;
-    if (reason !== undefined)
-      throw new GridError('BAD_SPEC', `${name} ${reason}, so it is not sent`, { path: field, fix: 'name a folder in it' });
-    const isInner = real === location && folder === this.#settings.capture.workdir && Boolean(pathBelow(folder, real));
-    this.#inputs[isInner ? 'inner' : 'outer'].push(location);
-    return isInner;
-  }
-
-  async complete(given: JobSpec, shardFiles: readonly FoundFile[]): Promise<Captured> {
-    const packing = this.#packing;
-    const { capture, variables } = this.#settings;
-    const stillOut = packing.leftOut.filter(({ reason }) => !SENT_IF_USED.has(reason));
-    const spec = { ...given, env: { ...variables, ...given.env, ...captureVariable(capture) } };
-    const base: Base = {
-      ...firstUploadOf({ packing, job: this.work, spec, workdir: capture.workdir, view: capture, shardFiles }, capture.home),
-      capture,
-      inputs: this.#inputs.outer,
-      secrets: this.#secrets,
-      unsendable: stillOut.flatMap((entry) => (entry.reason === REASONS.webhook ? path.join(capture.workdir, entry.path) : [])),
-    };
-    const outFolders = base.disk.written;
-    base.disk.treatAsInputs([
-      ...(this.#earlier?.listed ?? []),
-      ...(this.#earlier?.used ?? []).filter((each) => !outFolders.includes(each)),
-    ]);
-    let files = await CapturedFiles.select(base, await this.#currentList(base));
     const { list, tree } = files;
-    const usedSecrets = [...list.withheld, ...tree.refused.keys()].filter(
-      (each) => this.#isReported(each, list) && this.#secrets.hasAt(each),
-    );
-    packing.leftOut.splice(0, Infinity, ...stillOut, ...usedSecrets.map((each) => ({ path: shortPath(each, capture), reason: SECRET })));
-    for (const [name, value] of Object.entries(variables))
-      if (/(?<!\$)\{\w+\}/.test(value))
-        packing.warnings.push(`the value of ${name} has braces, which shards take for a placeholder if the job has that name`);
-    if (packing.outerLinks.length > 0)
-      packing.warnings.push(`shards get no link that leads out of their folders (${listed(packing.outerLinks)}), ${INSTEAD_OF_EACH}`);
-    await this.#confirm(files);
-    const moved = shardFiles.flatMap((_, shard) => (movedFileOf(base, shard) === undefined ? [] : (shardFiles[shard]?.path ?? [])));
-    if (moved.length > 0) this.#host.note(`note: shards get copies of ${listed(moved)}, whose originals have other real paths`);
+    if (isCapturedInAdvance(job)) {
+      // The unused keys in a package's tests are not worth a message.
+      const refused = [...tree.refused.keys()].filter((each) => !list.packages.some((folder) => each.startsWith(`${folder}/`)));
+      const secrets = [...list.withheld, ...refused].filter((each) => this.#secrets.hasAt(each));
+      packing.leftOut.push(...secrets.map((each) => ({ path: shortPath(each, capture), reason: SECRET })));
+    }
+    await this.#announce(files, 'what earlier runs needed');
+    return this.#adopt(files);
+  }
 
-    const env = { ...base.spec.env, ...captureVariable({ ...capture, cuda: given.resources?.gpu && files.cuda }) };
-    const constraints = { ...given.constraints, arch: [process.arch] } as JobSpec['constraints'];
-    return {
-      changes: { env, constraints, bundles: [...(given.bundles ?? []), ...(await files.pack())] },
-      objects: [],
-      origin: { captureList: this.listName, outFolders: [...base.disk.written], withheldVariables: [...this.#settings.withheld] },
-      repair: async (marked, signal) => {
-        const before = files;
-        const tryShard = async (shard: CheckedShard, missed: readonly string[]): Promise<CapturedFiles['provides']> => {
-          files = await CapturedFiles.select(base, await this.#tryMarked({ ...base, signal }, files.list, shard, missed));
-          return files.provides;
-        };
-        const shards = await chooseRepair(marked, {
-          provides: before.provides,
-          tryShard,
-          hasGrown: () => sizeOf(files.list) > sizeOf(before.list),
-        });
-        return typeof shards === 'string' ? shards : this.#packRepair(base, shards, before, files);
-      },
-    };
+  readonly repair: Captured['repair'] = async (marked, signal, isEarly = false) => {
+    const { packing, job, spec } = this.#first;
+    const before = this.#files;
+    const isInput = ({ kind }: Difference): boolean => kind === 'input';
+    const lacking = marked.map((shard) => ({ ...shard, misses: shard.misses.filter((miss) => !isInput(miss)) }));
+    const readsInput = marked.some(({ misses }) => misses.some(isInput)) && this.#stdin === undefined;
+    if (readsInput) this.#stdin = await packStdin(packing, { ...job, stdin: OWN_STDIN });
+    const files = await this.#provide(lacking, signal, isEarly);
+    if (typeof files === 'string') return files;
+    const gains = ({ misses }: CheckedShard): boolean =>
+      misses.some((miss) => (isInput(miss) ? readsInput : files.provides(miss) && before?.provides(miss) !== true));
+    const shards = marked.filter(gains).map(({ shard }) => shard);
+    if (shards.length === 0) return 'their trials here did not use what they lacked';
+    if (lacking.some(({ misses }) => misses.length > 0)) {
+      await this.#announce(files, 'what shards need');
+      // Only now, so that no later run sends what the user has declined.
+      this.#save(files.list);
+    }
+    // Inherited results would be those of older files, and no later run could reuse them.
+    const repeatsAll = spec.cache === true || files.hasChangedSince(packing.options.again?.packedAt ?? packing.startedAt, before);
+    return this.#packRepair(files, repeatsAll ? Array.from({ length: mapShardCount(spec) }, (_, shard) => shard) : shards);
+  };
+
+  /** The files that these shards should get, or why there are none. */
+  async #provide(marked: readonly CheckedShard[], signal: AbortSignal, isEarly: boolean): Promise<CapturedFiles | string> {
+    const misses = marked.flatMap((shard) => shard.misses);
+    const earlier = this.#list === undefined ? EMPTY_LIST : renewList(this.#list, this.#base).list;
+    let obstacle = trialObstacle(this.#first);
+    const needsSystem = obstacle === undefined && this.#base.view.scope === 'user' && misses.some(({ kind }) => kind === 'software');
+    const chosen = needsSystem ? baseOf(this.#first, this.#secrets, true) : this.#base;
+    const base = { ...chosen, spec: { ...chosen.spec, stdin: this.#stdin ?? chosen.spec.stdin } };
+    let files = await CapturedFiles.select(base, earlier);
+    const isAdvance = isCapturedInAdvance(base.job);
+    try {
+      // A remembered list may have grown since the job was packed.
+      const provides = (miss: Difference): boolean => files.provides(miss) && this.#files?.provides(miss) !== true;
+      const attempt = async (shard: CheckedShard, missed: readonly string[]): Promise<void> => {
+        files = await CapturedFiles.select(base, await tryToRepair(base, files.list, { shard, missed, isEarly, signal }));
+      };
+      const gaveUp = obstacle ?? (await tryMarked(marked, { provides, attempt, shards: isEarly ? mapShardCount(base.spec) : 0 }));
+      if (obstacle === undefined) return gaveUp ?? (isAdvance ? files : await withConsent(files, misses));
+    } catch (error) {
+      if (isAdvance || !(error instanceof GridError) || error.code !== 'BAD_CONFIGURATION') throw error;
+      obstacle = error.message;
+    }
+    return withMissed(await CapturedFiles.select(this.#base, earlier), marked, obstacle);
   }
 
   /** The earlier list, unless a trial is due: because shards have missed files, or because the disk would give its trial other answers. */
-  async #currentList(base: Base): Promise<CaptureList> {
-    const { list: kept, isStale = true } = this.#earlier === undefined ? {} : renewList(this.#earlier, base);
+  async #tryFirst({ list: kept, isStale = true }: Partial<ReturnType<typeof renewList>> = {}): Promise<CaptureList> {
+    const { packing, job, spec } = this.#base;
+    const host = packing.options.captureHost;
     // Without records, nothing else would show that a list is out of date.
-    const next = this.#host.onlyShard ?? kept?.nextShard;
-    if (kept !== undefined && !isStale && next === undefined && base.spec.watch !== false) return kept;
-    const shard = Math.min(next ?? 0, mapShardCount(base.spec) - 1);
+    const next = host?.onlyShard ?? kept?.nextShard;
+    if (kept !== undefined && !isStale && next === undefined && spec.watch !== false) return kept;
+    const shard = Math.min(next ?? 0, mapShardCount(spec) - 1);
     const seconds = kept?.wasCut === true && kept.nextShard !== undefined ? undefined : TRIAL_SECONDS;
-    const { list, trial } = await this.#try(base, kept, shard, seconds);
-    if (trial.wasCut)
-      this.#host.note(`note: the trial was stopped after ${TRIAL_SECONDS} s. If shards miss files, the next trial runs longer`);
-    if (trial.failure !== undefined && base.spec.watch === false)
-      base.packing.warnings.push(
-        `shard ${shard} failed in its trial, which has no network and no secrets, so files may be missing: ${trial.failure}`,
-      );
-    else if (trial.failure !== undefined)
-      this.#host.note(`note: shard ${shard} failed in its trial, which has no network and no secrets: ${trial.failure}`);
+    const { list, trial } = await tryShard(this.#base, kept ?? EMPTY_LIST, { shard, seconds });
+    if (trial.wasCut) host?.note(`note: the trial was stopped after ${TRIAL_SECONDS} s. If shards miss files, the next trial runs longer`);
+    if (trial.failure !== undefined)
+      host?.note(`note: shard ${shard} failed in its trial, which has no network and no secrets: ${trial.failure}`);
     // A miss of compiled modules is common, and these jobs cannot repair it by themselves.
-    const hasBytecode = list.hasBytecode || trial.wasCut || hasEffects(base.spec) || this.work.notify !== undefined;
-    return this.#save({
-      ...list,
-      hasBytecode,
-      triedAt: base.packing.startedAt,
-      nextShard: trial.failure === undefined ? undefined : shard,
-    });
-  }
-
-  async #tryMarked(base: Base, earlier: CaptureList, { shard, seconds }: CheckedShard, missed: readonly string[]): Promise<CaptureList> {
-    const limit = Math.ceil((earlier.wasCut ? CUT_REPAIR_SECONDS : TRIAL_SECONDS) + REPAIR_TIME_FACTOR * (seconds ?? 0));
-    const { list, trial } = await this.#try(base, earlier, shard, limit);
-    const isBytecode = (location: string): boolean => location.includes('/__pycache__');
-    const widened = foldersToWiden(
-      earlier.used,
-      trial.files,
-      missed.filter((location) => !isBytecode(location)),
-      base.spec.onFailure === 'stop',
-    );
-    const hasBytecode = list.hasBytecode || missed.some(isBytecode);
-    return { ...list, hasBytecode, widened: [...new Set([...list.widened, ...widened])] };
-  }
-
-  async #try(
-    base: Base,
-    earlier: CaptureList | undefined,
-    shard: number,
-    seconds: number | undefined,
-  ): Promise<{ list: CaptureList; trial: TrialResult }> {
-    const { packing, spec, capture, sent } = base;
-    const triedAt = Date.now();
-    const objects = packing.parts.flatMap((part) => part.objects);
-    // Each shard brings its own file or folder, with any secrets in it.
-    const own = ownFileOf(base, shard);
-    const named = own === undefined ? this.#named : [...this.#named, own.location, `${own.location}/`];
-    const all = await this.#host.tryShard({ spec, objects }, { shard, seconds, named }, base.signal);
-    base.disk.treatAsInputs([...all.files, ...all.listed]);
-    const moved = movedFileOf(base, shard);
-    const shared = (locations: readonly string[]): readonly string[] =>
-      own === undefined ? locations : locations.filter((location) => pathBelow(path.join(capture.workdir, own.path), location) === null);
-    const isCaptured = (location: string): boolean => !base.disk.isWrittenByCli(location);
-    const trial = {
-      ...all,
-      used: shared(all.used).filter(isCaptured),
-      files: shared(all.files).filter(isCaptured),
-      listed: shared(all.listed),
-      absent: all.absent.filter((location) => moved === undefined || besideOriginal(moved, location) === undefined),
-    };
-    packing.step = 'finding the packages that the trial used';
-    const found = await withFindings(trial, earlier, packing, { workdir: capture.workdir, variables: this.#settings.variables, sent });
-    const { shown = [], wasCut = false, hasBytecode = false } = earlier ?? {};
-    return { trial, list: { ...found, cleared: [], shown, triedAt, wasCut: wasCut || trial.wasCut, hasBytecode } };
+    const hasBytecode = list.hasBytecode || trial.wasCut || hasEffects(spec) || job.notify !== undefined;
+    const nextShard = trial.failure === undefined ? undefined : shard;
+    return this.#save({ ...list, hasBytecode, wasCut: list.wasCut || trial.wasCut, triedAt: packing.startedAt, nextShard });
   }
 
   #save(list: CaptureList): CaptureList {
-    writeCaptureList(this.listName, list);
+    writeCaptureList(this.#listName, { ...list, cleared: [...this.#secrets.cleared] });
     return list;
   }
 
-  /** Shows what will be sent, and asks if that has grown. */
-  async #confirm(files: CapturedFiles): Promise<void> {
-    const { list, trees, standIns } = files;
-    const { lines: summary, items } = summaryOf(trees, standIns, list.widened, this.#settings);
-    const lines = [...summary, ...files.lostAttributes()];
+  /** Says what will be sent. For `capture`, it also asks if that has grown. */
+  async #announce(files: CapturedFiles, what: string): Promise<void> {
+    const { list, trees, standIns, base } = files;
+    const host = base.packing.options.captureHost;
+    const { lines, items, brief } = summaryOf(trees, standIns, list.widened, base.settings);
+    if (!isCapturedInAdvance(base.job)) return void (list !== EMPTY_LIST && brief !== '' && host?.note(`sending ${what}: ${brief}`));
     const added = items.filter((item) => !list.shown.includes(item));
-    for (const line of lines.filter((each) => !this.#shownLines.has(each))) this.#host.note(line);
-    for (const line of lines) this.#shownLines.add(line);
-    if (added.length > 0) await this.#host.confirm(list.shown.length === 0 ? ['these files and variables'] : added);
+    for (const line of [...lines, ...files.lostAttributes()].filter((each) => !this.#shownLines.has(each))) {
+      host?.note(line);
+      this.#shownLines.add(line);
+    }
+    if (added.length > 0 && (await host?.ask(`Send ${list.shown.length === 0 ? 'these files and variables' : listed(added)}?`)) === false)
+      throw new GridError('CONFLICT', 'nothing was sent', { fix: 'name what the job needs with --input and --bring' });
     list.shown = [...list.shown, ...added];
-    if (added.length > 0 || this.#secrets.hasRead) this.#save({ ...list, cleared: [...this.#secrets.cleared] });
+    if (added.length > 0 || this.#secrets.hasRead) this.#save(list);
   }
 
-  async #packRepair({ packing, spec, capture }: Base, shards: number[], before: CapturedFiles, files: CapturedFiles): Promise<Repair> {
-    await this.#confirm(files);
-    // Only now, so that no later run sends what the user has declined.
-    this.#save({ ...files.list, cleared: [...this.#secrets.cleared] });
-    const { length } = packing.parts;
+  /** Packs the files, and returns the fields of the job that has them. A repair and the next run get equal ones, as `cache` needs. */
+  async #adopt(files: CapturedFiles): Promise<Captured['changes']> {
+    const { spec, view, settings } = files.base;
+    const isWhole = view.scope === undefined;
     const bundles = [...(spec.bundles ?? []), ...(await files.pack())];
-    const times = packTimes(packing);
-    const changed = [...files.trees.project.files, ...files.trees.root.files]
-      .filter(({ location, modifiedMs }) => (before.tree.files.get(location)?.modifiedMs ?? modifiedMs) !== modifiedMs)
-      .map(({ location }) => shortPath(location, capture));
-    return {
-      request: { shards, bundles, fileTimes: times?.ref },
-      objects: [...packing.parts.slice(length).flatMap((part) => part.objects), ...(times === undefined ? [] : [times])],
-      warnings:
-        changed.length === 0 || shards.length === mapShardCount(spec)
-          ? []
-          : [`${listed(changed)} changed during the job, and only the repeated shards get the new version`],
+    const flags = {
+      hasUnsentInput: this.#stdin === undefined ? view.hasUnsentInput : undefined,
+      hasOuterFiles: (!isWhole && files.hasOuterFiles) || undefined,
+      cuda: isWhole ? spec.resources?.gpu && files.cuda : undefined,
     };
+    const native = { arch: [process.arch], ...(!isWhole && { os: ['linux'] }) };
+    this.#files = files;
+    this.#list = files.list;
+    this.#base = files.base;
+    return {
+      bundles,
+      env: { ...(isWhole && settings.variables), ...spec.env, ...captureVariable({ ...view, ...flags }) },
+      ...((isWhole || files.hasPrograms) && { constraints: Constraints.parse({ ...spec.constraints, ...native }) }),
+      ...(isWhole && { run: spec.run, environment: undefined }),
+    } satisfies Partial<JobSpec>;
   }
 
-  /** The unused keys in a package's tests are not worth a message. */
-  #isReported(location: string, { withheld, packages }: CaptureList): boolean {
-    return withheld.includes(location) || !packages.some((folder) => location.startsWith(`${folder}/`));
+  async #packRepair(files: CapturedFiles, shards: number[]): Promise<Repair> {
+    const { packing, job, view } = files.base;
+    const { length } = packing.parts;
+    const { environment: _environment, ...changes } = await this.#adopt(files);
+    const times = takesFileTimes(job) || view.scope === undefined ? packTimes(packing) : undefined;
+    const input = packing.parts.slice(0, length).flatMap(({ objects }) => objects.filter(({ ref }) => ref === this.#stdin));
+    return {
+      request: { ...changes, shards, fileTimes: times?.ref, stdin: this.#stdin },
+      objects: [...input, ...packing.parts.slice(length).flatMap((part) => part.objects), ...(times === undefined ? [] : [times])],
+      warnings: [],
+      origin: this.origin,
+    };
   }
 }

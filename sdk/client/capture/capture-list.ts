@@ -1,11 +1,12 @@
 import { z } from 'zod';
 
 import { ifPossible } from '#runtime/errors.ts';
+import { sha256Of } from '#runtime/files/file-platform.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 /** What the trials of one command in one project have used. It is kept in the client's cache. All paths are absolute. */
 export const CaptureList = z.object({
-  /** The files, links and folders of Debian packages, and of the basic tools. */
+  /** The files, links and folders of Debian packages, and of the basic tools. Empty unless the capture is whole. */
   system: z.array(z.string()),
   /** See `TrialResult`. */
   used: z.array(z.string()),
@@ -31,6 +32,18 @@ export const CaptureList = z.object({
   nextShard: z.number().int().nonnegative().optional(),
 });
 export type CaptureList = z.infer<typeof CaptureList>;
+
+export const EMPTY_LIST: CaptureList = {
+  ...{ system: [], used: [], listed: [], imported: [], absent: [], packages: [], widened: [], withheld: [], cleared: [], shown: [] },
+  triedAt: 0,
+  wasCut: false,
+  hasBytecode: false,
+};
+
+/** The name of a list in the client's cache. */
+export function cacheName(...key: unknown[]): string {
+  return `capture-${sha256Of(Buffer.from(JSON.stringify(key)))}`;
+}
 
 export function readCaptureList(name: string): CaptureList | undefined {
   return ifPossible(() => CaptureList.parse(JSON.parse(readScan(name) ?? '')));

@@ -15,6 +15,8 @@ const SYSTEM = 'system software';
 
 export interface CaptureSummary {
   readonly lines: readonly string[];
+  /** The files, or else the folders whose names are sent. */
+  readonly brief: string;
   /** The folders, and the names of the variables after a `$`. */
   readonly items: readonly string[];
 }
@@ -25,7 +27,7 @@ export function shortPath(location: string, { workdir, home }: Pick<Capture, 'wo
 }
 
 /** The folder under which a file is reported. */
-function groupOf(location: string, capture: Capture): string {
+export function groupOf(location: string, capture: Capture): string {
   const name = shortPath(location, capture);
   if (SYSTEM_PATH.test(name) && !/^\/(usr\/local|var)\//.test(name)) return SYSTEM;
   return /^(~\/(\.(cache|config|local(\/\w+)?)\/)?|\/(usr\/local\/|var\/lib\/|[^/]+\/)?)?[^/]+\/?/.exec(name)?.[0] ?? name;
@@ -48,9 +50,11 @@ export function summaryOf(
   const named = [...new Set(Array.from(folders, (folder) => (folder === '/' ? folder : groupOf(`${folder}/`, capture) || './')))].sort();
   const whole = widened.map((folder) => shortPath(`${folder}/`, capture) || './');
   const names = [...Object.keys(variables), ...(capture.variables ?? []).map(([name]) => variableLabel(name))].sort();
+  const files = groups.map(([group, bytes]) => `${group} (${sizeText(bytes)})`).join(', ');
   return {
+    brief: files || (named.length === 0 ? '' : `the names in ${listed(named)}`),
     lines: [
-      `captured files: ${groups.map(([group, bytes]) => `${group} (${sizeText(bytes)})`).join(', ')}`,
+      `captured files: ${files}`,
       ...(whole.length === 0 ? [] : [`captured folders: all visible files in ${whole.join(', ')}, because shards use different ones`]),
       ...(named.length === 0 ? [] : [`captured names: those of unsent entries in ${named.join(', ')}`]),
       `captured variables: ${names.join(', ')}`,

@@ -1,31 +1,22 @@
 import path from 'node:path';
 
-import { type Capture, CAPTURED_ROOT } from '#contract/environments/capture.ts';
+import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
+import { startOf } from '../file-rules/secrets.ts';
 import type { SystemTree } from '../installed/system-tree.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import { packTree } from '../pack/pack-tree.ts';
 import { bundleLimit } from '../pack/walk-tree.ts';
+import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 import { type CapturedTrees, selectFiles, treesOf } from './captured-tree.ts';
 import type { Difference } from './checked-shard.ts';
-import type { FirstUpload } from './first-upload.ts';
 import { lostAttributes } from './lost-attributes.ts';
-import type { SecretFiles } from './secret-files.ts';
 import { packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
 import type { UserDisk } from './user-disk.ts';
-
-/** What a job is without its captured files. */
-export interface CaptureBase extends FirstUpload {
-  /** With this machine's paths. */
-  readonly capture: Capture;
-  /** The inputs outside the working directory. */
-  readonly inputs: readonly string[];
-  readonly secrets: SecretFiles;
-  /** Job files with the URL of a webhook. */
-  readonly unsendable: readonly string[];
-}
 
 /** The files and names that a list stands for at one moment. */
 export class CapturedFiles {
@@ -33,35 +24,58 @@ export class CapturedFiles {
   readonly tree: SystemTree;
   readonly standIns: StandIns;
   readonly trees: CapturedTrees;
-  readonly #base: CaptureBase;
+  readonly base: CaptureBase;
   readonly #complete: ReadonlySet<string>;
 
   /** @throws GridError BAD_SPEC, TOO_LARGE */
   static async select(base: CaptureBase, list: CaptureList): Promise<CapturedFiles> {
-    const { packing, disk, unsendable } = base;
-    packing.step = 'listing the captured files';
-    const isLeftOut = (location: string): boolean => disk.isWrittenByCli(location) || unsendable.includes(location);
-    return new CapturedFiles(base, list, await selectFiles(packing, list, { ...base, isLeftOut }));
+    base.packing.step = 'listing the captured files';
+    return new CapturedFiles(base, list, await selectFiles(base, list));
   }
 
   private constructor(base: CaptureBase, list: CaptureList, tree: SystemTree) {
-    const { packing, capture, sent } = base;
-    this.#base = base;
+    this.base = base;
     this.list = list;
     this.tree = tree;
     this.standIns = selectStandIns(base, list, tree);
     this.#complete = new Set(this.standIns.complete);
-    this.trees = treesOf(packing, tree, capture, (location) => tree.files.has(location) && sent.has(location));
+    this.trees = treesOf(base, tree);
     for (const { files, others } of [this.trees.project, this.trees.root]) bundleLimit('the capture')(files.length + others.length, 0);
   }
 
   /** Whether a shard with these files would not have this miss. */
   readonly provides = ({ kind, location, named }: Difference): boolean => {
     if (kind === 'listing') return this.#complete.has(location);
+    if (kind === 'software' && this.list.system.length === 0) return false;
     const has = (entry: ReturnType<UserDisk['entryAt']>): boolean =>
       typeof entry === 'object' && (this.tree.has(entry.real) || this.standIns.entries.get(entry.real) === 'folder');
-    return parentsOf(`${named}/`).every((step) => step === '' || has(this.#base.disk.entryAt(step)));
+    const hasAll = (step: string): boolean =>
+      step === path.dirname(step) || (has(this.base.disk.entryAt(step)) && hasAll(path.dirname(step)));
+    return hasAll(named);
   };
+
+  get hasOuterFiles(): boolean {
+    const { files, others } = this.trees.root;
+    const outer = [...files, ...others].map((entry) => entry.path.slice(CAPTURED_ROOT.length));
+    return [...outer, ...this.#complete].some((location) => pathBelow(this.base.workdir, location) === null);
+  }
+
+  /** Whether any file is a program or library for this machine's processor. */
+  get hasPrograms(): boolean {
+    const isBinary = (location: string): boolean => ifPossible(() => startOf(location).startsWith('\x7fELF')) === true;
+    const { project, root } = this.trees;
+    return [...project.files, ...root.files].some(
+      (file) => (file.executable || /\.(so|node)\b/.test(file.path)) && isBinary(file.location),
+    );
+  }
+
+  /** Whether a file is newer than the version that finished shards may have read. */
+  hasChangedSince(packedAt: number, before: CapturedFiles | undefined): boolean {
+    const { project, root } = this.trees;
+    return [...project.files, ...root.files].some(({ location, modifiedMs, changedMs = 0 }) =>
+      before === undefined ? changedMs > packedAt : (before.tree.files.get(location)?.modifiedMs ?? modifiedMs) !== modifiedMs,
+    );
+  }
 
   /** The major version of the CUDA runtime that the trial has loaded, or else of those that are sent. */
   get cuda(): number | undefined {
@@ -73,7 +87,7 @@ export class CapturedFiles {
 
   /** Of a package, only the used files are examined, because many have hard links that no program notices. */
   lostAttributes(): string[] {
-    const { packing, capture, ownFiles } = this.#base;
+    const { packing, capture, ownFiles } = this.base;
     const used = new Set(this.list.used);
     const packaged = new Set([...this.list.system, ...this.list.packages]);
     const matters = (location: string): boolean => used.has(location) || !parentsOf(`${location}/`).some((step) => packaged.has(step));
@@ -85,14 +99,14 @@ export class CapturedFiles {
   }
 
   async pack(): Promise<Bundle[]> {
-    const { packing, capture, disk, others } = this.#base;
+    const { packing, disk } = this.base;
     const { project, root } = this.trees;
     const isEmpty = project.files.length + project.others.length === 0;
     const inProject = isEmpty ? [] : [await packTree(packing, 'captured files of the project', project)];
     const absent = this.list.absent.filter((location) => !disk.isWrittenByCli(location)).sort();
-    const links = restoredLinks(new Set([...this.tree.links.keys(), ...others]), capture.workdir);
+    const links = restoredLinks(this.base, this.tree.links.keys());
     const { length } = packing.locations;
-    const outside = await packTree(packing, 'captured files', root, [packStandIns(this.#base, this.standIns, { absent, links })]);
+    const outside = await packTree(packing, 'captured files', root, [packStandIns(this.base, this.standIns, { absent, links })]);
     // These were checked for secrets.
     packing.locations.length = length;
     return [...inProject, { ...outside, readOnly: true }];

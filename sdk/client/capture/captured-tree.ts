@@ -1,16 +1,16 @@
-import { lstatSync, readdirSync } from 'node:fs';
+import { lstatSync, readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 
-import { CAPTURED_ROOT, type Capture, RESERVED_PATH } from '#contract/environments/capture.ts';
+import { CAPTURED_ROOT, RESERVED_PATH } from '#contract/environments/capture.ts';
 import { belongsToMachine } from '#contract/environments/machine-paths.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { linkProblem } from '#runtime/files/relative-path.ts';
 
 import { SystemTree } from '../installed/system-tree.ts';
-import type { Packing } from '../pack/packing.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import type { Tree } from '../pack/walk-tree.ts';
+import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
-import type { SecretFiles } from './secret-files.ts';
 import { visibleFilesIn } from './widen-folders.ts';
 
 /** Turns the list of a capture into the files that this machine has now. */
@@ -20,20 +20,8 @@ const NESTED = new Set(['.git', '__pycache__', 'node_modules', 'site-packages', 
 
 const namesIn = (folder: string): string[] => ifPossible(() => readdirSync(folder)) ?? [];
 
-interface Selecting {
-  /** The inputs outside the working directory. */
-  readonly inputs: readonly string[];
-  readonly capture: Capture;
-  readonly secrets: SecretFiles;
-  readonly isLeftOut: (location: string) => boolean;
-}
-
 /** @throws GridError BAD_SPEC */
-export async function selectFiles(
-  packing: Packing,
-  list: CaptureList,
-  { inputs, capture, secrets, isLeftOut }: Selecting,
-): Promise<SystemTree> {
+export async function selectFiles({ packing, inputs, capture, secrets, maySend }: CaptureBase, list: CaptureList): Promise<SystemTree> {
   const tree = new SystemTree('all');
   const walked = new Set<string>();
   async function walk(location: string, skipped?: ReadonlySet<string>): Promise<void> {
@@ -51,13 +39,13 @@ export async function selectFiles(
   for (const folder of list.packages) await walk(folder, NESTED);
   if (list.hasBytecode) addBytecode(tree);
   for (const location of [...list.used, ...list.widened.flatMap(visibleFilesIn)]) tree.add(location);
-  for (const location of ['/etc/localtime', capture.workdir]) tree.follow(location);
+  for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir].flat()) tree.follow(location);
   for (const input of inputs) await walk(tree.follow(input) ?? input);
-  const realHome = tree.follow(capture.home);
+  const realHome = capture.scope === undefined ? tree.follow(capture.home) : ifPossible(() => realpathSync(capture.home));
   if (realHome !== undefined && list.listed.includes(realHome)) checkHome(tree, realHome, list.listed);
 
   for (const entries of [tree.files, tree.links, tree.folders])
-    for (const location of entries.keys()) if (belongsToMachine(location) || isLeftOut(location)) entries.delete(location);
+    for (const location of entries.keys()) if (belongsToMachine(location) || !maySend(location)) entries.delete(location);
   for (const file of tree.files.values()) {
     if (secrets.has(file)) tree.refuse(file.location, 'looks secret');
     if (packing.isPauseDue) await packing.pause();
@@ -88,19 +76,25 @@ export interface CapturedTrees {
   readonly root: Tree;
 }
 
-/** Divides the selection into the trees of two bundles, and adds their times. `isSent` says which files the job has anyway. */
-export function treesOf(packing: Packing, tree: SystemTree, { workdir }: Capture, isSent: (location: string) => boolean): CapturedTrees {
+/** Divides what the job lacks of the selection into the trees of two bundles, and adds their times. */
+export function treesOf({ packing, workdir, view, sent }: CaptureBase, tree: SystemTree): CapturedTrees {
+  const hasOwnPaths = view.workdir === workdir;
   const trees = { project: { files: [], others: [] }, root: { files: [], others: [] } } as CapturedTrees;
   const parents = new Set<string>();
   /** Undefined if the entry is not sent. */
   function placeOf(location: string, mtimeMs = lstatSync(location).mtimeMs): { readonly tree: Tree; readonly path: string } | undefined {
-    const isInProject = location.startsWith(`${workdir}/`);
-    parents.add(location.slice(0, location.lastIndexOf('/')));
-    if (location === workdir) packing.times.set(CAPTURED_ROOT + workdir, mtimeMs);
-    if (location === workdir || RESERVED_PATH.test(location) || (isInProject && isSent(location))) return undefined;
-    const name = isInProject ? location.slice(workdir.length + 1) : CAPTURED_ROOT + location;
+    const inProject = pathBelow(workdir, location);
+    parents.add(path.dirname(location));
+    if (location === workdir && hasOwnPaths) packing.times.set(CAPTURED_ROOT + workdir, mtimeMs);
+    if (
+      inProject === null
+        ? !hasOwnPaths || RESERVED_PATH.test(location)
+        : inProject === '' || (tree.files.has(location) && sent.has(location))
+    )
+      return undefined;
+    const name = inProject ?? CAPTURED_ROOT + location;
     packing.times.set(name, mtimeMs);
-    return { tree: isInProject ? trees.project : trees.root, path: name };
+    return { tree: inProject === null ? trees.root : trees.project, path: name };
   }
 
   for (const file of tree.files.values()) {
@@ -114,7 +108,8 @@ export function treesOf(packing: Packing, tree: SystemTree, { workdir }: Capture
     const isPlain = linkProblem(location.slice(1), given) === null;
     const target = isPlain ? given : path.relative(path.dirname(location), path.resolve(location, '..', given)) || '.';
     if (linkProblem(place.path, target) === null) place.tree.others.push({ type: 'link', path: place.path, target });
-    else trees.root.others.push({ type: 'link', path: CAPTURED_ROOT + location, target });
+    else if (hasOwnPaths) trees.root.others.push({ type: 'link', path: CAPTURED_ROOT + location, target });
+    else tree.links.delete(location);
   }
   // A folder comes after those in it.
   for (const location of [...tree.folders].reverse()) {

@@ -22,8 +22,6 @@ const GAPS: Readonly<Record<string, string>> = {
   unrecorded: 'ran on a machine that cannot watch commands, or a restart lost the record',
 };
 
-export const INSTEAD_OF_EACH = 'so the results may differ from a local run. Put the paths into a table, instead of using --each';
-
 const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string) => string>> = {
   entry: (names) => `lacked ${names}`,
   listing: (names) => `listed ${names} without some entries`,

@@ -1,10 +1,13 @@
+import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
 import type { Capture } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
+import { ifPossible } from '#runtime/errors.ts';
 
-import { excludedBy } from '../pack/excluded.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
+import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { Packing } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
@@ -15,8 +18,10 @@ export interface FirstUpload {
   readonly packing: Packing;
   readonly job: FileWork;
   readonly spec: JobSpec;
-  /** The real path of the project, and how the shards start. */
+  readonly environment?: PackedEnvironment | undefined;
+  /** The real path of the project, the home folder, and how the shards start. */
   readonly workdir: string;
+  readonly home: string;
   readonly view: Capture;
   readonly disk: UserDisk;
   /** The files that every shard has at their local paths, and the folders above them. */
@@ -28,20 +33,21 @@ export interface FirstUpload {
   readonly shardFolders: ReadonlySet<string>;
   /** The files of its bundles, and each shard's own file. */
   readonly ownFiles: readonly FoundFile[];
-  /** Whether shards must not have this entry of the project, nor its name. */
-  readonly hides: (location: string, isFolder: boolean) => boolean;
 }
 
 function addSteps(steps: Set<string>, location: string): void {
   for (let step = location; !steps.has(step); step = path.dirname(step)) steps.add(step);
 }
 
-export function firstUploadOf(
-  given: Pick<FirstUpload, 'packing' | 'job' | 'spec' | 'workdir' | 'view' | 'shardFiles'>,
-  home: string,
-): FirstUpload {
-  const { packing, job, spec, workdir, shardFiles } = given;
-  const { outFolders = [], pipeline } = packing.options;
+/** Whether a shard has this input at another path than the user. */
+export function isOuterInput({ folder }: Packing, workdir: string, name: string): boolean {
+  const location = path.resolve(folder, name);
+  const real = ifPossible(() => realpathSync(location));
+  return real !== undefined && !(real === location && folder === workdir && pathBelow(folder, real));
+}
+
+export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>): FirstUpload {
+  const { packing, job, spec, workdir, home, shardFiles } = given;
   const isInPlace = (file: FoundFile): boolean => file.location === path.join(workdir, file.path);
   const own = new Set(shardFiles.map(({ location }) => location));
   const isOwn = (step: string): boolean => own.has(step) || (step.length > workdir.length && isOwn(path.dirname(step)));
@@ -53,14 +59,8 @@ export function firstUploadOf(
     if (mapShardCount(spec) === 1) addSteps(sent, location);
     else addSteps(shardFolders, path.dirname(location));
   const others = Array.from(packing.times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !isOwn(each));
-  const isExcluded = excludedBy(job.exclude);
-  const hides = (location: string, isFolder: boolean): boolean => {
-    const name = (job.exclude ?? pipeline) && pathBelow(workdir, location);
-    // A local copy of an earlier step's output is stale.
-    return name ? isExcluded(isFolder ? `${name}/` : name) || (!isFolder && pipeline?.sourceOf(name) !== undefined) : false;
-  };
-  // The destinations that hold nothing of the user's. A job must not depend on its own earlier download.
-  const written = outFolders.filter((location) => packing.written.has(location));
-  const disk = new UserDisk(workdir, home, written);
-  return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles], hides };
+  // A job must not depend on its own earlier download. `capture` sends what its trial uses of a folder that also has the user's files.
+  const written = [...packing.written].flatMap(([each, { destination }]) => (isCapturedInAdvance(job) && each !== destination ? [] : each));
+  const disk = new UserDisk(workdir, home, written, undefined, job.exclude);
+  return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
 }

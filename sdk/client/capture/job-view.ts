@@ -1,24 +1,28 @@
-import { realpathSync } from 'node:fs';
+import { realpathSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 
 import { captureVariable } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { readScan, removeScan } from '#runtime/files/scan-cache.ts';
 
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
-import type { Captured, Capturing } from '../pack/environment/packed-environment.ts';
+import type { Captured, Capturing, PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import type { PackedObject } from '../pack/packed-object.ts';
 import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
+import type { JobCapture } from './capture-job.ts';
+import { cacheName } from './capture-list.ts';
 import { type FirstUpload, firstUploadOf } from './first-upload.ts';
-import { packStandIns, selectStandIns } from './stand-ins.ts';
+import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
 import { userSettings } from './user-settings.ts';
 
 /** Gives a plain command its view of this machine (decision 0113). Every run pays for this file, so it leaves the rest to a repair. */
 
 /** Undefined for a job without a command, with a persistent worker, or with `capture`. */
-export function startView(packing: Packing, job: FileWork): Capturing | undefined {
+export function startView(packing: Packing, job: FileWork, environment: PackedEnvironment | undefined): Capturing | undefined {
   if (job.run === undefined || job.worker !== undefined || isCapturedInAdvance(job)) return undefined;
   const { folder, options } = packing;
   const given = path.resolve(folder, typeof job.workdir === 'string' ? job.workdir : '.');
@@ -27,33 +31,57 @@ export function startView(packing: Packing, job: FileWork): Capturing | undefine
   const settings = userSettings(workdir, job, local, options.startsLikeUser === true ? 'user' : 'project');
   const hasUnsentInput = options.hasUnsentInput === true && job.stdin === undefined;
   const view = { ...settings.capture, ...(hasUnsentInput && { hasUnsentInput }) };
+  const software = [job.environment, local['VIRTUAL_ENV'], local['CONDA_PREFIX']];
+  const listName = cacheName(workdir, view.scope, programOf(job, workdir), software, job.constraints, job.workdir === false);
   return {
     work: job,
     async complete(spec, shardFiles): Promise<Captured> {
-      const first = firstUploadOf({ packing, job, spec, workdir, view, shardFiles }, local['HOME'] ?? homedir());
+      const first = firstUploadOf({ packing, job, spec, workdir, home: local['HOME'] ?? homedir(), view, shardFiles, environment });
+      const open = async (): Promise<JobCapture> => new (await import('./capture-job.ts')).JobCapture(first, listName);
+      const origin = { captureList: listName, withheldVariables: [...settings.withheld] };
+      const isRemembered =
+        options.captureHost !== undefined && packing.isChecked({ ...job, watch: undefined }) && readScan(listName) !== null;
+      const { length } = packing.parts;
+      try {
+        const capture = isRemembered && options.again === undefined ? await open() : undefined;
+        const changes = await capture?.inAdvance();
+        if (capture && changes) return { changes, objects: [], origin: { ...origin, ...capture.origin }, repair: capture.repair };
+      } catch (error) {
+        if (!(error instanceof GridError)) throw error;
+        // The list no longer fits the disk. If the shards still need something, a repair starts anew.
+        packing.parts.length = length;
+        removeScan(listName);
+      }
       const objects = namesOf(first);
+      const bundles = objects[0] && [...(spec.bundles ?? []), { object: objects[0].ref, readOnly: true }];
+      let capture: JobCapture | undefined;
       return {
-        changes: {
-          env: { ...spec.env, ...captureVariable(view) },
-          ...(objects[0] && { bundles: [...(spec.bundles ?? []), { object: objects[0].ref, readOnly: true }] }),
-        },
+        changes: { env: { ...spec.env, ...captureVariable(view) }, ...(bundles && { bundles }) },
         objects,
-        origin: { withheldVariables: [...settings.withheld] },
-        repair: async () => 'only a captured job can be repaired',
+        origin,
+        repair: async (...order) => (capture ??= await open()).repair(...order),
       };
     },
   };
+}
+
+/** Commands that run the same script share a list, except with `cache`, whose key must not change because another one was repaired. */
+function programOf({ run = [], cache }: FileWork, workdir: string): unknown {
+  const words = typeof run === 'string' ? run.split(/\s+/) : run;
+  const script = words.slice(0, 4).findIndex((word) => ifPossible(() => statSync(path.join(workdir, word)).isFile()));
+  return script < 0 || cache === true ? run : words.slice(0, script + 1);
 }
 
 /** The bundle of stand-ins, unless every folder lists in a shard as it does here. */
 function namesOf(first: FirstUpload): PackedObject[] {
   const { spec, workdir, ownFiles } = first;
   const standIns = selectStandIns(first);
+  const links = restoredLinks(first);
   const hasForeignFiles =
     (spec.from ?? spec.buckets ?? spec.environment) !== undefined ||
     'outputsOf' in spec.shards ||
     ownFiles.some((file) => file.location !== path.join(workdir, file.path));
-  // The key of a cached job must not depend on whether anything is unsent.
-  const isNeeded = standIns.entries.size + standIns.importable.length > 0 || (hasForeignFiles && standIns.complete.length > 0);
-  return isNeeded && (spec.bundles?.length ?? 0) < MAX_BUNDLES ? [packStandIns(first, standIns)] : [];
+  const isNeeded =
+    standIns.entries.size + standIns.importable.length + links.length > 0 || (hasForeignFiles && standIns.complete.length > 0);
+  return isNeeded && (spec.bundles?.length ?? 0) < MAX_BUNDLES ? [packStandIns(first, standIns, { absent: [], links })] : [];
 }

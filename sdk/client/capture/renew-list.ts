@@ -4,8 +4,8 @@ import path from 'node:path';
 import { pathIn } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
+import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
-import type { CaptureBase } from './captured-files.ts';
 
 const statsOf = (location: string): Stats | undefined => ifPossible(() => lstatSync(location, { throwIfNoEntry: false }));
 

@@ -15,13 +15,17 @@ export class SecretFiles {
   readonly cleared = new Map<string, string>();
   /** Whether `cleared` has a version that the earlier run did not know. */
   hasRead = false;
+  readonly named: readonly string[];
   readonly #earlier: ReadonlyMap<string, string>;
-  readonly #named: readonly string[];
 
   /** @param named as in `TrialOrder` */
   constructor(earlier: Iterable<readonly [string, string]>, named: readonly string[]) {
     this.#earlier = new Map(earlier);
-    this.#named = named;
+    this.named = named;
+  }
+
+  isNamed(location: string): boolean {
+    return this.named.some((each) => (each.endsWith('/') ? location.startsWith(each) : location === each));
   }
 
   /** Whether the regular file at this real path looks secret. False for anything else. */
@@ -31,8 +35,7 @@ export class SecretFiles {
   }
 
   has({ location, inode, changedMs, executable }: FoundFile): boolean {
-    const isNamed = this.#named.some((each) => (each.endsWith('/') ? location.startsWith(each) : location === each));
-    if (isPackageSource(location) || DISTRIBUTED.test(location) || isNamed) return false;
+    if (isPackageSource(location) || DISTRIBUTED.test(location) || this.isNamed(location)) return false;
     const version = `${inode} ${changedMs}`;
     if ((this.cleared.get(location) ?? this.#earlier.get(location)) !== version) {
       // In /etc, a file that not everyone may read is private, whatever it contains.

@@ -47,7 +47,7 @@ export function selectStandIns(
   { listed, imported }: Pick<CaptureList, 'listed' | 'imported'> = { listed: [], imported: [] },
   tree?: SystemTree,
 ): StandIns {
-  const { packing, job, spec, workdir, view, disk, sent, others, shardFiles, shardFolders, hides } = first;
+  const { packing, job, spec, workdir, view, disk, sent, others, shardFiles, shardFolders } = first;
   const found = { complete: [] as string[], importable: [] as string[], entries: new Map<string, 'file' | 'folder'>() };
   // Only a watched command is refused a stand-in, and a session would save one as an empty file. Nothing repairs a scheduled job.
   if (spec.watch === false || spec.publish !== undefined || packing.options.isScheduled === true) return found;
@@ -60,6 +60,9 @@ export function selectStandIns(
   const whole = new Set(isCached ? listed : tried);
   const isBare = job.workdir === false || !isFolder(path.resolve(packing.folder, job.workdir ?? '.'));
   const folders = new Set([...(isBare || isCapturedInAdvance(job) ? [] : [workdir]), ...tried]);
+  // A step gets such a file from its source.
+  const isStale = (entry: Dirent, location: string): boolean =>
+    entry.isFile() && packing.options.pipeline?.sourceOf(pathBelow(workdir, location) ?? '') !== undefined;
   for (const folder of folders) {
     const entries = disk.entriesIn(folder)?.map((entry) => ({ entry, location: path.join(folder, entry.name) }));
     if (entries === undefined) continue;
@@ -68,9 +71,7 @@ export function selectStandIns(
       if (entry.isDirectory() && (isGiven(location) || shardFolders.has(location))) folders.add(location);
     const hasPython = entries.some(({ entry }) => entry.name.endsWith('.py')) || (folder === workdir && /python/.test(String(job.run)));
     if (isCached && !tried.has(folder) && !hasPython) continue;
-    const all = entries.filter(
-      ({ entry, location }) => !tree?.has(location) && !isGiven(location) && !hides(location, entry.isDirectory()),
-    );
+    const all = entries.filter(({ entry, location }) => !tree?.has(location) && !isGiven(location) && !isStale(entry, location));
     const isWhole = whole.has(folder) || (!isCached && all.length <= MAX_UNLISTED_NAMES);
     const unsent = isWhole ? all : all.filter(({ entry, location }) => isImportable(entry) && (entry.isFile() || !own.has(location)));
     const isValid = (location: string): boolean =>
@@ -89,8 +90,9 @@ export function selectStandIns(
   return found;
 }
 
-/** The links among these paths whose targets a file set cannot hold, with those targets. */
-export function restoredLinks(locations: Iterable<string>, workdir: string): CaptureIndex['links'] {
+/** The job's links whose targets a file set cannot hold, with those targets. These mean nothing unless a shard has this machine's paths. */
+export function restoredLinks({ workdir, view, others }: FirstUpload, captured: Iterable<string> = []): CaptureIndex['links'] {
+  const locations = view.workdir === workdir && process.platform === 'linux' ? new Set([...captured, ...others]) : [];
   return [...locations].sort().flatMap((location): CaptureIndex['links'] => {
     const target = ifPossible(() => readlinkSync(location));
     const name = location.slice(location.startsWith(`${workdir}/`) ? workdir.length + 1 : 1);
@@ -102,7 +104,7 @@ export function restoredLinks(locations: Iterable<string>, workdir: string): Cap
 export function packStandIns(
   first: FirstUpload,
   { entries, ...folders }: StandIns,
-  rest: Pick<CaptureIndex, 'absent' | 'links'> = { absent: [], links: [] },
+  rest: Pick<CaptureIndex, 'absent' | 'links'>,
 ): PackedObject {
   const [complete = [], importable = []] = [folders.complete, folders.importable].map((all) =>
     all.map((each) => inShard(first, each)).sort(),

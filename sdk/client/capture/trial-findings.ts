@@ -4,12 +4,12 @@ import path from 'node:path';
 import { installedPackages, settingsOf } from '#runtime/os/debian-packages.ts';
 
 import { sharedReason } from '../installed/installation-folder.ts';
-import type { Variables } from '../installed/locate-program.ts';
 import { PackageIndex } from '../installed/package-index.ts';
 import { ProgramFiles } from '../installed/program-files.ts';
 import { SystemTree } from '../installed/system-tree.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import type { Packing, TrialResult } from '../pack/packing.ts';
+import type { TrialResult } from '../pack/packing.ts';
+import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 
 /** The package that a file is in, where a folder holds nothing but packages. */
@@ -22,15 +22,15 @@ type Findings = Pick<CaptureList, 'system' | 'used' | 'packages' | 'listed' | 'i
 /** What a trial has used together with earlier trials, and the packages that it belongs to. Other inputs may need the rest of a package. */
 export async function withFindings(
   trial: TrialResult,
-  earlier: Findings | undefined,
-  packing: Packing,
-  { workdir, variables, sent }: { readonly workdir: string; readonly variables: Variables; readonly sent: ReadonlySet<string> },
+  earlier: Findings,
+  { packing, workdir, view, settings: { variables }, sent }: CaptureBase,
 ): Promise<Findings> {
-  const index = new PackageIndex(await installedPackages());
+  const isWhole = view.scope === undefined;
+  const index = new PackageIndex(isWhole ? await installedPackages() : []);
   const tree = new SystemTree(await settingsOf(index.all));
   const programs = new ProgramFiles(packing, index, tree, variables);
   const packages = new Set<string>();
-  programs.addBasics();
+  if (isWhole) programs.addBasics();
   for (const file of trial.files) {
     const owners = index.ownersOf(file);
     programs.addPackages(owners);
@@ -41,7 +41,7 @@ export async function withFindings(
   // A checkout also holds its owner's data.
   const isPackage = (folder: string): boolean =>
     pathBelow(folder, workdir) === null && !existsSync(`${folder}/.git`) && sharedReason(folder) === undefined;
-  const union = (name: keyof Findings, found: Iterable<string>): string[] => [...new Set([...(earlier?.[name] ?? []), ...found])];
+  const union = (name: keyof Findings, found: Iterable<string>): string[] => [...new Set([...earlier[name], ...found])];
   return {
     system: union('system', [...tree.files.keys(), ...tree.links.keys(), ...tree.folders]),
     used: union('used', trial.used),

@@ -42,6 +42,7 @@ export class TrialObserver {
   readonly onHidden = (location: string): void => void this.#hidden.add(location);
 
   readonly allows = (location: string): boolean => {
+    if (this.#disk.isExcluded(location)) return false;
     const isSecret = !belongsToMachine(location) && this.#secrets.hasAt(location);
     if (isSecret) this.#found.withheld.add(location);
     else this.#use(location);
@@ -75,6 +76,12 @@ export class TrialObserver {
     const count = (this.#triedNames.get(folder) ?? 0) + 1;
     this.#triedNames.set(folder, count);
     if (count === MAX_TRIED_NAMES) this.onUse('listed', folder);
+  }
+
+  /** The number of paths that the trial has used, if these are among them. */
+  countWith(awaited: readonly string[]): number | undefined {
+    const { used, withheld } = this.#found;
+    return awaited.every((location) => used.has(location) || withheld.has(location)) ? used.size : undefined;
   }
 
   /** What another trial should have in `wanted`: hidden entries, and after a failure the folders that the overlay may have refused to change. */

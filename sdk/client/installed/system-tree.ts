@@ -44,7 +44,7 @@ export class SystemTree {
 
   /** Adds one entry with the folders and links that lead to it. Returns its path in the tree, unless it is missing or refused. */
   add(given: string, depth = 0): string | undefined {
-    if (given === '/' || this.has(given)) return given;
+    if (given === path.dirname(given) || this.has(given)) return given;
     const parent = this.follow(path.dirname(given), depth);
     if (parent === undefined) return undefined;
     const location = path.join(parent, path.basename(given));

@@ -26,6 +26,10 @@ export interface TrialOrder {
   readonly seconds: number | undefined;
   /** The real paths that the user has named, and which are not withheld although they look secret. A folder's path ends with `/`. */
   readonly named: readonly string[];
+  /** The job's patterns. */
+  readonly exclude?: readonly string[] | undefined;
+  /** The trial is stopped once it has used these paths, and then no new one for a few seconds. */
+  readonly awaited?: readonly string[];
 }
 
 /** All paths are real ones. */
@@ -44,7 +48,7 @@ export interface TrialResult {
   readonly failure?: string;
 }
 
-/** What a job with `capture` needs of the program that packs it. */
+/** What captures and repairs need of the program that packs it. */
 export interface CaptureHost {
   /** Runs a shard on this machine's files. @throws GridError if this machine cannot */
   tryShard(
@@ -55,8 +59,8 @@ export interface CaptureHost {
   /** The one shard that will run, which is then always tried. */
   readonly onlyShard?: number | undefined;
   note(text: string): void;
-  /** Called if folders or variables are sent for the first time. @throws GridError if the user declines */
-  confirm(added: readonly string[]): Promise<void>;
+  /** Asks a question with the answers yes and no. Undefined without a terminal. */
+  ask(question: string): Promise<boolean | undefined>;
 }
 
 export interface PackOptions {
@@ -85,6 +89,8 @@ export interface PackOptions {
   /** With a builder, a command of the active virtual or conda environment gets the same packages. */
   readonly builder?: EnvironmentBuilder;
   readonly captureHost?: CaptureHost;
+  /** An earlier job is packed again for its repair, so nothing is captured in advance. */
+  readonly again?: { readonly packedAt: number; readonly isWhole: boolean };
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
   /**
@@ -148,8 +154,6 @@ export class Packing {
   readonly options: PackOptions;
   readonly parts: PackedPart[] = [];
   readonly leftOut: LeftOut[] = [];
-  /** The links that lead out of a shard's folder. It gets a copy of such a file, and nothing for such a folder. */
-  readonly outerLinks: string[] = [];
   readonly warnings: string[] = [];
   /** The inputs outside the working directory that a shard also has at their relative paths, such as `../data`. */
   readonly outerInputs: OuterInput[] = [];

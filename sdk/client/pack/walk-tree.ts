@@ -81,7 +81,6 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
       keepTime(prefix + name, lstatSync(location).mtimeMs);
       return null;
     }
-    if (isLink && rules.followsOuterLinks === true) packing.outerLinks.push(prefix + name);
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
     if (file === null) return isLink ? REASONS.outerLink : REASONS.special;
     tree.files.push(file);

@@ -20,7 +20,7 @@ import type { TrialOrder, TrialResult } from '#sdk/client/pack/packing.ts';
 import type { ShardFiles } from './local-files.ts';
 
 /**
- * Runs the trial of `--capture` in a sandbox that has this machine's own files. It reads a `TrialRequest` as JSON, and prints a
+ * Runs a trial in a sandbox that has this machine's own files. It reads a `TrialRequest` as JSON, and prints a
  * `TrialResult`. If the trial cannot run, it prints the reason to stderr and exits with 1.
  */
 
@@ -33,16 +33,24 @@ export interface TrialRequest extends ShardFiles, Omit<TrialOrder, 'shard'> {
 
 /** A trial that has lacked entries or writable folders is repeated with them, until it has asked for this many. */
 const MAX_WANTED = 8;
+const QUIET_SECONDS = 3;
 
 async function runTrial(request: TrialRequest, wanted: readonly string[] = []): Promise<TrialResult> {
-  const { command, layers, inputPath, limits, folder, seconds = Infinity, named } = request;
+  const { command, layers, inputPath, limits, folder, seconds = Infinity, named, exclude, awaited } = request;
   const { sandbox, problem } = await findSandbox({ installForSandbox, own: 'fallback' });
   if (sandbox.overlays === undefined || sandbox.layouts?.includes('root') !== true)
     throw new Error(problem?.reason ?? 'it lacks the full sandbox');
   const overlayProblem = await sandbox.overlays.problemIn(folder);
   if (overlayProblem !== null) throw new Error(overlayProblem);
   const { workdir = process.cwd(), home = homedir() } = captureIn(command.env) ?? {};
-  const observer = new TrialObserver(new SecretFiles([], named), new UserDisk(workdir, home), wanted);
+  const observer = new TrialObserver(new SecretFiles([], named), new UserDisk(workdir, home, [], undefined, exclude), wanted);
+  const quiet = new AbortController();
+  let counts: (number | undefined)[] = [];
+  const timer = setInterval(() => {
+    const count = awaited && observer.countWith(awaited);
+    counts = [count, ...counts.slice(0, QUIET_SECONDS)];
+    if (count && counts[QUIET_SECONDS] === count) quiet.abort();
+  }, 1000);
   const driver = createProcessDriver({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder });
   const result = await driver.run({
     modulePath: '',
@@ -52,9 +60,11 @@ async function runTrial(request: TrialRequest, wanted: readonly string[] = []): 
     // On the grid, a shard that runs out of memory gets more.
     limits: { ...limits, timeoutSeconds: Math.min(seconds, limits.timeoutSeconds), memoryMiB: Math.floor(totalmem() / MIB) },
     process: { ...command, layers, record: () => undefined, trial: observer },
-    signal: new AbortController().signal,
+    signal: quiet.signal,
   });
+  clearInterval(timer);
   await driver.close();
+  if (quiet.signal.aborted) return { ...observer.findings, wasCut: true };
   if (!result.ok && result.machineFailed === true) throw new Error(result.reason);
   const left = Math.floor(seconds - (result.seconds ?? 0));
   const lacked = observer.lacked(!result.ok);

@@ -16,20 +16,19 @@ import { rowAt, writeShardFiles } from './local-files.ts';
 /** The trial needs the agent's code, which the CLI's bundle lacks, so it runs in a process of its own. */
 const PROGRAM = fileURLToPath(new URL('./capture-trial.main.ts', import.meta.url));
 
-export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { shard, seconds, named }, signal) => {
-  note(`trying shard ${shard} on this machine${seconds === undefined ? ' to its end' : ''}, without changing your files`);
+export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { shard, ...order }, signal) => {
+  note(`trying shard ${shard} on this machine${order.seconds === undefined ? ' to its end' : ''}, without changing your files`);
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-trial-'));
   // Ctrl-C ends the process at once during the packing.
   const remove = (): void => void spawnSync('/bin/sh', ['-c', 'chmod -R u+rwx "$0"; rm -rf "$0"', folder], { stdio: 'ignore' });
   process.once('exit', remove);
   try {
-    const { bundles: _bundles, fileTimes: _times, ...own } = spec;
     const row = await rowAt({ spec, objects }, shard);
-    const files = await writeShardFiles({ spec: own, objects }, row, folder);
+    const files = await writeShardFiles({ spec, objects }, row, folder);
     const { argv, env } = shardCommandOf(spec, shard, row);
     const { limits, okExitCodes = [0], resources = {} } = spec;
     const command = { argv, env, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
-    const request: TrialRequest = { ...files, command, limits, folder, seconds, named };
+    const request: TrialRequest = { ...files, command, limits, folder, ...order };
     const printed = await runUnderNode24(PROGRAM, request, signal).catch((cause: unknown) => {
       signal?.throwIfAborted();
       throw new GridError('BAD_CONFIGURATION', `this machine cannot run the trial: ${messageOf(cause)}`, {

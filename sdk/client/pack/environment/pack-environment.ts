@@ -73,13 +73,12 @@ async function fromTrial(packing: Packing, job: FileWork, fields: Exclude<Enviro
       fix: 'leave one of the two out',
     });
   const obstacle = captureObstacle(packing, job);
-  const { captureHost } = packing.options;
-  if (obstacle !== undefined || captureHost === undefined)
-    throw new GridError('BAD_SPEC', obstacle ?? '', {
+  if (obstacle !== undefined)
+    throw new GridError('BAD_SPEC', obstacle, {
       fix: 'name the data with --input, and the programs with --bring, --conda or --image',
     });
   const { startCapture } = await import('../../installed/installed-programs.ts');
-  return { variables: job.env ?? {}, capture: startCapture(packing, job, captureHost) };
+  return { variables: job.env ?? {}, capture: startCapture(packing, job) };
 }
 
 async function fromActive(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {

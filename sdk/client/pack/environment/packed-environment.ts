@@ -21,15 +21,15 @@ export interface Capturing {
 
 export interface Captured {
   /** These replace the fields of the job, and of its origin. */
-  readonly changes: Partial<Pick<JobSpec, 'env' | 'constraints' | 'bundles'>>;
+  readonly changes: Partial<Pick<JobSpec, 'env' | 'constraints' | 'bundles' | 'run' | 'environment'>>;
   readonly origin: Partial<JobOrigin>;
   /** The objects of `changes` that are not among the packing's parts. */
   readonly objects: readonly PackedObject[];
   /**
-   * Tries marked shards of the job or its last repair, which may still run. It also sends the standard input for an `input` miss of the
+   * Tries marked shards of the job or its last repair, which still runs if `isEarly`. It also sends the standard input for an `input` miss of the
    * only shard. Returns the next repair, or why there is none. Throws like `complete`.
    */
-  readonly repair: (marked: readonly CheckedShard[], signal: AbortSignal) => Promise<Repair | string>;
+  readonly repair: (marked: readonly CheckedShard[], signal: AbortSignal, isEarly?: boolean) => Promise<Repair | string>;
 }
 
 export interface Repair {

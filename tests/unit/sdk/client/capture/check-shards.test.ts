@@ -9,7 +9,7 @@ import { removeScan } from '#runtime/files/scan-cache.ts';
 import { readCaptureList, writeCaptureList } from '#sdk/client/capture/capture-list.ts';
 import { ShardChecker } from '#sdk/client/capture/check-shards.ts';
 import { isMarked } from '#sdk/client/capture/checked-shard.ts';
-import { chooseRepair } from '#sdk/client/capture/choose-repair.ts';
+import { tryMarked } from '#sdk/client/capture/choose-repair.ts';
 import { describeChecks } from '#sdk/client/capture/describe-checks.ts';
 import { outputPatternOf } from '#sdk/client/capture/outer-outputs.ts';
 import { writeTree } from '#tests/support/environments.ts';
@@ -120,27 +120,26 @@ describe('a captured shard', () => {
 
 describe('a repair', () => {
   /** Each shard lacks its letters, and its trial reaches the lower-case ones. */
-  async function repair(shards: readonly string[]) {
+  async function repair(shards: readonly string[], unfinished: number) {
     const misses = new Map(shards.flatMap((each) => each.split('')).map((location) => [location, { kind: 'entry', location }]));
     const marked = shards.map((letters, shard) => ({ shard, misses: letters.split('').map((letter) => misses.get(letter)) }));
     const tried: number[] = [];
     const provides = ({ location }: { location: string }) =>
       /[a-z]/.test(location) && tried.some((shard) => shards[shard].includes(location));
-    const tryShard = async ({ shard }: { shard: number }) => (tried.push(shard), provides);
-    return { repeated: await chooseRepair(marked, { provides: () => false, tryShard, hasGrown: () => true }), tried };
+    const attempt = async ({ shard }: { shard: number }) => void tried.push(shard);
+    return { reason: await tryMarked(marked, { provides, attempt, shards: unfinished }), tried };
   }
 
   it.each([
-    [
-      ['a', 'a', 'ab'],
-      [0, 2],
-      [0, 1, 2],
-    ],
-    [['X', 'Xa', 'X'], [0, 1], [1]],
-    [['X', 'X', 'X'], [0], expect.stringContaining('did not use')],
-    ['abcdefghij'.split(''), [0, 1], '8 more shards would each need a trial'],
-  ])('of shards that lack %j tries %j', async (shards, tried, repeated) => {
-    expect(await repair(shards)).toEqual({ tried, repeated });
+    [['a', 'a', 'ab'], 0, [0, 2], undefined],
+    [['X', 'Xa', 'X'], 0, [0, 1], undefined],
+    [['X', 'X', 'X'], 0, [0], undefined],
+    [['a'], 0, [0], undefined],
+    [['a'], 9, [0, 1], undefined],
+    [['a', 'a'], 9, [0], undefined],
+    ['abcdefghij'.split(''), 0, [0, 1], '8 more shards would each need a trial'],
+  ])('of shards that lack %j, in a running job of %i, tries %j', async (shards, unfinished, tried, reason) => {
+    expect(await repair(shards, unfinished)).toEqual({ tried, reason });
   });
 });
 
