@@ -24,7 +24,7 @@ const BUSY_PAUSE_MS = 100;
 /** Packs an open job, which is a job to which the client appends shards while it runs. @throws like `packDefinition` */
 export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id: string): Promise<PackedJob> {
   const { idleSeconds, ...job } = { ...definition };
-  const packed = await packDefinition(job, cwd, id);
+  const packed = await packDefinition(job, cwd, id, { isUnfollowed: true });
   const spec = JobSpec.safeParse({
     ...packed.spec,
     ...(!('shards' in job) && { shards: undefined }),

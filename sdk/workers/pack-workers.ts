@@ -149,22 +149,18 @@ export async function packModule(options: WorkersOptions<string>, jobName: strin
       ...Array.from(program.files, ([name, bytes]) => [own(name), bytes] as const),
     ]),
   );
-  const command = ['node', own(program.entry)];
   const definition = {
     worker: {},
     ...Object.fromEntries(given.filter(([name, value]) => JOB_FIELDS.includes(name) && value !== undefined)),
     name: jobName ?? path.basename(entry),
-    // The module's path is appended after packing. Otherwise the packer would warn that the command names a file that it does not send.
-    run: command,
+    run: ['node', own(program.entry), placeOf(entry), ...program.args.map(own)],
     workdir: false,
     environment: environmentOf(options.environment, new Map([...packages].filter(([name]) => name !== program.provides))),
   };
   const job = await packDefinition(definition, cwd, randomUUID());
-  const run = [...command, placeOf(entry), ...program.args.map(own)];
   const bundles = [{ object: bundle.ref }, ...(job.spec.bundles ?? [])];
   const spec = {
     ...job.spec,
-    run,
     bundles,
     fileRoles: undefined,
     shards: { appended: true as const },

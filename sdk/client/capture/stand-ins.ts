@@ -50,7 +50,7 @@ export function selectStandIns(
   const { packing, job, spec, workdir, view, disk, sent, others, shardFiles, shardFolders } = first;
   const found = { complete: [] as string[], importable: [] as string[], entries: new Map<string, 'file' | 'folder'>() };
   // Only a watched command is refused a stand-in, and a session would save one as an empty file. Nothing repairs a scheduled job.
-  if (spec.watch === false || spec.publish !== undefined || packing.options.isScheduled === true) return found;
+  if (!packing.isChecked(job)) return found;
   // The stand-ins have folders of their own.
   let room = (MAX_FILE_SET_ENTRIES - (tree === undefined ? 0 : tree.files.size + tree.links.size + tree.folders.size)) / 2;
   // The names are part of the cache's key, so a cached job gets only those that it is known to need.

@@ -13,6 +13,7 @@ const decoder = new TextDecoder();
 const CREDENTIAL_FILE = sharedPattern('credentialFile');
 const MAYBE_SECRET_FILE = sharedPattern('maybeSecretFile');
 const VARIABLES_FILE = sharedPattern('variablesFile');
+const SECRET_LINE = sharedPattern('secretLine');
 const SECRET_WORD = sharedPattern('secretWord');
 const SETTINGS_FILE = sharedPattern('settingsFile');
 const PACKAGE_FILE = sharedPattern('packageFile');
@@ -82,11 +83,17 @@ export function isSecretFile(path: string, start: string, isExecutable = false):
 
 /** For a file such as `.env`. A variable counts in a comment too, and in a hidden file so does whatever cannot be judged. */
 function hasSecretVariable(text: string, isHidden: boolean): boolean {
-  if (isHidden && Buffer.byteLength(text) >= START_BYTES) return true;
+  if (isHidden && (Buffer.byteLength(text) >= START_BYTES || SECRET_LINE.test(text))) return true;
   return text.split(/\r?\n/).some((line) => {
     const [, name, value = ''] = /^[#\s]*(?:export\s+)?([\w.-]{1,100})\s*=\s*(.*)$/.exec(line) ?? [];
     if (name === undefined) return isHidden && !/^\s*(#|$)/.test(line);
-    return isSecretVariable(name, value.replace(/(^|\s+)#.*|\s+$/, '').replace(/^(["'])(.*)\1$/, '$2'));
+    return isSecretVariable(
+      name,
+      value
+        .replace(/\s#.*/, '')
+        .trim()
+        .replace(/^(["'])(.*)\1$/, '$2'),
+    );
   });
 }
 

@@ -2,12 +2,11 @@ import ignore, { type Ignore } from 'ignore';
 
 import { existsSync, path, readText, statIfExists, statSync } from '#runtime/files/file-platform.ts';
 
-import { pathBelow } from './find-inputs.ts';
 import { excludeFilesOf } from './workdir/user-setup.ts';
 
 interface Layer {
-  /** The folder that the rules are relative to. */
-  readonly folder: string;
+  /** The folder that the rules are relative to, with a separator at its end. */
+  readonly base: string;
   readonly rules: Ignore;
 }
 
@@ -52,7 +51,8 @@ export class GitIgnore {
 
   /** Ask for a folder before its contents. */
   ignores(location: string, isFolder: boolean): boolean {
-    const nameIn = ({ folder }: Layer): string => `${pathBelow(folder, location)}${isFolder ? '/' : ''}`;
+    // `path.relative` would take longer than the rules.
+    const nameIn = ({ base }: Layer): string => `${location.slice(base.length).replaceAll(path.sep, '/')}${isFolder ? '/' : ''}`;
     for (const [n, layer] of this.#layers.entries()) {
       const { ignored, unignored } = layer.rules.test(nameIn(layer));
       if (unignored && isFolder) {
@@ -66,7 +66,10 @@ export class GitIgnore {
 
   #with(folder: string, file: string): GitIgnore {
     if (!existsSync(file) || !statSync(file).isFile()) return this;
-    const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(readText(file));
-    return new GitIgnore([{ folder, rules }, ...this.#layers]);
+    const text = readText(file);
+    // Git creates its `exclude` with nothing but comments.
+    if (!/^[^#\r\n]/m.test(text)) return this;
+    const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(text);
+    return new GitIgnore([{ base: path.join(folder, path.sep), rules }, ...this.#layers]);
   }
 }

@@ -28,6 +28,6 @@ const CHECKED_REASONS: ReadonlySet<string> = new Set([
 
 /** What the user is told was left out, each path once. For a checked job, that omits what the check reports if a shard needs it. */
 export function reportedLeftOut(leftOut: readonly LeftOut[], isChecked: boolean): LeftOut[] {
-  const entries = new Map(leftOut.map((entry) => [entry.path, entry])).values();
-  return [...entries].filter(({ reason }) => !isChecked || !CHECKED_REASONS.has(reason)).sort((a, b) => comparePaths(a.path, b.path));
+  const reported = leftOut.filter(({ reason }) => !isChecked || !CHECKED_REASONS.has(reason));
+  return [...new Map(reported.map((entry) => [entry.path, entry])).values()].sort((a, b) => comparePaths(a.path, b.path));
 }

@@ -78,6 +78,8 @@ export interface PackOptions {
   readonly labels?: FlagLabels;
   /** The job is for a schedule, which fills in `{date}` and sets the time zone. */
   readonly isScheduled?: boolean;
+  /** No client follows the job's shards, as with a model server or an open job. */
+  readonly isUnfollowed?: boolean;
   /** A program has passed the job as an object. */
   readonly hasNoFile?: boolean;
   /** The shards start like the local command, with the user's variables and home folder. Otherwise only the project counts. */
@@ -201,7 +203,8 @@ export class Packing {
   /** Whether a client will compare what the shards of this job missed with this machine's files. */
   isChecked({ run, publish, worker, watch, workdir }: FileWork): boolean {
     const isWatched = run !== undefined && publish === undefined && worker === undefined && watch !== false;
-    return isWatched && system !== 'browser' && this.options.isScheduled !== true && !ARCHIVE.test(String(workdir));
+    const isFollowed = system !== 'browser' && this.options.isScheduled !== true && this.options.isUnfollowed !== true;
+    return isWatched && isFollowed && !ARCHIVE.test(String(workdir));
   }
 
   /** What relative paths start from, as a message names it. */

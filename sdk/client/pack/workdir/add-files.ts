@@ -44,5 +44,5 @@ export function addFiles(packing: Packing, tree: Tree, { root, names, maxBytes, 
     times.set(name, stats.mtimeMs);
     added.add(name);
   }
-  for (const entry of leftOut.splice(0)) if (!added.has(entry.path)) leftOut.push(entry);
+  for (const entry of added.size === 0 ? [] : leftOut.splice(0)) if (!added.has(entry.path)) leftOut.push(entry);
 }

@@ -37,7 +37,9 @@ it.each([
   ['settings.json', '{"user":"me","password":"hunter22"}'],
   ['.env', 'VAT=25\nexport DB_PASSWORD="x" # local\n'],
   ['.env.local', '# API_KEY=abc\n'],
-  ['.env', 'hunter2\n'],
+  ...['hunter2', 'DB_PW=x', 'SECRET=#x', '# password: x', 'APP_KEY=base64:abcdefgh', `SMS=${'9f'.repeat(16)}`, 'DB=me:x@tcp(db)/a'].map(
+    (line) => ['.env', line],
+  ),
   ['.env', 'A=1\n'.repeat(4096)],
   ['.Renviron', `HUB=${TOKEN}\n`],
   ['prod.env', 'DB=postgres://me:x@db/a\n'],
@@ -48,6 +50,7 @@ it.each([
 it.each([
   ['/usr/lib/ssl/cert.pem', pem('CERTIFICATE')],
   ['.env', '# Rates\r\nexport VAT=25 # percent\r\n\r\nAPI_KEY=""\r\nDB=postgres://db/a\r\n'],
+  ['.env', 'SORT_KEY=name\nMAX_TOKENS=512\nPASSWORD=\nMODEL=meta-llama/Llama-3.1-8B\n'],
   ['.Renviron', 'R_MAX_VSIZE=16Gb\n'],
   ['cluster.env', 'module load gcc\n'],
   ['id_rsa.pub', 'ssh-rsa AAAA me\n'],
