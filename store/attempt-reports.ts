@@ -53,7 +53,7 @@ export interface RecordBounds {
 export const RECORD_BOUNDS: RecordBounds = { read: 2_000_000, observations: 100_000, bytes: 4 * 1024 * 1024 };
 
 /** The kinds that an oversized record drops, from the last to the first. A `listed` folder without its entries would look empty. */
-export const EXPENDABLE_KINDS: readonly ObservationKind[] = ['created', 'present', 'imported', 'listed'];
+export const EXPENDABLE_KINDS: readonly ObservationKind[] = ['created', 'present', 'listed'];
 
 export interface LogRow extends OfAttempt, LogChunk {
   /** Within a job, ids grow in the order of the commits. */

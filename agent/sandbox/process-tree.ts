@@ -222,14 +222,25 @@ export interface SandboxProxy {
 }
 
 /**
- * An observation of contract/agent/watch-record.ts, with the absolute path that the command used. The detail of `started` is the program's
- * first argument. Each record ends with the kind `seconds`, whose subject is the time that watching took.
+ * An observation of contract/agent/watch-record.ts, with the absolute path that the command used. Each record ends with the kind
+ * `seconds`, whose subject is the time that watching took.
  * The kind `unread` names a file in /tmp that was last opened only for writing. It stays on the machine.
  */
 export interface Observed {
   readonly kind: string;
   readonly subject: string;
   readonly detail: string;
+}
+
+/** What the sandbox must know to check a command (calls/checks.pl). Paths are those of the sandbox. */
+export interface CommandChecks {
+  /** The system folders are the machine's or the environment's, so only searches in them are observed. */
+  readonly usesSystem: boolean;
+  /** It is no system folder, wherever it is. */
+  readonly home: string;
+  /** The shard's own file or folder, or ''. */
+  readonly ownPath: string;
+  readonly hasUnsentInput: boolean;
 }
 
 export interface TreeCommand {
@@ -255,6 +266,8 @@ export interface TreeCommand {
   readonly onStaleFolder?: (() => void) | undefined;
   /** Takes the command's record before its end, and before `WorkerChannel.drainOutput` resolves. */
   readonly observed?: ((observed: Observed) => void) | undefined;
+  /** Present with `TreeOptions.isChecked`. */
+  readonly checks?: CommandChecks | undefined;
   /** Takes the command's connections. They are destroyed when it ends. Left out: they are refused. */
   readonly proxy?: SandboxProxy | undefined;
   /** No more output is delivered until a returned promise has resolved. It must not reject. */
@@ -408,6 +421,8 @@ export interface ProcessTree {
   signalHandlers(signal: NodeJS.Signals): Promise<number>;
   /** Takes full effect at the next `sample`. Only Linux can undo a lower priority without privileges, for sessions and cgroups. */
   setLowestPriority?(isLowest: boolean): void;
+  /** Lets a checked command's `TreeCommand.observed` get what is known so far, and then the kind `peeked`. */
+  peek?(): void;
   /** Suspends the running command until `thaw` or its end. Does nothing before it has started. */
   freeze(): void;
   /** After `freeze`: whether no process can run any more. */

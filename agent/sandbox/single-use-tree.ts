@@ -39,7 +39,7 @@ export interface TreeFolders {
 
 export interface RunningCommand extends Pick<
   ProcessTree,
-  'sample' | 'activity' | 'openFiles' | 'signalHandlers' | 'setLowestPriority' | 'isFrozen' | 'kill'
+  'sample' | 'activity' | 'openFiles' | 'signalHandlers' | 'setLowestPriority' | 'isFrozen' | 'kill' | 'peek'
 > {
   /** Resolves when no process is left and all output is delivered. Never rejects. */
   readonly ended: Promise<CommandEnd>;
@@ -176,6 +176,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     openFiles: async () => running?.openFiles() ?? [],
     signalHandlers: async (signal) => running?.signalHandlers(signal) ?? 0,
     setLowestPriority: (isLowest) => running?.setLowestPriority?.(isLowest),
+    peek: () => running?.peek?.(),
     freeze: () => running?.setFrozen(true),
     isFrozen: async () => running?.isFrozen() ?? false,
     thaw: () => running?.setFrozen(false),

@@ -16,35 +16,31 @@ export const OBSERVATION_KINDS = [
   'created',
   /** The command created this folder of the working directory, and looked for something in it or listed it. */
   'made',
-  /** A path such as `../lib`, which led the command to a folder of the sandbox itself. */
-  'shadowed',
   /** The sandbox grade `own` did not let the command write to this path. */
   'denied',
   /** The command listed this folder. The detail is the number of its visible entries, if they are too many for `present`. */
   'listed',
-  /** Python listed this folder to find modules. The detail is that of `listed`. */
-  'imported',
-  /** A visible entry of such a folder, when the command ended. The detail is `used` if the command opened or checked it. */
+  /** A visible entry of such a folder, when the command ended. */
   'present',
-  /** The name or path by which the command started a program of the machine. The detail is its `programDigest`. */
+  /** The command started this program of the machine. */
   'started',
-  /** A source file of the working directory that the command used, or a program there that it started. Only the first 300 are recorded. */
-  'source',
   /** The command read the local time zone. The subject is empty. The detail is `start` if Python did so, as at each of its starts. */
   'timeZone',
   /** The name of a system call that the sandbox refused. */
   'refused',
   /** The command was captured with a `CaptureIndex`. The record has every use of a path that the user's disk may answer differently. */
   'checked',
+  /** With `checked`: a source file of the working directory that the command opened, or a program there that it started. At most 300. */
+  'source',
   /** With `checked`: the command wrote this file from its start. */
   'replaced',
   /** With `checked`: the command tried to use this stand-in. */
   'unsent',
   /** With `checked`: the command depended on the entries of this folder. The detail is the SHA-256 of the `comparedListing` that it was given. */
   'listing',
-  /** With `checked`: the command searched the system folders for this program or library, and found it nowhere. The subject is a path that it tried. */
+  /** With `checked`: the command searched the system folders for this program, library or package, and found it nowhere. The subject is a path that it tried. */
   'unfound',
-  /** With `checked`: Python listed a system folder of packages. The subject is the folder, a line break, and names of its modules joined by `/`. */
+  /** With `checked`: a folder of Python's packages, if one of them is a system folder. The subject is the folder, a line break, and modules joined by `/`. */
   'packages',
   /** With `checked`: the sandbox prevented a connection to this `ADDRESS:PORT`, host name or path of a socket. */
   'connection',

@@ -1,6 +1,6 @@
 /** What belongs to the machine. A captured shard has its own machine's, so it is neither sent nor compared. docs/jobs/local-result.md lists it. */
 
-const KERNEL_AND_SANDBOX = /^\/(proc|sys|dev|corpgrid|run(?!\/media\/))(\/|$)/;
+const KERNEL_AND_SANDBOX = /^\/(proc|sys|selinux|dev|corpgrid|run(?!\/media\/))(\/|$)/;
 const IDENTITY =
   /^\/(etc\/(passwd|group|hosts|nsswitch\.conf|resolv\.conf|hostname|machine-id|ld\.so\.preload)|var\/lib\/dbus\/machine-id|\.dockerenv)$/;
 const GPU_DRIVER = /\/(lib(cuda(debugger)?|nvcuvid|nvoptix|nvidia-[\w-]+|\w+_nvidia)\.so[\d.]*|nvidia-smi)$|^\/usr\/lib\/wsl(\/|$)/;
@@ -20,9 +20,11 @@ export function comparedListing(folder: string, names: Iterable<string>): Uint8A
   return new TextEncoder().encode(compared.sort().join('/'));
 }
 
-/** The operating system's programs and settings. A plain job uses those of its machine. */
+/** The operating system's programs and settings. A plain job uses those of its machine. The sandbox's supervisor uses this pattern in Perl. */
+export const SYSTEM_PATH = /^\/(usr|s?bin|lib\w*|etc|var(?!\/(tmp|log|home)(\/|$)))(\/|$)/;
+
 export function isSystemPath(location: string): boolean {
-  return /^\/(usr|s?bin|lib\w*|etc|var(?!\/(tmp|log|home)(\/|$)))(\/|$)/.test(location);
+  return SYSTEM_PATH.test(location);
 }
 
 /** Whether a path relative to the home folder is what a tool keeps for its next run, and makes again if it is missing. */

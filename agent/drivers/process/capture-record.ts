@@ -1,6 +1,7 @@
+import { existsSync } from 'node:fs';
 import { posix as path } from 'node:path';
 
-import type { Observed } from '#agent/sandbox/process-tree.ts';
+import type { CommandChecks, Observed } from '#agent/sandbox/process-tree.ts';
 import {
   MAX_OBSERVATIONS,
   MAX_RECORD_CHARACTERS,
@@ -8,7 +9,8 @@ import {
   type Observation,
   recordCharacters,
 } from '#contract/agent/watch-record.ts';
-import { belongsToMachine, comparedListing } from '#contract/environments/machine-paths.ts';
+import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
+import { belongsToMachine, comparedListing, isHomeCache, pathIn } from '#contract/environments/machine-paths.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -16,10 +18,14 @@ import type { PreparedAttempt } from '../driver.ts';
 import type { CapturedRoot } from './captured-layers.ts';
 import { maskText } from './mask-secrets.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
+import type { WorkPlan } from './working-directory.ts';
 
 /** Makes the record of a checked command: each use of a path whose answer does not follow from what the client has sent. */
 
 const LOOKUPS = ['missing', 'replaced', 'created'];
+const PATH_KINDS = [...LOOKUPS, 'unsent', 'listed', 'imported'];
+/** Python compares each of these files with its source. */
+const BYTECODE = /\/__pycache__(\/|$)/;
 /** One is enough to mark the shard. */
 const MAX_STAND_INS = 500;
 /** The observations that a record has in any case must fit too. */
@@ -27,18 +33,77 @@ const ROOM = { observations: MAX_OBSERVATIONS - 100, characters: MAX_RECORD_CHAR
 
 const stepsOf = (location: string): string[] => parentsOf(`${location}/`).slice(1);
 
+/** The rest of a path that is in this folder: '', or a text that starts with a slash. */
+function restIn(folder: string, location: string): string | undefined {
+  return `${location}/`.startsWith(pathIn(folder, '')) ? location.slice(folder === '/' ? 0 : folder.length) : undefined;
+}
+
+/** Where a sandbox has the folders that stand for the user's. */
+interface Places {
+  readonly work: string;
+  readonly home: string;
+  /** False in the grade `own`, where these paths mean nothing to the user. */
+  readonly hasMounts: boolean;
+}
+
+function placesOf({ tree }: BorrowedSandbox): Places {
+  const { PWD: work = '', HOME: home = '' } = tree.environment;
+  const { workdir, tmp } = tree.files();
+  return work === workdir ? { work, home: tmp, hasMounts: false } : { work, home, hasMounts: true };
+}
+
+/** Undefined for a command that is not checked. */
+export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
+  if (borrowed.captured?.known === undefined) return undefined;
+  const { view, work: layers } = borrowed.captured;
+  const { work, home } = placesOf(borrowed);
+  const own = layers.flatMap(({ isOwn, entries }) => (isOwn ? entries : []));
+  // An entry for a folder above the shard's file only gives that folder its mode.
+  const parents = new Set(own.flatMap((entry) => parentsOf(entry.path)));
+  const leaves = own.flatMap((entry) => (parents.has(entry.path) ? [] : `/${entry.path}`));
+  const top = stepsOf(leaves[0] ?? '').findLast((step) => leaves.every((leaf) => restIn(step, leaf) !== undefined));
+  const ownPath = top === undefined ? '' : work + top;
+  return { usesSystem: view.scope !== undefined, home, ownPath, hasUnsentInput: view.hasUnsentInput === true };
+}
+
+/** The names under which the client must compare a path of the sandbox. It has none if it cannot count. */
+function namesOf(location: string, { work, home, hasMounts }: Places, view: Capture): string[] {
+  if (view.scope === undefined) return [location];
+  if (BYTECODE.test(location)) return [];
+  const isAtOwnPath = work === view.workdir && work !== WORK_PATH;
+  const inWork = restIn(work, location);
+  if (inWork !== undefined) return [isAtOwnPath ? location : inWork.slice(1).replace(/^~/, './~') || '.'];
+  const inHome = restIn(home, location);
+  if (view.scope === 'project' || isHomeCache(inHome?.slice(1) ?? '')) return [];
+  if (inHome === undefined ? isAtOwnPath : home === view.home && home !== '/tmp') return [location];
+  const beside = restIn(path.dirname(work), location);
+  if (inHome === undefined && beside === undefined) return [location];
+  // The sandbox cannot tell `~/x` from /tmp/x, or `../x` from /x.
+  return [inHome === undefined ? `..${beside}` : `~${inHome}`, ...(hasMounts ? [location] : [])];
+}
+
+/** The shards of a job share the plans, which have tens of thousands of entries. */
+const FOLDERS = new WeakMap<WorkPlan, Map<string, string[]>>();
+
+/** @param rest a folder of the plan, as `restIn` returns it */
+function namesIn(plan: WorkPlan | undefined, rest: string | undefined): string[] {
+  if (plan === undefined || rest === undefined) return [];
+  const folders = FOLDERS.get(plan) ?? Map.groupBy(plan.entries.keys(), (name) => path.dirname(name));
+  FOLDERS.set(plan, folders);
+  return folders.get(rest.slice(1) || '.')?.map((name) => path.basename(name)) ?? [];
+}
+
 /** The entries that a command has started with, by their absolute paths. */
 class GivenFiles {
   readonly #borrowed: BorrowedSandbox;
   readonly #workdir: string;
   /** The folders that the sandbox creates. */
   readonly #own: readonly string[];
-  #names: Map<string, string[]> | undefined;
 
-  constructor(borrowed: BorrowedSandbox) {
+  constructor(borrowed: BorrowedSandbox, { work, home }: Places) {
     this.#borrowed = borrowed;
-    this.#workdir = borrowed.tree.environment['PWD'] ?? '';
-    this.#own = ['/tmp', '/etc', ...stepsOf(this.#workdir)];
+    this.#workdir = work;
+    this.#own = ['/tmp', '/etc', ...stepsOf(work), ...(borrowed.captured?.view.scope === undefined ? [] : stepsOf(home))];
   }
 
   has(location: string): boolean {
@@ -53,18 +118,20 @@ class GivenFiles {
 
   listingOf(folder: string): Observation {
     const { shared, own, captured } = this.#borrowed;
-    const below = (top: string, plan = shared): string[] => Array.from(plan.entries.keys(), (name) => `${top}/${name}`);
-    this.#names ??= Map.groupBy(
-      new Set([...this.#own, ...below(this.#workdir), ...below(this.#workdir, own), ...below('', captured?.plan)]),
-      (location) => path.dirname(location),
-    );
-    const names = (this.#names.get(folder) ?? []).filter((location) => this.has(location)).map((location) => path.basename(location));
+    const inWork = restIn(this.#workdir, folder);
+    const made = this.#own.flatMap((location) => (path.dirname(location) === folder ? path.basename(location) : []));
+    const all = new Set([...made, ...namesIn(shared, inWork), ...namesIn(own, inWork), ...namesIn(captured?.plan, folder)]);
+    const names = [...all].filter((name) => this.has(pathIn(folder, name)));
     return ['listing', folder, sha256Of(comparedListing(folder, names))];
   }
 }
 
 /** The lookups that the user's disk may answer differently, by the given folder in which they have failed. */
-function lookupsOf(observed: readonly Observed[], given: GivenFiles, absent: ReadonlySet<string>): Map<string, Observation[]> {
+function lookupsOf(
+  observed: readonly Observed[],
+  given: GivenFiles,
+  isSettled: (kind: string, top: string) => boolean,
+): Map<string, Observation[]> {
   const kinds = new Map<string, string>();
   for (const { kind, subject } of observed) {
     if (!LOOKUPS.includes(kind)) continue;
@@ -75,7 +142,8 @@ function lookupsOf(observed: readonly Observed[], given: GivenFiles, absent: Rea
   for (const [subject, kind] of kinds) {
     const top = stepsOf(subject).find((step) => !given.has(step));
     // If the command has made `top`, that observation stands for all below it.
-    if (top === undefined || absent.has(top) || belongsToMachine(subject) || (top !== subject && kinds.get(top) === 'created')) continue;
+    if (top === undefined || isSettled(kind, top) || belongsToMachine(subject) || (top !== subject && kinds.get(top) === 'created'))
+      continue;
     const folder = path.dirname(top);
     lookups.set(folder, lookups.get(folder) ?? []);
     lookups.get(folder)?.push([kind, subject.length > MAX_SUBJECT_LENGTH ? top : subject, '']);
@@ -84,37 +152,63 @@ function lookupsOf(observed: readonly Observed[], given: GivenFiles, absent: Rea
 }
 
 export function checkedObservations(
-  observed: readonly Observed[],
+  everything: readonly Observed[],
   borrowed: BorrowedSandbox,
-  { complete, importable, absent }: NonNullable<CapturedRoot['known']>,
+  { complete, importable, absent, view }: NonNullable<CapturedRoot['known']> & { readonly view: Capture },
   { process, checkpoints }: PreparedAttempt,
 ): Observation[] {
-  const given = new GivenFiles(borrowed);
+  const places = placesOf(borrowed);
+  const given = new GivenFiles(borrowed, places);
+  const ofUser = (location: string): string =>
+    restIn(places.work, location) === undefined ? location : view.workdir + location.slice(places.work.length);
+  const image = process?.environment?.layout === 'root' ? process.environment.folder : undefined;
+  // An image also has software outside the system folders, as in /opt/conda.
+  const isOfImage = (location: string): boolean =>
+    image !== undefined &&
+    stepsOf(location)
+      .slice(1, 2)
+      .some((top) => !given.has(top) && existsSync(image + top));
+  const counts = (location: string): boolean => namesOf(location, places, view).length > 0 && !isOfImage(location);
+  const observed = everything.filter(({ kind, subject }) => !PATH_KINDS.includes(kind) || counts(subject));
   const subjectsOf = (...kinds: string[]): string[] => [
     ...new Set(observed.flatMap(({ kind, subject }) => (kinds.includes(kind) ? subject : []))),
   ];
   const listingsOf = (folders: readonly string[]): Observation[] =>
-    folders.flatMap((folder) => (complete.has(folder) || !given.has(folder) ? [] : [given.listingOf(folder)]));
+    folders.flatMap((folder) => (complete.has(ofUser(folder)) || !given.has(folder) ? [] : [given.listingOf(folder)]));
   const standIns = subjectsOf('unsent')
     .slice(0, MAX_STAND_INS)
     .map((subject): Observation => ['unsent', subject, '']);
-  const listings = listingsOf([...subjectsOf('listed'), ...subjectsOf('imported').filter((folder) => !importable.has(folder))]);
-  const lookups = [...lookupsOf(observed, given, absent)].sort((a, b) => b[1].length - a[1].length);
-  const all = [...standIns, ...listings, ...lookups.flatMap(([, own]) => own)];
+  const listings = listingsOf([...subjectsOf('listed'), ...subjectsOf('imported').filter((folder) => !importable.has(ofUser(folder)))]);
+  // A plain job does not have the user's /tmp or home folder, so their listings always differ.
+  const isOutside = (location: string): boolean => view.scope !== undefined && restIn(places.work, location) === undefined;
+  const isSettled = (kind: string, top: string): boolean => absent.has(ofUser(top)) || (kind === 'replaced' && isOutside(top));
+  const lookups = [...lookupsOf(observed, given, isSettled)].sort((a, b) => b[1].length - a[1].length);
+  const facts = observed.flatMap(({ kind, subject }): Observation[] => {
+    if (kind === 'source') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
+    if (kind === 'unfound' || kind === 'packages') return view.scope === 'user' ? [[kind, subject, '']] : [];
+    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'untouched'].includes(kind) ? [[kind, ofUser(subject), '']] : [];
+  });
+  const all = [...facts, ...standIns, ...listings, ...lookups.flatMap(([, own]) => own)];
   const size = { observations: all.length, characters: recordCharacters(all) };
   // If there is no room for all lookups, the listing of a folder stands for those in it.
   const kept = lookups.flatMap(([folder, own]) => {
     if (own.length < 2 || (size.observations <= ROOM.observations && size.characters <= ROOM.characters)) return own;
-    const listing = listingsOf([folder]);
+    if (isOutside(folder)) facts.push(['incomplete', 'bound', '']);
+    const listing = isOutside(folder) ? [] : listingsOf([folder]);
     size.observations += listing.length - own.length;
     size.characters += recordCharacters(listing) - recordCharacters(own);
     return listing;
   });
+  const named = [...standIns, ...listings, ...kept].flatMap(([kind, location, detail]) =>
+    // The digest of a listing is that of one folder.
+    namesOf(location, places, view)
+      .slice(0, kind === 'listing' ? 1 : undefined)
+      .map((name): Observation => [kind, name, detail]),
+  );
   const isReportable = (subject: string): boolean => !subject.includes('\ufffd') && maskText(subject, process?.secrets ?? []) === subject;
   return [
     ['checked', '', ''],
     ...(checkpoints?.from === undefined ? [] : [['incomplete', 'resumed', ''] satisfies Observation]),
-    ...observed.flatMap(({ kind, subject }): Observation[] => (kind === 'refused' || kind === 'incomplete' ? [[kind, subject, '']] : [])),
-    ...[...standIns, ...listings, ...kept].map((each): Observation => (isReportable(each[1]) ? each : ['incomplete', 'name', ''])),
+    ...[...facts, ...named].map((each): Observation => (isReportable(each[1]) ? each : ['incomplete', 'name', ''])),
   ];
 }

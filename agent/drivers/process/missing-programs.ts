@@ -18,11 +18,13 @@ export function unknownCommandIn(stderr: string): string | undefined {
 
 /**
  * A program that the command has searched on the PATH in vain, and that its last words name. A parent such as make or Python reports that
- * in its own words, and with its own exit code. A search ends in /usr/local/bin.
+ * in its own words, and with its own exit code. With the default PATH, a search ends in /usr/local/bin.
  */
 export function searchedCommandIn(stderr: string, observed: readonly Observed[]): string | undefined {
   const words = new Set(stderr.match(/[\w.+-]+/g));
-  const searched = observed.flatMap(({ kind, subject }) => (kind === 'missing' && /^\/usr\/local\/bin\/([^/]+)$/.exec(subject)?.[1]) || []);
+  const isSearch = ({ kind, subject }: Observed): boolean =>
+    kind === 'unfound' ? /\/s?bin\/[^/]+$/.test(subject) : kind === 'missing' && /^\/usr\/local\/bin\/[^/]+$/.test(subject);
+  const searched = observed.filter(isSearch).map(({ subject }) => subject.slice(subject.lastIndexOf('/') + 1));
   return searched.find((name) => words.has(name));
 }
 

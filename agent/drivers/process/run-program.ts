@@ -16,6 +16,7 @@ import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
 import { type BackgroundState, createBackgroundWait } from './background-work.ts';
+import { checksOf } from './capture-record.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
@@ -36,7 +37,7 @@ import { watchIdle } from './sessions/watch-idle.ts';
 import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
-import { deliverRecord } from './watch-record.ts';
+import { deliverRecord, Observer } from './watch-record.ts';
 
 /** Errors that no program can cause at will. */
 const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
@@ -188,7 +189,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   const memory = memoryGuardOf(host, borrowed, needs);
   const shown = session && watchInstalls(noteWriterFor(request));
   const background = createBackgroundWait(host.scheduler, request, { tree, time, suspension, output });
-  const observed: Observed[] = [];
+  const observer = new Observer(host.scheduler, borrowed, request);
   let watch: LimitWatch | undefined;
   let checkpointTaker: CheckpointTaker | undefined;
   let idleWatch: Repeating | undefined;
@@ -211,6 +212,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
 
   function started(): void {
     borrowed.copied?.();
+    observer.start();
     watch = watchLimits(host, {
       tree,
       limits,
@@ -265,7 +267,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
       outlived: background.outlived,
-      observed: (each) => void observed.push(each),
+      observed: (each) => observer.add(each),
+      checks: checksOf(borrowed),
       onStaleFolder: () => noteWriterFor(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output(stream, bytes) {
@@ -274,6 +277,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       },
     });
     suspension.attach(null);
+    observer.stop();
     killTimer?.cancel();
     const exceededMiB = memory?.justExceededMiB();
     // A session that was told to finish succeeds, however its program exited.
@@ -299,7 +303,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       exceededMiB,
       stderr: output.tail('stderr'),
       stdout: output.tail('stdout'),
-      observed,
+      observed: observer.observed,
       bytes: output.bytes(),
       attachment: output.attachment(),
     };

@@ -1,5 +1,5 @@
-import { realpathSync, statSync } from 'node:fs';
 import { posix as path } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 
 import type { Observed } from '#agent/sandbox/process-tree.ts';
 import {
@@ -8,12 +8,11 @@ import {
   MAX_SUBJECT_LENGTH,
   type Observation,
   recordCharacters,
+  type WatchRecord,
 } from '#contract/agent/watch-record.ts';
 import { captureIn } from '#contract/environments/capture.ts';
-import { ifPossible } from '#runtime/errors.ts';
-import { evictOldest } from '#runtime/evict-oldest.ts';
+import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
-import { programDigest } from '#runtime/os/program-digest.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
 import { checkedObservations } from './capture-record.ts';
@@ -24,20 +23,8 @@ import type { BorrowedSandbox } from './sandbox-pool.ts';
 
 /** Replaces the observations that exceed the size limits of a record. */
 const TRUNCATED: Observation = ['incomplete', 'bound', ''];
-/** Every sandbox can read these folders, so a digest tells a job nothing new. */
-const PUBLIC_PROGRAMS = /^\/(usr\/(local\/)?)?(s?bin|lib\w*|share)\//;
-const MAX_CACHED_DIGESTS = 256;
-const digests = new Map<string, string>();
-
-function digestOf(file: string): string | undefined {
-  const stats = statSync(file);
-  const version = `${stats.ino} ${stats.ctimeMs} ${file}`;
-  if (!digests.has(version) && stats.isFile() && (stats.mode & 0o004) !== 0 && PUBLIC_PROGRAMS.test(realpathSync.native(file))) {
-    digests.set(version, programDigest(file));
-    evictOldest(digests, MAX_CACHED_DIGESTS);
-  }
-  return digests.get(version);
-}
+/** The pause before a look at a running command's record. It grows whenever there was something new. */
+const PEEK = { firstMs: 2000, growth: 1.5, maxMs: 60_000 };
 
 /** The name of an absolute path in a record. It is the same in every kind of sandbox, wherever that keeps the job's folders. */
 function nameOf(file: string, { tree }: BorrowedSandbox, isCaptured: boolean): string {
@@ -58,13 +45,9 @@ function observationOf(
   { process }: PreparedAttempt,
   isCaptured: boolean,
 ): Observation | undefined {
-  if (kind === 'refused' || kind === 'incomplete' || kind === 'shadowed') return [kind, subject, ''];
+  if (kind === 'refused' || kind === 'incomplete') return [kind, subject, ''];
   if (kind === 'timeZone') return [kind, subject, detail];
   const name = nameOf(maskText(subject, process?.secrets ?? []), borrowed, isCaptured);
-  if (kind === 'started') {
-    const digest = isCaptured || process?.environment?.layout === 'root' ? undefined : ifPossible(() => digestOf(name));
-    return digest === undefined ? undefined : [kind, detail === path.basename(name) ? detail : name, digest];
-  }
   const isGiven = (each: string): boolean => borrowed.own.entries.has(each) || borrowed.shared.entries.has(each);
   if (kind === 'made') {
     const top = /^[/~]|^\.$/.test(name) ? undefined : parentsOf(`${name}/`).find((each) => !isGiven(each));
@@ -76,14 +59,11 @@ function observationOf(
   return (kind === 'missing' || kind === 'created') && given !== 'link' ? undefined : [kind, name, detail];
 }
 
-/** Passes the record to `PreparedProcess.record`, unless the sandbox did not watch or ended before it could report. */
-export function deliverRecord(observed: readonly Observed[], borrowed: BorrowedSandbox, request: PreparedAttempt, failed: boolean): void {
-  const times = observed.filter(({ kind }) => kind === 'seconds');
-  if (times.length === 0) return;
+function recordOf(observed: readonly Observed[], borrowed: BorrowedSandbox, request: PreparedAttempt, failed: boolean): WatchRecord {
   const isCaptured = captureIn(request.process?.env) !== undefined;
-  const known = borrowed.captured?.known;
-  const observations = known
-    ? checkedObservations(observed, borrowed, known, request)
+  const { captured } = borrowed;
+  const observations = captured?.known
+    ? checkedObservations(observed, borrowed, { ...captured.known, view: captured.view }, request)
     : observed.map((each) => (['seconds', 'unread'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured)));
   const kept = new Map<string, Observation>();
   let room = MAX_RECORD_CHARACTERS - recordCharacters([TRUNCATED]);
@@ -94,6 +74,54 @@ export function deliverRecord(observed: readonly Observed[], borrowed: BorrowedS
     const added = fits ? observation : TRUNCATED;
     kept.set(added.join('\0'), added);
   }
-  const seconds = times.reduce((sum, { subject }) => sum + Number(subject), 0);
-  request.process?.record?.({ observations: [...kept.values()], seconds, failed });
+  const seconds = observed.reduce((sum, { kind, subject }) => sum + (kind === 'seconds' ? Number(subject) : 0), 0);
+  return { observations: [...kept.values()], seconds, failed };
+}
+
+/** Passes the record to `PreparedProcess.record`, unless the sandbox did not watch or ended before it could report. */
+export function deliverRecord(observed: readonly Observed[], borrowed: BorrowedSandbox, request: PreparedAttempt, failed: boolean): void {
+  if (observed.some(({ kind }) => kind === 'seconds')) request.process?.record?.(recordOf(observed, borrowed, request, failed));
+}
+
+/** Collects what a sandbox observes of one command, and calls `PreparedProcess.recordSoFar` while it runs. */
+export class Observer {
+  readonly observed: Observed[] = [];
+  readonly #scheduler: Pick<Scheduler, 'after'>;
+  readonly #borrowed: BorrowedSandbox;
+  readonly #request: PreparedAttempt;
+  /** What holds only for the current look. */
+  readonly #early: Observed[] = [];
+  #count: number | undefined;
+  #sent: WatchRecord | undefined;
+  #pauseMs = PEEK.firstMs;
+  #timer: Cancellable | undefined;
+
+  constructor(scheduler: Pick<Scheduler, 'after'>, borrowed: BorrowedSandbox, request: PreparedAttempt) {
+    this.#scheduler = scheduler;
+    this.#borrowed = borrowed;
+    this.#request = request;
+  }
+
+  start(): void {
+    const { tree, captured } = this.#borrowed;
+    if (captured?.known && this.#request.process?.recordSoFar) this.#timer = this.#scheduler.after(this.#pauseMs, () => tree.peek?.());
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  add(each: Observed): void {
+    if (each.kind !== 'peeked') return void (each.detail === 'early' ? this.#early : this.observed).push(each);
+    const early = this.#early.splice(0);
+    const count = this.observed.length + early.length;
+    if (count !== this.#count) {
+      this.#count = count;
+      this.#pauseMs = Math.min(this.#pauseMs * PEEK.growth, PEEK.maxMs);
+      const record = recordOf([...this.observed, ...early], this.#borrowed, this.#request, false);
+      if (!isDeepStrictEqual(record, this.#sent)) this.#request.process?.recordSoFar?.(record);
+      this.#sent = record;
+    }
+    this.start();
+  }
 }

@@ -6,19 +6,21 @@ my %SYSCALLS = (
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
     sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
     seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265, capset => 126, openat => 257,
-    ioctl => 16, recvmsg => 47, ppoll => 271, ptrace => 101, process_vm_readv => 310, process_vm_writev => 311, sendfile => 40 },
+    ioctl => 16, recvmsg => 47, ppoll => 271, ptrace => 101, process_vm_readv => 310, process_vm_writev => 311, sendfile => 40,
+    getxattr => 191, memfd_create => 319 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
     sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
     seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37, capset => 91, openat => 56,
-    ioctl => 29, recvmsg => 212, ppoll => 73, ptrace => 117, process_vm_readv => 270, process_vm_writev => 271, sendfile => 71 },
+    ioctl => 29, recvmsg => 212, ppoll => 73, ptrace => 117, process_vm_readv => 270, process_vm_writev => 271, sendfile => 71,
+    getxattr => 8, memfd_create => 279 },
 );
 my $ARCH = $ARGV[0];
 my $NUMBER = { %{ $SYSCALLS{$ARCH} }, landlock_create_ruleset => 444, landlock_add_rule => 445, landlock_restrict_self => 446 };
 my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, locks => 10, nice => 13, rtprio => 14);
 my ($PR_SET_DUMPABLE, $PR_SET_NO_NEW_PRIVS, $CAPABILITY_VERSION_3, $SIG_BLOCK, $SIG_UNBLOCK) = (4, 38, 0x20080522, 0, 1);
 my ($WNOHANG, $WALL, $O_CLOEXEC, $O_PATH, $AT_FDCWD, $CLOCK_MONOTONIC) = (1, 0x40000000, 0x80000, 0x200000, -100, 1);
-my ($AF_UNIX, $SOL_SOCKET, $SCM_RIGHTS, $EPERM, $ENOENT) = (1, 1, 1, 1, 2);
+my ($AF_UNIX, $AF_INET, $SOL_SOCKET, $SCM_RIGHTS, $EPERM, $ENOENT) = (1, 2, 1, 1, 1, 2);
 my ($AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (0x100, 0x180);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $TICK_SECONDS = 0.1;

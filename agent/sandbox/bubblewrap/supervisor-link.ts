@@ -2,14 +2,15 @@ import { constants } from 'node:os';
 import { getSystemErrorName } from 'node:util';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
+import { SYSTEM_PATH } from '#contract/environments/machine-paths.ts';
 
-import type { CommandExit, WorkEntry, WorkFile } from '../process-tree.ts';
+import type { CommandChecks, CommandExit, WorkEntry, WorkFile } from '../process-tree.ts';
 
 /**
  * The protocol between the agent and supervisor.pl, on the supervisor's stdin and stdout.
  *
  * A message to the supervisor is a 32-bit length and NUL-separated fields, of which the first names it: `setup` once, then `run` for each
- * command, and `stop`, `continue`, `signal`, `drain` and `kill` while one runs. A report is a letter, a 32-bit length and its bytes.
+ * command, and `stop`, `continue`, `signal`, `drain`, `peek` and `kill` while one runs. A report is a letter, a 32-bit length and its bytes.
  * `enter` starts a command beside the running one; its id comes first in the messages and reports of entered-process.ts.
  */
 
@@ -23,6 +24,13 @@ export function encodeMessage(fields: readonly Field[]): Buffer {
 
 export function listOf(fields: readonly Field[]): Field[] {
   return [fields.length, ...fields];
+}
+
+/** The arguments of `start_checks` in checks.pl. */
+export function checkFields(checks: CommandChecks | undefined): Field[] {
+  return checks === undefined
+    ? []
+    : [checks.usesSystem ? SYSTEM_PATH.source : '', checks.home, checks.ownPath, Number(checks.hasUnsentInput)];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

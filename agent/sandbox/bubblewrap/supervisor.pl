@@ -13,7 +13,7 @@ $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 
 my ($PR_SET_PDEATHSIG, $SIGKILL) = (1, 9);
 my $CLOCK_REALTIME_COARSE = 5;
-my ($AF_INET, $NONBLOCKING_STREAM) = (2, 0x801);
+my $NONBLOCKING_STREAM = 0x801;
 my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
 my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $EAGAIN) = (0x102, 0x800, 4, 11);
 my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) = (0x5401, 0x5402, 0x540e, 0x5414, 0x80045430, 0x40045431, 0x4000);
@@ -219,6 +219,7 @@ sub run {
   my @argv = take_list(\@fields);
   my @environment = take_list(\@fields);
   my @deleted = take_list(\@fields);
+  $stdin_path = start_checks($stdin_path, take_list(\@fields));
   %own = %own_times = ();
   reset_folders(take_entries(\@fields, \%own, \%own_times)) if @argv;
   chdir $workdir or !@argv or die "cannot enter $workdir: $!\n";
@@ -276,6 +277,7 @@ sub run {
       elsif ($command eq 'stop') { $is_stopped = 1; @continuing = (); kill 'STOP', -1 }
       elsif ($command eq 'continue') { $is_stopped = 0; @continuing = rebuilds_folder() ? $rebuilder : (-1, $HAS_GROUP_KILL ? descendants() : ()) }
       elsif ($command eq 'drain') { $must_drain = 1 }
+      elsif ($command eq 'peek') { report(checks_so_far()) }
       elsif ($command eq 'kill') { $is_killed = 1 }
       elsif ($command eq 'enter') { enter(\@environment, $folder, $file_limit, @fields); $reap->($WNOHANG) }
       else { tell_entered($command, @fields) }
@@ -326,7 +328,7 @@ sub set_up {
   my (undef, @fields) = receive();
   (my $user, $file_time, my $channel, my $port, $has_overlay) = map { 0 + $_ } splice @fields, 0, 5;
   ($main_filter, $entered_filter) = map { pack 'H*', $_ } splice @fields, 0, 2;
-  ($workdir, $root_kind, my $is_checked) = splice @fields, 0, 3;
+  ($workdir, $root_kind, my $has_checks) = splice @fields, 0, 3;
   my @listening = take_list(\@fields);
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
@@ -356,7 +358,7 @@ sub set_up {
   umask 022;
   $HANDLERS{overlay} = \&queue_call;
   set_up_listening(@listening);
-  set_up_checks($has_overlay && \&queue_call) if $is_checked;
+  set_up_checks($has_overlay && \&queue_call) if $has_checks;
   set_up_trial(splice @worker_pipes) if $root_kind eq 'trial';
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";

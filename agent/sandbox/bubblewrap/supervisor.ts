@@ -12,7 +12,7 @@ import { type CommandEnd, graceOf, type TreeCommand, type TreeOptions } from '..
 import { type EnteredProcess, enteredProcess } from './entered-process.ts';
 import { pipeOf } from './launch.ts';
 import type { NetworkPort } from './network-port.ts';
-import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
+import { checkFields, encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
 import type { TreeFolder } from './tree-folder.ts';
 
 /** How long the supervisor may take to kill a command and deliver its last output. */
@@ -101,6 +101,7 @@ export class Supervisor {
         ...listOf(command.argv),
         ...listOf(Object.entries(command.env).flat()),
         ...listOf(command.deleted ?? []),
+        ...listOf(checkFields(command.checks)),
         ...own,
       ]);
     });

@@ -47,7 +47,6 @@ import { createMountPoint, planCapturedRoot, type RootFolders, type RootPlan, ST
 
 /** Read once, so that a running agent keeps the version whose protocol it speaks when its files are updated. */
 const SUPERVISOR = supervisorText(
-  'calls/capture.pl',
   'bubblewrap/supervisor.pl',
   'bubblewrap/entered-commands.pl',
   'bubblewrap/overlay-calls.pl',
@@ -57,12 +56,13 @@ export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';
 
 const etcOf = (
   addresses: HostAddresses | undefined,
+  asksDns: boolean,
   { user = 'job', home = '/tmp' }: { readonly user?: string | undefined; readonly home?: string | undefined } = {},
 ): Readonly<Record<(typeof GENERATED_ETC)[number], string>> => ({
   passwd: `${user === 'root' ? '' : 'root:x:0:0::/:/bin/false\n'}${user}:x:${JOB_USER}:${JOB_USER}::${home}:/bin/sh\n`,
   group: `root:x:0:\njob:x:${JOB_USER}:\n`,
   hosts: `127.0.0.1 localhost job\n::1 localhost\n${addresses?.hostsFile ?? ''}`,
-  'nsswitch.conf': `passwd: files\ngroup: files\nhosts: files${addresses?.needsDns === true ? ' dns' : ''}\n`,
+  'nsswitch.conf': `passwd: files\ngroup: files\nhosts: files${asksDns ? ' dns' : ''}\n`,
 });
 
 /** The files of a command, as the supervisor finds them. */
@@ -136,11 +136,14 @@ async function populate(
   // Without a name server in this file, resolvers ask 127.0.0.1. Many images name another one.
   const hasResolver = (image: string): boolean =>
     lstatSync(path.join(image, 'etc/resolv.conf'), { throwIfNoEntry: false })?.isFile() === true;
-  const hidesResolver = addresses?.needsDns === true && environment?.layout === 'root' && hasResolver(environment.folder);
+  const isTrial = options.root !== undefined && 'allows' in options.root.files;
+  // The supervisor of a checked command learns host names from their queries. Its trial must load the same libraries.
+  const asksDns = options.hasNetwork === true ? addresses?.needsDns === true : options.isChecked === true || isTrial;
+  const hidesResolver = asksDns && environment?.layout === 'root' && hasResolver(environment.folder);
   const { user } = options;
   const isWhole = options.root !== undefined && user === undefined;
   const etc = {
-    ...etcOf(addresses, isWhole ? options.root : { user: user?.user, home: homeFolder === undefined ? paths.home : HOME_PATH }),
+    ...etcOf(addresses, asksDns, isWhole ? options.root : { user: user?.user, home: homeFolder === undefined ? paths.home : HOME_PATH }),
     ...(hidesResolver && { 'resolv.conf': 'nameserver 127.0.0.1\n' }),
   };
   const generated = [

@@ -387,6 +387,7 @@ function createProcessTree(
       hasLowestPriority = isLowest;
       cgroup?.setLowestPriority(isLowest);
     },
+    peek: () => supervisor.send(['peek']),
     freeze: () => supervisor.setFrozen(isRunning()),
     async isFrozen() {
       if (!isRunning()) return supervisor.state === 'idle';

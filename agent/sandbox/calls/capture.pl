@@ -1,10 +1,10 @@
-# Follows each path that a captured command uses, name by name, as the kernel will (decision 0113). A shard and its trial (trial.pl) share
+# Follows each path that a command uses, name by name, as the kernel will (decision 0113). A shard (checks.pl) and its trial (trial.pl) share
 # these handlers, which replace those of record.pl, so the trial finds exactly what a shard reports.
 
-# STAND_IN_TIME of ../process-tree.ts, in seconds.
-my $STAND_IN_TIME = 31_622_399;
 my ($O_EXCL, $O_TRUNC, $O_NOFOLLOW, $EXCHANGES) = (0x80, 0x200, $ARCH eq 'x64' ? 0x20000 : 0x8000, 2);
-my ($MAX_LINKS, $MAX_CHECK_BYTES, $CHECK_BATCH) = (40, 16_000_000, 256);
+my $MAX_LINKS = 40;
+# How a call uses an entry, if it needs more than its attributes.
+my ($OPENS, $STARTS) = (1, 2);
 my $OF_MACHINE = qr{^/(?:proc|sys|dev|corpgrid|run(?!/media/))(?:/|\z)};
 # The position of a call's flags after its path, or -1 if the call never follows a last link.
 my %FLAGS_AT = (newfstatat => 1, statx => 0, faccessat2 => 1, utimensat => 1, fchownat => 2,
@@ -12,9 +12,10 @@ my %FLAGS_AT = (newfstatat => 1, statx => 0, faccessat2 => 1, utimensat => 1, fc
 
 # $on_use gets a kind and a path without links. $on_file gets a file before it is used, and returns whether the command may use it.
 my ($on_use, $on_file);
+# For a shard. $system matches the system folders, unless they are captured too.
+my ($is_checked, $system);
 # By path: the known folders, those that the command has made, the calls that need no further look, and the uses that were passed on.
 my (%is_folder, %made, %followed, %told, $followed_bytes);
-my (@checks, $check_bytes);
 
 sub is_own { $made{ $_[0] =~ s{/[^/]*\z}{}r } }
 
@@ -25,6 +26,11 @@ sub tell_use {
 }
 
 sub forget_paths { %is_folder = %followed = () }
+
+sub forget_uses {
+  %is_folder = %followed = %made = %told = ();
+  $followed_bytes = 0;
+}
 
 # Returns the type of the entry at which the path ends, its path without links, and the names that follow a missing one.
 sub resolve {
@@ -52,8 +58,10 @@ sub resolve {
 # $use is `missing` for a call that needs the entry, and otherwise `created`, `replaced` or `removed`. Returns whether the call may
 # continue, and what `resolve` has found.
 sub use_path {
-  my ($pid, $path, $use, $follows) = @_;
+  my ($pid, $path, $use, $follows, $how) = @_;
+  return 1, 'system' if $is_checked && !check_name($pid, $path, $how);
   my ($type, $real, @rest) = resolve($pid, $path, $follows || $path =~ m{/\.?\z}) or return 1;
+  check_end($path, $use, $how, $type, $real) if $is_checked;
   if ($type eq 'file') {
     return $real =~ $OF_MACHINE || is_own($real) || $on_file->($use, $real), $type, $real;
   }
@@ -67,8 +75,8 @@ sub use_path {
 
 # For the calls that a program repeats. Returns the answer of a handler.
 sub use_once {
-  my ($pid, $path, $use, $follows) = @_;
-  my $key = "$use $follows $path";
+  my ($pid, $path, $use, $follows, $how) = @_;
+  my $key = "$use $follows $how $path";
   return if $followed{$key};
   my ($may, $type) = use_path(@_);
   return -$ENOENT unless $may;
@@ -91,7 +99,7 @@ sub interpreter_of {
 
 sub use_program {
   my ($pid, $path, $depth) = @_;
-  my ($may, $type, $real) = use_path($pid, $path, 'missing', 1);
+  my ($may, $type, $real) = use_path($pid, $path, 'missing', 1, $STARTS);
   return $may if !$may || $type ne 'file' || $depth > 4 || !-f $real;
   my ($interpreter) = interpreter_of($real) or return 1;
   return use_program($pid, $interpreter =~ m{^/} ? $interpreter : "/proc/$pid/cwd/$interpreter", $depth + 1);
@@ -110,8 +118,12 @@ sub use_moved {
 sub open_captured {
   my ($pid, $path, $flags) = @_;
   follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
+  check_creation($path) if $flags & $O_CREAT;
   my $use = !($flags & $O_CREAT) ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';
-  return use_once($pid, $path, $use, 0 + !($flags & $O_NOFOLLOW || $use eq 'created' && $flags & $O_EXCL));
+  my $is_new = $use eq 'created' && $flags & $O_EXCL;
+  # A temporary file has a random name, and depends on no earlier one.
+  $use = 'replaced' if $is_new && $system && $path =~ m{/tmp/[^/]+\z} && !in_work($path);
+  return use_once($pid, $path, $use, 0 + !($flags & $O_NOFOLLOW || $is_new), $flags & $O_PATH ? 0 : $OPENS);
 }
 
 sub move_captured {
@@ -130,6 +142,7 @@ sub move_captured {
 my %CAPTURE_HANDLERS = (
   open => sub { my ($path, $flags) = take_path(@_) or return; open_captured($_[0], $path, $flags) },
   open_how => sub { my ($path, $how) = take_path(@_) or return; open_captured($_[0], $path, unpack 'Q', read_memory($_[0], $how, 8)) },
+  open_new => sub { my ($path) = take_path(@_) or return; open_captured($_[0], $path, $O_WRONLY | $O_CREAT | $O_TRUNC) },
   look => sub {
     my ($path, @later) = take_path(@_) or return;
     count_check($_[0], $path);
@@ -149,6 +162,7 @@ my %CAPTURE_HANDLERS = (
   },
   create => sub {
     my ($path) = take_path(@_) or return;
+    check_creation($path);
     my (undef, $type, $real) = use_path($_[0], $path, 'created', 0);
     $made{$real} = 1 if $type eq 'missing' && keys %made < 20_000;
     return;
@@ -176,25 +190,4 @@ sub follow_paths {
   (my $then, $on_use, $on_file) = @_;
   $CAPTURE_HANDLERS{move} = sub { my @refusal = move_captured(@_); @refusal || !$then ? $refusal[0] : $then->(@_) };
   $_->[0] = $CAPTURE_HANDLERS{ $_->[3] } // $_->[0] for grep { $_ } @CALLS;
-}
-
-sub take_checks { map { ('w', $_) } splice @checks }
-
-# For a shard. The agent knows which paths it has provided, and makes the record (../../drivers/process/capture-record.ts).
-sub set_up_checks {
-  my $check = sub {
-    my ($kind, $path) = @_;
-    return if $kind eq 'passed';
-    return $is_bounded = 1 if length $path > 4 * $MAX_PATH || ($check_bytes += $ENTRY_BYTES + length $path) > $MAX_CHECK_BYTES;
-    report(take_checks()) if push(@checks, "$kind\0$path") >= $CHECK_BATCH;
-  };
-  # A stand-in is refused, so that no program takes it for an empty file.
-  my $file = sub {
-    my ($use, $path) = @_;
-    my ($size, $time) = (lstat $path)[7, 9];
-    return 1 if $size || $time != $STAND_IN_TIME || $use eq 'replaced' || $use eq 'removed';
-    tell_use('unsent', $path);
-    return 0;
-  };
-  follow_paths(shift, $check, $file);
 }

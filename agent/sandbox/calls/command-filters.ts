@@ -112,6 +112,7 @@ const CHANGES: readonly Handled[] = [
   handled('look', { fchmodat: [268, 53], fchmodat2: [452, 452], fchownat: [260, 54], futimesat: [261, null], utimensat: [280, 88] }, 1),
   handled('create', { mkdir: [83, null] }),
   handled('create', { mkdirat: [258, 34] }, 1),
+  handled('open_new', { creat: [85, null] }),
   handled('symlink', { symlink: [88, null] }),
   handled('symlink', { symlinkat: [266, 36] }, 1),
   handled('remove', { unlink: [87, null], rmdir: [84, null] }),
@@ -122,6 +123,8 @@ const MOVES = [
   handled('move', { rename: [82, null], link: [86, null] }),
   handled('move', { renameat: [264, 38], renameat2: [316, 276], linkat: [265, 37] }, 1),
 ];
+
+const CONNECTIONS = [handled('connect', { connect: [42, 203] }), handled('serve', { bind: [49, 200] })];
 
 const OVERLAY = handled('overlay', { rename: [82, null], renameat: [264, 38], renameat2: [316, 276], link: [86, null], linkat: [265, 37] });
 
@@ -196,7 +199,8 @@ export function treeFilters(
   // The first rule for a call decides: a move comes before the overlay's rule, and a change after the refusals.
   const moves = followsPaths ? MOVES : [];
   const changes = followsPaths ? CHANGES : [];
-  const main = [...ofMainCommand(options), ...moves, ...shared, ...timers, ...refusals(mainRules), ...changes];
+  const connections = options.isChecked === true && options.hasNetwork !== true ? CONNECTIONS : [];
+  const main = [...ofMainCommand(options), ...connections, ...moves, ...shared, ...timers, ...refusals(mainRules), ...changes];
   // These paths may be on a file server that does not answer.
   const ignored = [
     ...(options.sharedFolders ?? []).map(({ name }) => `${SHARED_FOLDERS_PATH}/${name}`),
@@ -218,6 +222,7 @@ export function ownFilter(
 ): { readonly filter: string; readonly listening: Listening } {
   if (view === null) return { filter: filterOf(arch, [], rules), listening: [] };
   const own = options.isWatched === true ? [...CREATIONS, handled('kill', KILL)] : [];
-  const all = [...own, ...ofMainCommand(options), ...inotifyCaps(options), handled('timer', TIMERS), ...refusals(rules)];
+  const changes = options.isChecked === true ? [...MOVES, ...CHANGES] : [];
+  const all = [...own, ...ofMainCommand(options), ...inotifyCaps(options), handled('timer', TIMERS), ...refusals(rules), ...changes];
   return { filter: filterOf(arch, all), listening: listeningOf(arch, all, options, view) };
 }

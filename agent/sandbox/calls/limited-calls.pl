@@ -71,7 +71,7 @@ $HANDLERS{affinity} = sub {
   my ($pid, $cores, undef, $size, $address) = @_;
   my $mask = pack 'b* x!8', '1' x $cores;
   return -$EINVAL if ($size & 0xffffffff) < length $mask;
-  my $written = syscall $NUMBER->{process_vm_writev}, $pid, pack('P Q', $mask, length $mask), 1, pack('q Q', $address, length $mask), 1, 0;
+  my $written = write_memory($pid, $address, $mask);
   return $written > 0 ? $written : ();
 };
 

@@ -16,6 +16,8 @@ my %HANDLERS;
 # By number: the handler, its option, the name of the call and that of the handler.
 my @CALLS;
 my (@listeners, $from_commands, $to_supervisor);
+# The socket of connections.pl, once a command has tried to resolve a name.
+my $name_server;
 # The call that is being handled.
 my ($listener, $call_id, $call_number, $is_held);
 # Since the last record: the calls, the CPU time for them, and whether a process has forbidden the reading of its memory.
@@ -93,7 +95,7 @@ sub serve_call {
 # Serves calls until a handle is ready or the timeout has passed, and may return earlier. Returns the readable handles.
 sub serve_until {
   my ($timeout, $readers, $writers) = @_;
-  my @read = (@listeners, map { fileno $_ } @$readers, $from_commands // ());
+  my @read = (@listeners, map { fileno $_ } @$readers, $from_commands // (), $name_server // ());
   my $polled = pack '(i s x2)*', map({ ($_, $POLLIN) } @read), map { (fileno $_, $POLLOUT) } @{ $writers // [] };
   my $time = defined $timeout ? pack('q2', int $timeout, 1e9 * ($timeout - int $timeout)) : 0;
   my $count = length($polled) / 8;
@@ -118,6 +120,7 @@ sub serve_until {
   }
   my @ready = grep { shift @events } @$readers;
   accept_listener() if $from_commands && shift @events;
+  answer_query() if $name_server && shift @events;
   return @ready;
 }
 
@@ -130,6 +133,11 @@ sub read_memory {
   return substr $memory, 0, $size if $size >= 0;
   $has_hidden = 1 if $! == $EPERM;
   return '';
+}
+
+sub write_memory {
+  my ($pid, $address, $bytes) = @_;
+  return syscall $NUMBER->{process_vm_writev}, $pid, pack('P Q', $bytes, length $bytes), 1, pack('q Q', $address, length $bytes), 1, 0;
 }
 
 sub read_text {

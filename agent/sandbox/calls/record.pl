@@ -14,22 +14,17 @@ my $SWITCH_SECONDS = 3e-6;
 # The kernel's files, and what the C library and Python look for in every run.
 my $ROUTINE = qr{^/(?:proc|sys|dev|run|corpgrid|usr/(?:lib|share)/locale[^/]*|etc/ld\.so\.\w+)(?:/|\z)};
 my $ROUTINE_PART = qr{/(?:__pycache__|glibc-hwcaps|__init__\.[^/]*so\z)};
-# A path above the working directory that leads to a folder of the sandbox itself.
-my $SHADOWED = qr{^/((?:\.\./){1,3}(?:s?bin|lib|usr|etc|var|opt|run|dev|tmp))\z};
 my $SOFTWARE = qr{^/(?:usr|s?bin|lib[^/]*)/(?!local/(?:etc|share)/)};
 # Where libraries find the local time zone. Some sandboxes set TZ to UTC instead.
 my $TIME_ZONE = qr{^/etc/(?:localtime|timezone)\z|/zoneinfo/UTC\z};
-# The client searches these files for the variables that they read. Packages and hidden folders are not the project's own code.
-my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba)?sh|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml)|[Mm]akefile|Snakefile)\z};
-my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|\.\w)};
 
 # $work is empty if the command is not watched. %allowed has the rights of Landlock's rules by their paths.
 my ($work, $ignored, $unvisited, %allowed);
-# By path: whether it was examined, the use of a missing one, and whether one of the working directory was found.
-my (%seen, %missing, %used);
+# By path: whether it was examined, and the use of a missing one.
+my (%seen, %missing);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
 my %searches;
-my (%tries_below, %sources, %zone_reads);
+my (%tries_below, %zone_reads);
 my (%entries, %unread, %area_bytes, $seen_bytes, $is_bounded, $was_absolute, @last_listed);
 # By thread: the path that it checked last, how often in a row and in which form, and the `attributes` of the folders that it listed for modules.
 my (%last_checked, %checks, %checked_absolute, %imported);
@@ -55,12 +50,6 @@ sub note {
   my $entry = join "\0", @_;
   $entries{$entry} = 1 if $work && !$entries{$entry} && has_room($_[0], $entry);
   return;
-}
-
-# Further sources are left out without marking the record as incomplete, because no missing file is lost.
-sub note_source {
-  my $path = shift;
-  $sources{$path} = 1 if keys %sources < $MAX_NAMES && length $path < 256 && substr($path, length $work) !~ $FOREIGN_CODE;
 }
 
 # The absolute path that a call names, followed by its later arguments. It takes the parameters of a handler.
@@ -118,11 +107,6 @@ sub examine {
       $area_bytes{software} -= $ENTRY_BYTES + length $earlier if delete $missing{$earlier};
     }
     $searches{$name} = 1;
-    return unless in_work($path);
-    my $plain = $path =~ s{/\.?(?=/|\z)}{}gr;
-    $used{$plain} = 1;
-    note_source($plain) if $plain =~ $SOURCE;
-    note('shadowed', "$1") if substr($plain, length $work) =~ $SHADOWED;
     return;
   }
   $path = summarized($path) if $path =~ $SOFTWARE || $path =~ m{^/(?:etc/|tmp/\.)};
@@ -140,7 +124,7 @@ sub summarized {
 }
 
 sub forget_seen {
-  %seen = %searches = %tries_below = %used = ();
+  %seen = %searches = %tries_below = ();
   $seen_bytes = 0;
 }
 
@@ -221,12 +205,9 @@ $HANDLERS{bind} = sub {
 };
 
 $HANDLERS{execute} = sub {
-  my $pid = $_[0];
-  my ($path, $argv) = &take_path or return;
+  my ($path) = &take_path or return;
   examine($path, $READS);
-  note_source($path) if in_work($path) && -f $path;
-  return if $path !~ $SOFTWARE || !-f $path;
-  return note('started', $path, substr read_text($pid, unpack 'q', read_memory($pid, $argv, 8) || "\0" x 8), 0, 255);
+  return $path =~ $SOFTWARE && -f $path ? note('started', $path) : ();
 };
 
 # Python checks a folder three times before it first lists it for modules, and once before it lists it again after a change.
@@ -248,12 +229,11 @@ $HANDLERS{list} = sub {
   my ($pid, undef, $descriptor) = @_;
   my $link = folder_link($pid, $descriptor);
   my $folder = readlink $link;
-  return note('shadowed', '..') if $folder eq '/' && ($seen{"$work/.."} || $seen{"$work/../"});
   return if !in_work($folder) || $entries{"listed\0$folder"};
   # Only the start of a listing counts. The Python worker marks the scans for its own outputs with O_APPEND.
   my $flags = flags_at_start($link) // return;
   return if oct($flags) & $O_APPEND;
-  return note('imported', $folder) if is_import($pid, $folder);
+  return if is_import($pid, $folder);
   @last_listed = ($folder, $call_count);
   return note('listed', $folder);
 };
@@ -261,7 +241,7 @@ $HANDLERS{list} = sub {
 # importlib.metadata lists the script's folder, and turns at once to the next entry of sys.path, which is the standard library's archive.
 sub revise_listing {
   my ($folder, $count) = splice @last_listed;
-  note('imported', $folder) if $call_count - $count < 4 && $_[0] =~ m{/python\d+t?\.zip\z} && delete $entries{"listed\0$folder"};
+  delete $entries{"listed\0$folder"} if $call_count - $count < 4 && $_[0] =~ m{/python\d+t?\.zip\z};
 }
 
 $HANDLERS{refuse} = sub { refused($_[1]) };
@@ -273,13 +253,13 @@ sub refused {
 
 # The entries for a folder that was listed.
 sub with_names {
-  my ($kind, $folder) = @_;
-  return if -l $folder || !-d _ || $kind eq 'imported' && $entries{"listed\0$folder"};
+  my $folder = shift;
+  return if -l $folder || !-d _;
   my @names = sort grep { !/^\./ && $_ ne '__pycache__' } names($folder);
   my $bytes = $area_bytes{present} + @names * ($ENTRY_BYTES + length($folder) - length $work) + length join '', @names;
-  return join "\0", $kind, $folder, 0 + @names if @names > $MAX_NAMES || $bytes > $AREA_BYTES;
+  return join "\0", 'listed', $folder, 0 + @names if @names > $MAX_NAMES || $bytes > $AREA_BYTES;
   $area_bytes{present} = $bytes;
-  return "$kind\0$folder", map { "present\0$folder/$_\0" . ($used{"$folder/$_"} && 'used') } @names;
+  return "listed\0$folder", map { "present\0$folder/$_" } @names;
 }
 
 # A folder or hidden file outside the working directory that a program reads and then creates is its cache or its default settings.
@@ -305,16 +285,15 @@ sub take_record {
   return unless $work;
   my @record = (
     map({ (was_created($_) ? 'created' : 'missing') . "\0$_" } sort { in_work($b) <=> in_work($a) || $a cmp $b } keys %missing),
-    map({ /^(listed|imported)\0(.*)/s ? with_names("$1", "$2") : $_ } reverse sort keys %entries),
+    map({ /^listed\0(.*)/s ? with_names("$1") : $_ } reverse sort keys %entries),
     map({ "made\0$_" } nearest_folders(), map { /^listed\0(.*)/s } keys %entries),
     map({ "unread\0$_" } keys %unread),
-    map({ "source\0$_" } sort keys %sources),
     $is_bounded ? "incomplete\0bound" : (),
     $has_hidden ? "incomplete\0hidden" : (),
     "seconds\0" . ($watch_seconds + $call_count * $SWITCH_SECONDS),
   );
   forget_seen();
-  %missing = %entries = %unread = %sources = %zone_reads = %area_bytes = ();
+  %missing = %entries = %unread = %zone_reads = %area_bytes = ();
   $is_bounded = $has_hidden = $watch_seconds = $call_count = 0;
   return map { ('w', $_) } @record;
 }

@@ -12,6 +12,9 @@ const SHARED = [
   'calls/record.pl',
   'calls/limited-calls.pl',
   'calls/delay-signals.pl',
+  'calls/capture.pl',
+  'calls/connections.pl',
+  'calls/checks.pl',
 ];
 
 /** A Perl program that consists of the supervisors' shared parts and these files of agent/sandbox. */

@@ -12,7 +12,7 @@ import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { pipeOf } from '../bubblewrap/launch.ts';
 import { sharedMachineRules } from '../bubblewrap/seccomp.ts';
-import { encodeMessage, listOf, readReports } from '../bubblewrap/supervisor-link.ts';
+import { checkFields, encodeMessage, listOf, readReports } from '../bubblewrap/supervisor-link.ts';
 import * as proc from '../bubblewrap/tree-processes.ts';
 import { endOf, RESOURCE_LIMITS } from '../bubblewrap/tree.ts';
 import { ownFilter } from '../calls/command-filters.ts';
@@ -118,7 +118,11 @@ export async function startCommand(
     // The number after the slash in /proc/loadavg counts the machine's threads.
     const nproc = Number(/\/(\d+)/.exec(readKernelFile('/proc/loadavg'))?.[1] ?? 0) + tasks + SPARE_TASKS;
     const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: processTagOf(supervisor) };
-    const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset, listening].flatMap(listOf);
+    // What is beside the working directory and the home folder stands for what is beside the user's project.
+    const checks = checkFields(command.checks && { ...command.checks, home: folders.root });
+    const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset, listening, checks].flatMap(
+      listOf,
+    );
     input.write(
       encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, ...lists]),
     );
@@ -161,6 +165,7 @@ export async function startCommand(
       tell('drain');
       if (state === 'running') await new Promise<void>((resolve) => (drained = resolve));
     },
+    peek: () => tell('peek'),
     async sample(withCpu = false) {
       const all = await processes();
       for (const session of proc.sessionFolders(all)) lowerSession(session, hasLowestPriority);

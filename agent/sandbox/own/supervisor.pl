@@ -69,8 +69,9 @@ sub on_denied {
 }
 
 my (undef, $work, $tmp, $tmp_link, $stdin_path, $stdout_path, $last_kept, $filter, @fields) = receive();
-my ($argv, $environment, $limits, $landlock, $listening) = map { [take_list(\@fields)] } 1 .. 5;
+my ($argv, $environment, $limits, $landlock, $listening, $checks) = map { [take_list(\@fields)] } 1 .. 6;
 set_up_listening(@$listening);
+if (@$checks) { set_up_checks(); $stdin_path = start_checks($stdin_path, @$checks) }
 for (my $at = 4; $at < @$landlock; $at += 2) { $allowed{ $landlock->[$at] } |= 0 + $landlock->[ $at + 1 ] }
 if ($tmp_link ne $tmp) { symlink $tmp, $tmp_link or die "cannot create $tmp_link: $!\n"; $made_link = $tmp_link }
 open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
@@ -113,6 +114,7 @@ while (reap()) {
   my ($command) = grep({ $_ == \*STDIN } @ready) ? receive() : '';
   last if $command eq 'kill';
   if ($command eq 'drain') { report(take_record(), 'd', '') }
+  elsif ($command eq 'peek') { report(checks_so_far()) }
   elsif ($command) { $is_stopped = $command eq 'stop' }
   # Repeated, because a process that has not stopped yet can continue another one.
   signal_all('STOP') if $is_stopped;
@@ -123,4 +125,4 @@ while (reap()) {
 }
 my $leftovers = descendants();
 kill_all();
-report(take_record(), 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers);
+report(take_checks(), take_record(), 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers);

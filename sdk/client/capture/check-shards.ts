@@ -166,7 +166,9 @@ export class ShardChecker {
     const program = isProgramPath(location) ? programOnPath(location, this.disk) : undefined;
     // The search of the user's PATH has then reported the program as a missing file.
     if (program !== undefined && process.platform === 'linux' && counts(program, this.#origin, this.#home)) return undefined;
-    const found = program ?? (isComparable && this.disk.find(location) !== undefined ? location : undefined);
+    // Every search of the PATH tries this folder. A program that looks only elsewhere, as gcc does, would not find the user's either.
+    const searched = path.posix.dirname(location) === '/usr/bin' ? program : undefined;
+    const found = searched ?? (isComparable && this.disk.find(location) !== undefined ? location : undefined);
     return found === undefined ? undefined : differenceAt('software', found);
   }
 

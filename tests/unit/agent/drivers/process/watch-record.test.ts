@@ -4,7 +4,6 @@ import { describe, expect, it } from 'vitest';
 
 import type { RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { WatchRecord } from '#contract/agent/watch-record.ts';
-import { programDigest } from '#runtime/os/program-digest.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
 import { LANDLOCK_ABI, ownSandbox } from '#tests/support/own-sandbox.ts';
 import { type Command, writeLayer } from '#tests/support/run-command.ts';
@@ -68,8 +67,7 @@ for (const kind of KINDS)
 
     it('tells a listing from Python’s search for modules', async () => {
       const { of } = await watched({ run: 'ls data; python3 main.py' });
-      expect([of('listed'), of('imported')]).toEqual([['data'], ['.']]);
-      expect(of('present')).toEqual(expect.arrayContaining(['data/a.csv', 'main.py']));
+      expect([of('listed'), of('present')]).toEqual([['data'], ['data/a.csv']]);
       expect(
         (await watched({ run: python('import pathlib; p = pathlib.Path.cwd(); p.exists(); list(p.glob("*"))') })).of('listed'),
       ).toEqual(['.']);
@@ -77,7 +75,7 @@ for (const kind of KINDS)
 
     it('names its programs and the refused calls, which keep their errors', async () => {
       const { observations, stdout, failed } = await watched({ run: perl(`syscall ${number(101, 117)}, 0, 0, 0, 0; print $!; exit 1`) });
-      expect(observations).toContainEqual(['started', 'perl', programDigest('/usr/bin/perl')]);
+      expect(observations).toContainEqual(['started', '/usr/bin/perl', '']);
       expect(observations).toContainEqual(['refused', 'ptrace', '']);
       expect([stdout, failed]).toEqual(['Operation not permitted', true]);
     });
@@ -168,16 +166,11 @@ for (const kind of KINDS)
       expect((await watched({ run: perl(script) })).result).toMatchObject({ ok: true });
     });
 
-    it('names the project’s sources that it used, and whether it read the time zone', async () => {
-      const { of } = await watched({ run: 'python3 main.py; cat data/a.csv; echo true > tool; chmod +x tool; ./tool; date' });
-      expect([of('source').sort(), of('timeZone')]).toEqual([
-        ['helper.py', 'main.py', 'tool'],
-        ['', ''],
-      ]);
+    it('says whether it read the time zone', async () => {
+      expect((await watched({ run: 'python3 main.py; date' })).of('timeZone')).toEqual(['', '']);
       const { observations } = await watched({ run: 'python3 main.py' });
       expect(observations.filter(([kind]) => kind === 'timeZone')).toEqual([['timeZone', '', 'start']]);
-      const plain = await watched({ run: 'cat data/a.csv' });
-      expect([plain.of('source'), plain.of('timeZone')]).toEqual([[], []]);
+      expect((await watched({ run: 'cat data/a.csv' })).of('timeZone')).toEqual([]);
     });
 
     it('sees exactly its cores if its result is compared', async () => {
@@ -199,10 +192,6 @@ for (const kind of KINDS)
       });
       return;
     }
-
-    it('says where .. has led it to the sandbox’s own folders', async () => {
-      expect((await watched({ run: 'echo ../lib/*.csv ../*.csv' })).of('shadowed').sort()).toEqual(['..', '../lib']);
-    });
 
     it('has System V memory, which counts even if no process maps it', async () => {
       const fill = (mib: number): string => `shmwrite(shmget(0, 1 << 20, 0600) // die($!), 'x', 0, 1 << 20) or die for 1 .. ${mib}`;

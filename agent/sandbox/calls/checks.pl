@@ -1,0 +1,149 @@
+# What a checked shard reports of the uses that capture.pl follows. The agent knows which paths it has provided, and makes the record
+# (../../drivers/process/capture-record.ts).
+
+# STAND_IN_TIME of ../process-tree.ts, in seconds.
+my $STAND_IN_TIME = 31_622_399;
+my ($MAX_CHECK_BYTES, $CHECK_BATCH, $MAX_FOUND, $MAX_TRIES, $SEARCH_SECONDS) = (16_000_000, 256, 50_000, 20, 1);
+my ($SEALABLE_CLOEXEC, $F_ADD_SEALS, $ALL_SEALS) = (3, 1033, 15);
+# The client searches these files for variables and imports. Packages and hidden folders are not the project's own code.
+my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba)?sh|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml)|[Mm]akefile|Snakefile)\z};
+my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|\.\w)};
+# The path and the name of a package of Node or R.
+my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|json|node))?)(?:/|\z)|(.*/([^/]+))/(?:DESCRIPTION|Meta/package\.rds)\z)};
+# A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
+my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
+
+# The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
+my ($home, $own_path, $unsent_input);
+my (@checks, $check_bytes, %sources, %python_folders);
+# By the name of a program, library or package: whether any folder has it, and since when each path in the system folders has lacked it.
+my (%found, %unfound);
+
+sub is_system { $system && $_[0] =~ $system && !in_work($_[0]) && index("$_[0]/", "$home/") != 0 }
+
+sub note_search {
+  my ($path, $how) = @_;
+  return if $path =~ /\.(?:pyc?|h)\z/;
+  %found = () if keys %found > $MAX_FOUND;
+  # A linker also accepts a static library, and Ruby a compiled module.
+  my $name = substr($path, 1 + rindex $path, '/') =~ s/\.(?:a|rb)\z/.so/r;
+  # The supervisor must not look into such a folder, so it may have anything.
+  my $may_exist = $unvisited && $path =~ $unvisited;
+  my $is_found = $may_exist || -f $path;
+  if ($is_found) { $found{$name} = 1; delete $unfound{$name} }
+  if ($path =~ $PACKAGE) {
+    ($path, $name) = ("$1", "$2/");
+    if ($is_found || -e $path) { $found{$name} = 1; delete $unfound{$name}; return }
+  } elsif ($is_found || $how != $STARTS && $path !~ $SEARCHED) { return }
+  # A start by its path fails even if the command has found that name elsewhere before.
+  return if $found{$name} && $how != $STARTS || !is_system($path) || -e $path || length $path > $MAX_PATH;
+  $unfound{$name}{$path} //= now() if keys %unfound < $MAX_NAMES && keys %{ $unfound{$name} } < $MAX_TRIES;
+}
+
+# Returns whether the path must be followed. Of the machine's own system folders, only the searches count.
+sub check_name {
+  my ($pid, $path, $how) = @_;
+  return 1 unless $system;
+  note_search($path, $how);
+  my $has_packages = $path =~ m{/(?:site|dist)-packages\z} && !($unvisited && $path =~ $unvisited);
+  $python_folders{$path} = 1 if $has_packages && keys %python_folders < $MAX_TRIES && is_python($pid);
+  return !is_system($path) || index($path, '/..') >= 0;
+}
+
+sub check_end {
+  my ($path, $use, $how, $type, $real) = @_;
+  $own_path = '' if index("$real/", "$own_path/") == 0;
+  return if $use ne 'missing';
+  if ($type eq 'missing') {
+    # The user may have a real /work.
+    tell_use('missing', $path =~ s{/\.?(?=/|\z)}{}gr) if $path =~ m{^/work/(?!(?:.*/)?\.\.)} && -l '/work';
+  } elsif (!$how) {
+    return;
+  } elsif (!in_work($real)) {
+    tell_use('missing', $real) if %allowed && !is_allowed($real);
+  } elsif ($type eq 'file' && !is_own($real)) {
+    # Python does not open a source whose bytecode is current.
+    my $source = $real =~ s{/__pycache__(/[^./]+)\.[^/]*\.pyc\z}{$1.py}r;
+    return if $how != $STARTS && $source !~ $SOURCE || substr($source, length $work) =~ $FOREIGN_CODE;
+    # Further sources do not make the record incomplete, because no missing file is lost.
+    $sources{$source} = 1 if keys %sources < $MAX_NAMES && length $source < 256;
+  }
+}
+
+sub add_check {
+  my ($kind, $path) = @_;
+  return if $kind eq 'passed';
+  return $kind eq 'missing' && note_search($path) if is_system($path);
+  return $is_bounded = 1 if length $path > 4 * $MAX_PATH || ($check_bytes += $ENTRY_BYTES + length $path) > $MAX_CHECK_BYTES;
+  report(map { ('w', $_) } splice @checks) if push(@checks, "$kind\0$path") >= $CHECK_BATCH;
+}
+
+# A stand-in is refused, so that no program takes it for an empty file.
+sub check_file {
+  my ($use, $path) = @_;
+  my ($size, $time) = (lstat $path)[7, 9];
+  return 1 if $size || $time != $STAND_IN_TIME || $use eq 'replaced' || $use eq 'removed';
+  tell_use('unsent', $path);
+  return 0;
+}
+
+sub set_up_checks {
+  $is_checked = 1;
+  follow_paths(shift, \&add_check, \&check_file);
+}
+
+# Begins the checks of a command, and returns the path of its standard input.
+sub start_checks {
+  (my $input_path, my $pattern, $home, $own_path, my $has_unsent_input) = @_;
+  $system = $pattern && qr/$pattern/;
+  forget_uses();
+  forget_connections();
+  %found = %unfound = %sources = %python_folders = ();
+  ($check_bytes, $unsent_input) = ();
+  return $input_path if !$has_unsent_input || -s $input_path;
+  # Every read of a file in memory sets its access time, also if the file is empty.
+  my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;
+  return $input_path if $descriptor < 0;
+  open $unsent_input, '<&=', $descriptor or die "cannot open the input: $!\n";
+  fcntl $unsent_input, $F_ADD_SEALS, 0 + $ALL_SEALS or die "cannot seal the input: $!\n";
+  utime 1, 1, $unsent_input;
+  return "/proc/self/fd/$descriptor";
+}
+
+sub packages_in {
+  my $folder = shift;
+  my $names = join '/', sort map { /^(?!__pycache__)(\w+)(?:\.py|(?:\.[\w-]+)?\.so)?\z/ } names($folder);
+  my $room = $MAX_PATH - 1 - length $folder;
+  return $room < 256 ? () : map { "packages\0$folder\n$_" } $names eq '' ? '' : $names =~ m{\G(.{1,$room})(?:/|\z)}g;
+}
+
+# A module that the system folders lack may be in another folder of Python.
+sub packages {
+  state %of_system;
+  return unless grep { is_system($_) } keys %python_folders;
+  return map { is_system($_) ? @{ $of_system{$_} //= [packages_in($_)] } : -d $_ ? packages_in($_) : () } sort keys %python_folders;
+}
+
+sub unfound_before {
+  my $time = shift;
+  return sort map { my $paths = $_; grep { $paths->{$_} <= $time } keys %$paths } values %unfound;
+}
+
+sub take_uses {
+  tell_use('input', '') if $unsent_input && (stat $unsent_input)[8] != 1;
+  return splice @checks;
+}
+
+# The reports while the command runs. The next ones repeat the searches that are still unanswered.
+sub checks_so_far {
+  return map { ('w', $_) } take_uses(), map({ "unfound\0$_\0early" } unfound_before(now() - $SEARCH_SECONDS)), "peeked\0";
+}
+
+sub take_checks {
+  return unless $is_checked;
+  return map { ('w', $_) } take_uses(), packages(),
+    map({ "unfound\0$_" } unfound_before(now())),
+    map({ "connection\0$_" } unserved_addresses()),
+    map({ "source\0$_" } sort keys %sources),
+    $own_path ne '' && !$has_hidden ? "untouched\0" : ();
+}
