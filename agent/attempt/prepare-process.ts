@@ -45,13 +45,19 @@ export interface ProcessContext {
   readonly restoreSession?: ((layers: readonly Layer[]) => Promise<RestoredSession>) | undefined;
 }
 
-/** Fetches the files of a process spec and calls `run` with the driver's request. The files stay cached until `run` has settled. */
+/** Fetches the files of a process spec and calls `use` with the driver's request. The files stay cached until `use` has settled. */
 export async function withPreparedProcess<T>(
   order: ProcessSpec,
   place: ProcessContext,
-  run: (request: PreparedProcess) => Promise<T>,
+  use: (request: PreparedProcess) => Promise<T>,
 ): Promise<T> {
-  const { fileSet, fileTimes, environment: wanted } = order;
+  const { fileSet, fileTimes, settingFiles, environment: wanted } = order;
+  const run = (request: PreparedProcess): Promise<T> =>
+    settingFiles === undefined || process.platform !== 'linux'
+      ? use(request)
+      : place.bundles.with([settingFiles], place.transfer, ([tree]) =>
+          use({ ...request, settingFiles: tree && { ...tree, isOwn: false } }),
+        );
   return withBundles(order, place, async (shared, times) => {
     const timeOf = fileTimes?.own === true ? times?.submitted : times?.received;
     async function runWith(own: readonly Tree[]): Promise<T> {

@@ -143,6 +143,8 @@ export interface PreparedProcess {
    */
   readonly network?: (Omit<ProxyOptions, 'note'> & { readonly hosts?: readonly string[] }) | undefined;
   readonly binds?: TreeOptions['binds'];
+  /** As in `Capture`. Only on Linux. */
+  readonly settingFiles?: Layer | undefined;
   /** Builds this environment instead of running a command. The output is its archive. */
   readonly build?: BuildOrder | undefined;
   readonly sharedFolders?: TreeOptions['sharedFolders'];

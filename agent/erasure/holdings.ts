@@ -101,8 +101,7 @@ export class Holdings {
     const isListed = (body: ObjectRef): boolean => chunkLists.some(({ object }) => object === body.sha256);
     const bundles = [...(process?.bundles ?? []).map(({ body }) => body), ...objectsOfAttempt(command).own.filter(isListed)].map(entryOf);
     const entries = process?.argv === undefined ? [...bundles, `modules/${module.sha256}`] : [...bundles];
-    const times = process?.fileTimes?.body;
-    if (times !== undefined) entries.push(entryOf(times));
+    for (const body of [process?.fileTimes?.body, process?.settingFiles]) if (body !== undefined) entries.push(entryOf(body));
     const environment = process?.environment;
     if (environment !== undefined) entries.push(`${ENVIRONMENT}${cacheKeyOf(environment.tenant, environment.id)}`);
     if (environment !== undefined && isListed(environment.archive)) entries.push(entryOf(environment.archive));

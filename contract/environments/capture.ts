@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { parseJson } from '../json-value.ts';
+import { ObjectRef } from '../primitives.ts';
 
 /**
  * A captured job sees its submitter's files at their own paths (decision 0113). The files outside its working directory are a bundle whose
@@ -31,6 +32,8 @@ export const Capture = z.object({
   platform: z.string().max(20).optional(),
   /** With the scope `user`: the job has captured files outside its working directory. */
   hasOuterFiles: z.literal(true).optional(),
+  /** With the scope `user`: a file set with `zoneinfo/NAME` and `locale/NAME/`, for a machine that lacks the user's. */
+  settingFiles: z.tuple([ObjectRef.shape.sha256, ObjectRef.shape.size]).optional(),
   /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
   hasUnsentInput: z.literal(true).optional(),
   /** The absolute path of the working directory. */
@@ -80,6 +83,11 @@ const Pairs = z.array(z.tuple([z.string(), z.unknown()]));
 export function localViewIn(env: Readonly<Record<string, string>> | undefined): Capture | undefined {
   const text = env?.[CAPTURE_VARIABLE];
   return text === undefined ? undefined : Capture.safeParse(Object.fromEntries(Pairs.safeParse(parseJson(text)).data ?? [])).data;
+}
+
+export function settingFilesIn(env: Readonly<Record<string, string>> | undefined): ObjectRef | undefined {
+  const named = localViewIn(env)?.settingFiles;
+  return named && { sha256: named[0], size: named[1] };
 }
 
 /** Undefined unless the job brings its own system software. */

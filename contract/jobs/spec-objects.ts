@@ -1,3 +1,4 @@
+import { CAPTURE_VARIABLE, settingFilesIn } from '../environments/capture.ts';
 import type { ObjectRef } from '../primitives.ts';
 import type { JobSpec } from './job-spec.ts';
 
@@ -25,6 +26,8 @@ export function sharedObjectsOf(spec: JobSpec): NamedObject[] {
   if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
   if (spec.stdin) named.push({ path: 'stdin', ref: spec.stdin });
   if (spec.fileTimes) named.push({ path: 'fileTimes', ref: spec.fileTimes });
+  const settingFiles = settingFilesIn(spec.env);
+  if (settingFiles) named.push({ path: `env.${CAPTURE_VARIABLE}`, ref: settingFiles });
   if ('table' in spec.shards) named.push({ path: 'shards.table.object', ref: spec.shards.table.object });
   for (const [i, { object, parts }] of (spec.bundles ?? []).entries()) {
     if (parts === undefined) named.push({ path: `bundles[${i}].object`, ref: object });

@@ -1,5 +1,6 @@
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import { DEFAULT_IDLE_SECONDS } from '#contract/exec/session.ts';
+import { settingFilesIn } from '#contract/environments/capture.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -55,11 +56,13 @@ export async function processSpecOf(
     bundles: (all ? bundlesOf(spec) : spec.bundles)?.length ?? 0,
     own: 'table' in shards && (all !== undefined || spec.received?.each === undefined),
   };
+  const settingFiles = settingFilesIn(spec.env);
   const order: ProcessSpec = {
     ...(spec.run !== undefined && { argv }),
     env,
     bundles: await Promise.all(bundlesOf(spec).map(addressBundle)),
     ...(times && { fileTimes: { body: await address(times), ...listed } }),
+    ...(settingFiles && { settingFiles: await address(settingFiles) }),
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),

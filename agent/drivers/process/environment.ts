@@ -6,6 +6,7 @@ import { type Capture, CAPTURE_VARIABLE, localViewIn } from '#contract/environme
 import { isSystemPath } from '#contract/environments/machine-paths.ts';
 
 import type { PreparedAttempt, Environment } from '../driver.ts';
+import { zoneAndLocaleFor } from './machine-differences.ts';
 import { runtimeSettings, withSettings } from './runtime-settings.ts';
 
 /** Docker's default. */
@@ -54,6 +55,8 @@ export function relocated(
 /** A path of any system, or a list that has one. */
 const PATH_VALUE = /(^|[:;])(~?[/\\](?!\/)|[A-Za-z]:\\)|^[A-Za-z]:\//;
 
+const hasMounts = (tree: ProcessTree): boolean => (tree.environment['TMPDIR'] ?? '/tmp') === '/tmp';
+
 /** The variables of a plain job's user that have a meaning in this sandbox. */
 function userVariables(view: Capture, tree: ProcessTree, isImage: boolean): Record<string, string> {
   const { PWD = view.workdir, HOME = view.home } = tree.environment;
@@ -64,9 +67,11 @@ function userVariables(view: Capture, tree: ProcessTree, isImage: boolean): Reco
     name === 'PATH' || PATH_VALUE.test(value) ? view.platform === process.platform && !(isImage && isSystemPath(value)) : true;
   const variables = (view.variables ?? []).filter(applies).map(([name, value]) => [name, value.split(':').map(placed).join(':')] as const);
   const { PATH = '', ...others } = Object.fromEntries(variables);
+  // The C library of Windows misreads the name of a zone.
+  if (process.platform === 'win32') delete others['TZ'];
   // Without mounts, a shell would find programs of the machine that the sandbox does not let it start.
   const isUsable = (folder: string): boolean =>
-    tree.environment['TMPDIR'] === '/tmp' || !nodePath.isAbsolute(folder) || isSystemPath(folder) || folder.startsWith(PWD);
+    hasMounts(tree) || !nodePath.isAbsolute(folder) || isSystemPath(folder) || folder.startsWith(PWD);
   const folders = [...PATH.split(nodePath.delimiter).filter(isUsable), ...(tree.environment['PATH']?.split(nodePath.delimiter) ?? [])];
   return { ...others, PATH: [...new Set(folders)].filter(Boolean).join(nodePath.delimiter) };
 }
@@ -80,6 +85,8 @@ export function environmentOf(
   const view = localViewIn(process?.env);
   const user = view?.scope === 'user' ? userVariables(view, tree, process?.environment?.layout === 'root') : {};
   const start = withSettings(tree.environment, user);
+  // A Unix shell without LANG has the locale C.
+  if (view?.scope === 'user' && view.platform !== 'win32' && !('LANG' in user)) delete start['LANG'];
   let settings = withSettings(start, {
     // Python would otherwise hold back its output until it exits, and the live log would stay empty.
     PYTHONUNBUFFERED: '1',
@@ -94,6 +101,9 @@ export function environmentOf(
     };
     given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(view.variables ?? []), ...given, ...driver } }, {}, gpus);
   }
+  // The client has put the commands of the user's own packages before the environment's.
+  if (user['PATH'] && given['PATH'])
+    given = { ...given, PATH: given['PATH'].replace(`${ENVIRONMENT_PATH}/bin:`, (bin) => `${bin}${user['PATH']}:`) };
   if (tree.places !== undefined) {
     const variables = relocated({ PATH: `${ENVIRONMENT_PATH}/bin`, ...process?.environment?.variables }, tree.places);
     const PATH = [variables['PATH'], start['PATH']].join(nodePath.delimiter);
@@ -107,5 +117,6 @@ export function environmentOf(
   if (given['SLURM_TMPDIR'] === '/tmp') given = { ...given, SLURM_TMPDIR: settings['TMPDIR'] ?? '.' };
   if ((process?.session?.workspace ?? process?.server)?.home !== undefined) own['HOME'] = HOME_PATH;
   const hasDirectory = checkpoints !== undefined && process?.session === undefined;
-  return withSettings(settings, { ...own, ...(hasDirectory && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }), ...given });
+  const all = withSettings(settings, { ...own, ...(hasDirectory && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }), ...given });
+  return process && view?.scope === 'user' ? { ...all, ...zoneAndLocaleFor(process, all, user, hasMounts(tree)) } : all;
 }

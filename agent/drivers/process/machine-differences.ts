@@ -1,32 +1,59 @@
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
+import { existsSync } from 'node:fs';
 
-import { captureIn } from '#contract/environments/capture.ts';
+import type { Bind } from '#agent/sandbox/process-tree.ts';
+import { captureIn, localViewIn, PROJECT_SCOPE } from '#contract/environments/capture.ts';
+import { findLocale, localeVariables } from '#runtime/os/locale-files.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
 
-/** Finds the settings of this machine that make a command act differently than on the user's. */
+/** Finds the settings of this machine that make a command act differently than on the user's, and replaces those that it can. */
 
 /** A file may be this much newer than the machine's clock without a warning. Synchronized clocks differ by less. */
 const CLOCK_TOLERANCE_MS = 1_000;
 
-/** `de_DE.UTF-8` is listed as `de_DE.utf8`. */
-const normalized = (locale: string): string => locale.replace(/\.[^@]*/, (codeset) => codeset.toLowerCase().replaceAll('-', ''));
+type Variables = Readonly<Record<string, string>>;
 
-let installed: readonly string[] = [];
+const rootOf = ({ environment }: PreparedProcess): string => (environment?.layout === 'root' ? environment.folder : '/');
 
-/** The first locale that the job names and the machine lacks. An image and a captured job have their own, as has a job with LOCPATH. */
-async function missingLocale({ env, environment }: PreparedProcess): Promise<string | undefined> {
+function hasLocale(command: PreparedProcess, locale: string): boolean {
+  return process.platform === 'darwin' ? existsSync(`/usr/share/locale/${locale}`) : findLocale(locale, rootOf(command)) !== undefined;
+}
+
+function isSent({ settingFiles }: PreparedProcess, file: string): boolean {
+  return settingFiles?.entries.some(({ path }) => path === file) === true;
+}
+
+/** Where a sandbox with mounts has the job's `settingFiles`. The C library of Alpine ignores TZDIR, but searches /share/zoneinfo. */
+export function settingsBind(command: PreparedProcess): (Bind & { readonly layer: Layer }) | undefined {
+  const { settingFiles: layer, environment, env } = command;
+  if (layer === undefined) return undefined;
+  const { workdir, home } = localViewIn(env) ?? PROJECT_SCOPE;
+  const isFree = environment?.layout === 'root' && !existsSync(`${environment.folder}/share`) && !/ \/share\b/.test(` ${workdir} ${home}`);
+  return { layer, source: layer.folder, target: isFree ? '/share' : '/corpgrid/settings' };
+}
+
+/**
+ * What replaces some of a command's `variables` if this machine or the image lacks the time zone or a locale of its `user`. A locale that
+ * the client could not send, as on macOS, becomes the sandbox's own, because programs would warn of it and lose UTF-8.
+ */
+export function zoneAndLocaleFor(command: PreparedProcess, variables: Variables, user: Variables, hasMounts: boolean): Variables {
+  const folder = settingsBind(command)?.[hasMounts ? 'target' : 'source'];
+  const zone = `zoneinfo/${variables['TZ']}`;
+  const needsZone = isSent(command, zone) && !existsSync(`${rootOf(command)}/usr/share/${zone}`);
+  const named = 'LOCPATH' in command.env ? [] : localeVariables(variables);
+  const missing = named.filter(([, locale]) => 'LOCPATH' in user || !hasLocale(command, locale));
+  const locales =
+    missing.length > 0 && named.every(([, locale]) => isSent(command, `locale/${locale}/LC_CTYPE`))
+      ? { LOCPATH: `${folder}/locale` }
+      : Object.fromEntries(missing.flatMap(([name, locale]) => (user[name] === locale ? [[name, 'C.UTF-8']] : [])));
+  return { ...(needsZone && { TZDIR: `${folder}/zoneinfo` }), ...locales };
+}
+
+/** The first locale that the job's own `env` names, and that the shard lacks. A captured job has its own, as has a job with LOCPATH. */
+function missingLocale(command: PreparedProcess): string | undefined {
+  const { env, environment } = command;
   if (environment?.layout === 'root' || captureIn(env) !== undefined || 'LOCPATH' in env || process.platform === 'win32') return undefined;
-  const { LC_ALL: all } = env;
-  const named = all ? [all] : Object.entries(env).flatMap(([name, value]) => (/^(LANG$|LC_)/.test(name) ? value : []));
-  const isMissing = (name: string): boolean =>
-    !/^(C|C\.utf8|POSIX|)$/.test(normalized(name)) && !installed.some((each) => [each, `${each}.utf8`].includes(normalized(name)));
-  if (!named.some(isMissing)) return undefined;
-  // A machine without this program has no further locales.
-  const { stdout } = await promisify(execFile)('/usr/bin/locale', ['-a'], { timeout: 10_000 }).catch(() => ({ stdout: '' }));
-  installed = stdout.split('\n').map(normalized);
-  return named.find(isMissing);
+  return localeVariables(env).find(([, locale]) => !isSent(command, `locale/${locale}/LC_CTYPE`) && !hasLocale(command, locale))?.[1];
 }
 
 const newest = new WeakMap<Layer['entries'], { readonly timeOf: Layer['timeOf']; readonly path: string; readonly ms: number }>();
@@ -45,8 +72,8 @@ function newestOf({ entries, timeOf }: Layer): { readonly path: string; readonly
 }
 
 /** A warning for a command that starts at the wall time `now`, in milliseconds. Empty if there is no difference. */
-export async function machineDifferences(command: PreparedProcess, now: number): Promise<string> {
-  const locale = await missingLocale(command);
+export function machineDifferences(command: PreparedProcess, now: number): string {
+  const locale = missingLocale(command);
   const future = command.layers.map(newestOf).find(({ ms }) => ms > now + CLOCK_TOLERANCE_MS);
   return [
     locale && `its machine lacks the locale ${locale}, so programs use the locale C: install it there, or name C.UTF-8`,

@@ -76,7 +76,7 @@ export async function runProgram(
   store?: CheckpointStore,
 ): Promise<UncheckedResult | null> {
   const { process } = needs.request;
-  const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
+  const differences = process?.warn && machineDifferences(process, host.clock.wall());
   if (differences) warn(needs.request, { code: 'machine', text: differences });
   const { idsProblem } = borrowed.tree;
   if (idsProblem !== undefined)

@@ -13,6 +13,7 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
 import { LinkLayers } from './link-layers.ts';
+import { settingsBind } from './machine-differences.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { outerTreesOf } from './outer-inputs.ts';
@@ -162,11 +163,14 @@ export function createSandboxPool({
     const seesMachine = request.process?.binds === undefined && (root === undefined || user !== undefined);
     const outer = request.process && outerTreesOf(request.process);
     if (sandbox.overlays !== undefined) for (const { layer } of outer ?? []) await prepareOverlay([layer], sandbox.overlays.owner);
+    const bind = request.process && settingsBind(request.process);
+    if (bind !== undefined) await prepareOverlay([bind.layer], undefined);
     const tree = await sandbox.openTree({
       scheduler,
       parentFolder: trialFolder,
       ...boundsOf(request, limits),
       ...optionsOf(request),
+      ...(bind && (sandbox.bindsInPlace === true ? { reads: [bind.source] } : { binds: [bind] })),
       ...(seesMachine && { software: await listSoftware?.(), settings: await settings?.current() }),
       entries,
       overlay,
@@ -287,6 +291,7 @@ function keyOf({ request, limits, gpus, checkpointFolder, isChecked }: SandboxNe
     bounds,
     gpus?.devices,
     process?.environment?.folder,
+    process?.settingFiles?.folder,
     layers,
     process?.network?.hosts,
     isChecked,

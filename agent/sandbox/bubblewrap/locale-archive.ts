@@ -5,6 +5,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { MIB } from '#contract/primitives.ts';
+import { LOCALES } from '#runtime/os/locale-files.ts';
 
 import { mirror } from './system-view.ts';
 
@@ -13,7 +14,6 @@ import { mirror } from './system-view.ts';
  * `open` instead of one, and each waits for the supervisor. So a sandbox gets a copy of the archive to which that locale was added.
  */
 
-const LOCALES = '/usr/lib/locale';
 const ARCHIVE = 'locale-archive';
 const OWN_LOCALE = 'C.utf8';
 /** With more locales, the copy and the mounts would delay the start of a sandbox. */

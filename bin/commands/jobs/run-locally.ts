@@ -46,7 +46,7 @@ import { installForSandbox } from '../agent/install-for-sandbox.ts';
 import { interruptible } from '../interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
-import { rowAt, writeShardFiles } from './run/local-files.ts';
+import { rowAt, writeSettingFiles, writeShardFiles } from './run/local-files.ts';
 import { isInputEmpty } from './run/standard-input.ts';
 import { type GridOptions, parseWhole } from '../settings.ts';
 import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
@@ -206,6 +206,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
         {
           ...preparedProcessOf(order, layers, { outputPath, attachmentPath, failedPath, limits, warn }),
           environment,
+          settingFiles: await writeSettingFiles(job, path.join(folder, 'user-settings')),
           worker,
           shell,
           record,

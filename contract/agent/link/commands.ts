@@ -51,6 +51,8 @@ const ProcessSpec = z.strictObject({
    * The other files are outputs of earlier jobs, and count as newer.
    */
   fileTimes: z.strictObject({ body: Body, bundles: z.number().int().nonnegative(), own: z.boolean() }).optional(),
+  /** As in `Capture`. */
+  settingFiles: Body.optional(),
   /** The built environment to mount. Sent only to agents with the feature that `LAYOUT_FEATURES` lists for its layout. */
   environment: EnvironmentOrder.optional(),
   /** An environment to build instead of running a command. Sent only to builders. */

@@ -17,7 +17,7 @@ import type { JobCapture } from './capture-job.ts';
 import { cacheName } from './capture-list.ts';
 import { type FirstUpload, firstUploadOf } from './first-upload.ts';
 import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
-import { userSettings } from './user-settings.ts';
+import { deactivated, userSettings } from './user-settings.ts';
 
 /** Gives a plain command its view of this machine (decision 0113). Every run pays for this file, so it leaves the rest to a repair. */
 
@@ -28,7 +28,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
   const given = path.resolve(folder, typeof job.workdir === 'string' ? job.workdir : '.');
   const workdir = isFolder(given) ? realpathSync(given) : folder;
   const local = options.variables ?? process.env;
-  const settings = userSettings(workdir, job, local, options.startsLikeUser === true ? 'user' : 'project');
+  const settings = userSettings(workdir, job, deactivated(local, job, environment), options.startsLikeUser === true ? 'user' : 'project');
   const hasUnsentInput = options.hasUnsentInput === true && job.stdin === undefined;
   const view = { ...settings.capture, ...(hasUnsentInput && { hasUnsentInput }) };
   const software = [job.environment, local['VIRTUAL_ENV'], local['CONDA_PREFIX']];
@@ -45,7 +45,8 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
       try {
         const capture = isRemembered && options.again === undefined ? await open() : undefined;
         const changes = await capture?.inAdvance();
-        if (capture && changes) return { changes, objects: [], origin: { ...origin, ...capture.origin }, repair: capture.repair };
+        if (capture && changes)
+          return { changes, objects: settings.objects, origin: { ...origin, ...capture.origin }, repair: capture.repair };
       } catch (error) {
         if (!(error instanceof GridError)) throw error;
         // The list no longer fits the disk. If the shards still need something, a repair starts anew.
@@ -57,7 +58,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
       let capture: JobCapture | undefined;
       return {
         changes: { env: { ...spec.env, ...captureVariable(view) }, ...(bundles && { bundles }) },
-        objects,
+        objects: [...objects, ...settings.objects],
         origin,
         repair: async (...order) => (capture ??= await open()).repair(...order),
       };

@@ -10,6 +10,9 @@ import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 
 import { isSecretVariable } from '../file-rules/secrets.ts';
 import { searchedFolders, type Variables } from '../installed/locate-program.ts';
+import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import type { PackedObject } from '../pack/packed-object.ts';
+import { zoneAndLocale } from './zone-and-locale.ts';
 
 /** The settings of the user's process that the shards of a job get. */
 
@@ -44,6 +47,7 @@ const OF_THIS_RUN = anyOf(
 );
 /** Programs load these files at their start, but need them only with a network. */
 const AUTHORITIES = anyOf(/\w*SSL_CERT_(FILE|DIR)|\w+_CA_(BUNDLE|CERTS)/);
+const ACTIVATION = anyOf(/VIRTUAL_ENV_PROMPT|_?CONDA_(DEFAULT_ENV|SHLVL|PROMPT_MODIFIER|BACKUP_\w+|PYTHON_SYSCONFIGDATA_NAME)/);
 /** A folder of the PATH that only this terminal has. */
 const EDITOR_FOLDER = /\/(remote-cli|debugCommand|noConfigScripts|deactivate\/\w+)$/;
 
@@ -54,6 +58,8 @@ export interface UserSettings {
   readonly capture: Capture;
   /** For the job's `env`. With a scope there are none, because `capture` has them all. */
   readonly variables: Readonly<Record<string, string>>;
+  /** The objects that `capture` names. */
+  readonly objects: readonly PackedObject[];
   /** The names of the variables that a command may need, but that look secret, are too large, or would defeat `cache`. */
   readonly withheld: readonly string[];
   /** The names of the variables that are not sent, by the reason. */
@@ -93,6 +99,20 @@ function pathOf(local: Variables, workdir: string): string {
   return [...new Set(folders)].join(path.delimiter);
 }
 
+/** The shell's variables without the active environments that the job's own `environment` replaces or switches off. */
+export function deactivated(local: Variables, job: FileWork, environment: PackedEnvironment | undefined): Variables {
+  if (environment === undefined && job.environment !== false) return local;
+  const prefixes = (environment?.replaces === undefined ? [local['VIRTUAL_ENV'], local['CONDA_PREFIX']] : [environment.replaces]).flatMap(
+    (prefix) => prefix || [],
+  );
+  const isInside = (entry: string): boolean => prefixes.some((prefix) => (entry + path.sep).includes(prefix + path.sep));
+  const kept = Object.entries(local).flatMap(([name, value = '']): Variable[] => {
+    const entries = value.split(path.delimiter).filter((entry) => !isInside(entry));
+    return entries.length === 0 || ACTIVATION.test(name) ? [] : [[name.replace(/^Path$/, 'PATH'), entries.join(path.delimiter)]];
+  });
+  return Object.fromEntries(kept);
+}
+
 /** The names of the largest variables, without which the others fit into `MAX_SHARED_BYTES`. */
 function tooLargeOf(variables: readonly Variable[]): string[] {
   const sizes = variables.map((each) => ({ name: each[0], bytes: Buffer.byteLength(JSON.stringify(each).replaceAll('{', '\\u007b')) }));
@@ -106,7 +126,7 @@ function tooLargeOf(variables: readonly Variable[]): string[] {
  * @throws GridError BAD_SPEC if a captured job has a working directory that no sandbox can have
  */
 export function userSettings(workdir: string, job: FileWork, local: Variables, scope?: Capture['scope']): UserSettings {
-  if (scope === 'project') return { capture: PROJECT_SCOPE, variables: {}, withheld: [], leftOut: new Map() };
+  if (scope === 'project') return { capture: PROJECT_SCOPE, variables: {}, objects: [], withheld: [], leftOut: new Map() };
   const { env = {}, secrets = [], network } = job;
   const home = local['HOME'] ?? homedir();
   const place = placeOf(workdir, home, scope);
@@ -118,7 +138,8 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
     secrets.includes(name) ||
     (name.startsWith('OPENAI_') && network?.grid === true) ||
     (name === 'NODE_COMPILE_CACHE' && [ROOT, CACHE_FOLDER].some((folder) => value.startsWith(folder)));
-  const given = Object.entries({ ...local, PATH: pathOf(local, workdir), HOME: scope === undefined ? home : undefined })
+  const { variables: replaced, files } = scope === undefined ? {} : zoneAndLocale({ ...local, ...env });
+  const given = Object.entries({ ...local, ...replaced, PATH: pathOf(local, workdir), HOME: scope === undefined ? home : undefined })
     .flatMap(([name, value]): Variable[] => (value === undefined || isOwn(name, value) ? [] : [[name, value]]))
     .sort(([a], [b]) => (a < b ? -1 : 1));
   const secret = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
@@ -136,7 +157,12 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
     ['leads through a link; shards get the real path', PWD !== workdir && ifPossible(() => realpathSync(PWD)) === workdir ? ['PWD'] : []],
   ] as const;
   return {
-    capture: { ...place, ...(shared.length > 0 && { variables: shared }) },
+    objects: files === undefined ? [] : [files],
+    capture: {
+      ...place,
+      ...(files && { settingFiles: [files.ref.sha256, files.ref.size] }),
+      ...(shared.length > 0 && { variables: shared }),
+    },
     variables: Object.fromEntries(sent.filter(isInEnv)),
     withheld: [...new Set([...secret, ...changing, ...tooLarge])],
     leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),

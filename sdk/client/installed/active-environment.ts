@@ -15,13 +15,14 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
+import { listed } from '../pack/amounts.ts';
 import { captureObstacle } from '../pack/capture-obstacle.ts';
 import { startedPrograms } from '../pack/command-review.ts';
 import { commandFiles, generatedBundle, projectVariables } from '../pack/environment/link-projects.ts';
 import { parsed } from '../pack/environment/package-files.ts';
 import { DEFAULT_CUDA, type PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { packTree } from '../pack/pack-tree.ts';
-import type { Packing } from '../pack/packing.ts';
+import type { Packing, PackOptions } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 import { locateProgram, SHELL_WORD, type Variables } from './locate-program.ts';
 import { foundFile } from './system-tree.ts';
@@ -62,17 +63,36 @@ function programFolders(prefix: string): string[] {
   return ['bin', 'Scripts', '.'].flatMap((folder) => ifPossible(() => realpathSync(path.join(prefix, folder))) ?? []);
 }
 
-function findActive(root: string, run: NonNullable<FileWork['run']>, variables: Variables): ActiveEnvironment | undefined {
-  for (const [variable, kind] of Object.entries(KINDS)) {
+/** The words of the Makefile, if one of these programs is `make`. */
+function recipeWords(root: string, programs: readonly string[]): string[] {
+  const files = programs.some((name) => /(^|\/)g?make$/.test(name)) ? ['GNUmakefile', 'makefile', 'Makefile'] : [];
+  const text = files.map((name) => ifPossible(() => readFileSync(path.join(root, name), 'utf8')) ?? '').join('\n');
+  return text.match(/(?<=^\t[@+-]*|(?:=|&&|[;|]|\$\(shell) *)[\w./-]+/gm) ?? [];
+}
+
+/**
+ * The environment that is worth a build. If a command uses it unnoticed, its shards miss the program, and the repair sends the files. Only
+ * Linux has that repair, so elsewhere every environment is built, except conda's `base`, which many shells activate by themselves.
+ */
+function findActive(
+  root: string,
+  run: NonNullable<FileWork['run']>,
+  { variables = {}, startsLikeUser }: PackOptions,
+): ActiveEnvironment | undefined {
+  const started = startedPrograms(root, run);
+  const names = [...new Set([...started, ...recipeWords(root, started)])];
+  const found = Object.entries(KINDS).flatMap(([variable, kind]): ActiveEnvironment[] => {
     const prefix = variables[variable];
-    if (!prefix) continue;
-    const programs = startedPrograms(root, run).filter((name) => {
+    if (!prefix) return [];
+    const programs = names.filter((name) => {
       const file = locateProgram(name, root, variables);
       return file !== undefined && programFolders(prefix).includes(realpathSync(path.dirname(file)));
     });
-    if (programs.length > 0) return { prefix, programs, name: `the active ${kind} environment ${prefix}` };
-  }
-  return undefined;
+    return [{ prefix, programs, name: `the active ${kind} environment ${prefix}` }];
+  });
+  const isChosen = ({ prefix }: ActiveEnvironment): boolean =>
+    startsLikeUser === true && process.platform !== 'linux' && !existsSync(path.join(prefix, 'condabin'));
+  return found.find(({ programs }) => programs.length > 0) ?? found.find(isChosen);
 }
 
 async function describe(
@@ -130,15 +150,17 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
   const workdir = job.workdir === false || !existsSync(root) ? null : realpathSync(root);
   const described = await describe(active, workdir, process.platform === 'linux' && arch === process.arch, variables);
   const request = { ...described.request, ...(job.resources?.gpu !== undefined && { cuda: DEFAULT_CUDA }) };
+  const lacking = Object.entries(described.problems).map(([name, why]) => `${name} (${why})`);
+  if (lacking.length > 0) throw new GridError('BAD_SPEC', `they would lack ${listed(lacking)}`);
   await builder.build({ environment: request, platform: `linux-${arch}`, pools: constraints?.pools }, active.name);
   const bundles = await packCopies(packing, described);
-  for (const [name, why] of Object.entries(described.problems)) packing.warnings.push(`the shards lack ${name} of ${active.name}: ${why}`);
   const byName = (word: string): string => (active.programs.includes(word) ? path.basename(word, '.exe') : word);
   const rewritten = (text: string): string => byName(text).replaceAll(SHELL_WORD, byName);
   return {
     request,
+    replaces: active.prefix,
     bundles,
-    variables: { ...env, ...(bundles.length > 0 && projectVariables(env, [], { hasFiles: true, hasCommands: true })) },
+    variables: { ...env, ...(bundles.length > 0 && projectVariables(packing, env, [], { hasFiles: true, hasCommands: true })) },
     changes: {
       run: typeof run === 'string' ? rewritten(run) : run?.map(rewritten),
       constraints: Constraints.parse({ ...constraints, arch: [arch] }),
@@ -146,21 +168,26 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
   };
 }
 
-/** Undefined if the command starts no program of an active environment, or, with a warning, if the shards cannot have that. */
+/** Undefined if no active environment is to be built. @throws GridError if the shards cannot have it */
 export async function packActiveEnvironment(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {
-  const { variables = {}, fromFlags } = packing.options;
+  const { fromFlags, builder } = packing.options;
   const root = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.');
-  const active = job.run === undefined ? undefined : findActive(root, job.run, variables);
+  const active = job.run === undefined ? undefined : findActive(root, job.run, packing.options);
   if (active === undefined) return undefined;
   try {
     return await reproduce(packing, job, active, root);
-  } catch (error) {
-    if (!(error instanceof GridError)) throw error;
-    const [program = ''] = active.programs;
-    const option = captureObstacle(packing, job) === undefined ? '--capture' : `--bring ${shellWord(program)}`;
-    const send = process.platform === 'linux' ? `Add ${option}` : 'Name the packages with --pip or --conda';
-    const fix = fromFlags === true ? `--no-environment accepts this. ${send}` : 'Name the packages in `environment`, or set that to false';
-    packing.warnings.push(`the shards run the machine’s ${program}, not that of ${active.name}: ${error.message}. ${fix}`);
+  } catch (cause) {
+    if (!(cause instanceof GridError)) throw cause;
+    const option = captureObstacle(packing, job) === undefined ? '--capture' : `--bring ${shellWord(active.programs[0] ?? 'python')}`;
+    const send = process.platform === 'linux' ? `add ${option} to send it from here` : 'name the packages with --pip or --conda';
+    const fix =
+      fromFlags === true
+        ? `${send}, or add --no-environment for the machines’ own programs`
+        : 'name the packages in `environment`, or set that to false';
+    const message = `the shards cannot have ${active.name}: ${cause.message}`;
+    if (builder !== undefined) throw new GridError(cause.code, message, { fix: [fix, cause.fix].filter(Boolean).join('; '), cause });
+    // The SDK builds none, and its jobs use their machines' programs.
+    packing.warnings.push(`${message}. To avoid this warning, ${fix}`);
     return undefined;
   }
 }

@@ -2,6 +2,8 @@ import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { type Bundle, fileSetsOf } from '#contract/jobs/process-fields.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import type { FileEntry } from '#runtime/files/file-entry.ts';
+import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { createSha256, sha256Of } from '#runtime/files/file-platform.ts';
 import { type JoinedParts, joinParts } from '#runtime/files/file-set-parts.ts';
@@ -59,4 +61,14 @@ export function wholeFileSetOf(bundle: Bundle, objects: readonly PackedObject[])
     return { size, folder, read: object.read };
   });
   return joinParts(files);
+}
+
+/** A file set of these contents, by their paths. Those in the folder `programs` are executable. */
+export function fileSetObject(contents: ReadonlyMap<string, Buffer>, programs = '/'): PackedObject {
+  const entries = sortEntries(
+    Array.from(contents, ([path, bytes]): FileEntry => {
+      return { type: 'file', path, size: bytes.length, sha256: sha256Of(bytes), executable: path.startsWith(programs) };
+    }),
+  );
+  return bytesObject(Buffer.concat([encodeListing(entries), ...entries.flatMap((entry) => contents.get(entry.path) ?? [])]));
 }

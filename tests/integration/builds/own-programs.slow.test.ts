@@ -72,10 +72,10 @@ describe('an active environment', () => {
   const TAX = { 'project/tax.py': 'try:\n from rates import RATE\nexcept ImportError:\n RATE = 0\nprint(100 + RATE)' };
 
   it('is named if nothing can build it, and both printed options work', async () => {
-    const runs = ['', '--no-environment', '--bring python3'].map((option) => `corpgrid run ${option} -- python3 tax.py`);
+    const runs = ['', '--no-environment', '--bring python3'].map((option) => `corpgrid run ${option} -- python3 tax.py || echo failed`);
     const { stdout, stderr } = await inHome(TAX, [ACTIVATE, ...runs].join('; '));
-    expect(stdout).toBe('100\n100\n119\n');
-    expect(stderr.match(/^warning: the shards.*/gm)).toEqual([expect.stringMatching(/venv: nothing can build it.*Add --capture/)]);
+    expect(stdout).toBe('failed\n100\n119\n');
+    expect(stderr).toMatch(/venv: nothing can build it.*add --capture/s);
   });
 
   describe('with a builder', { timeout: 900_000 }, () => {
@@ -94,14 +94,14 @@ describe('an active environment', () => {
       expect(stderr).not.toContain('warning:');
     });
 
-    it('builds a conda environment without Python, and runs the machine’s program if the build fails', async () => {
+    it('builds a conda environment without Python, and fails if the build does', async () => {
       const script = `micromamba create -qy -p ~/tools -c conda-forge sed >&2; export CONDA_PREFIX=~/tools PATH=~/tools/bin:$PATH
         corpgrid run -- sed -n 's,.* /corpgrid/env/bin/sed$,built,p;T;q' /proc/self/maps
         sed -i 's/"version": "[^"]*"/"version": "0.0.1"/' ~/tools/conda-meta/sed-*.json
-        corpgrid run -- sed -n 's,.* /usr/bin/sed$,machine,p;T;q' /proc/self/maps`;
+        corpgrid run -- sed -n 's,.* /usr/bin/sed$,machine,p;T;q' /proc/self/maps || echo failed`;
       const { stdout, stderr } = await inHome({}, script);
-      expect(stdout).toBe('built\nmachine\n');
-      expect(stderr).toMatch(/warning: the shards run the machine’s sed, not that of the active conda environment .*could not be built/);
+      expect(stdout).toBe('built\nfailed\n');
+      expect(stderr).toMatch(/the shards cannot have the active conda environment .*could not be built/);
     });
   });
 });

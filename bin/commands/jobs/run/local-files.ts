@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { readJobTimes } from '#agent/attempt/job-times.ts';
 import type { Layer } from '#agent/drivers/driver.ts';
+import { settingFilesIn } from '#contract/environments/capture.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
@@ -86,4 +87,11 @@ export async function writeShardFiles(job: LocalJob, row: TableRow | null, folde
   const shared = job.spec.stdin && bytesOf(job, job.spec.stdin);
   await writeFile(inputPath, row?.text ?? shared ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
   return { layers, inputPath };
+}
+
+export async function writeSettingFiles(job: LocalJob, folder: string): Promise<Layer | undefined> {
+  const ref = settingFilesIn(job.spec.env);
+  if (ref === undefined || process.platform !== 'linux') return undefined;
+  await mkdir(folder);
+  return { folder, entries: await extractFileSet(bytesOf(job, ref), folder), isOwn: false };
 }

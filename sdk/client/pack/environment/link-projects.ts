@@ -2,13 +2,11 @@ import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-e
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
-import { path, sha256Of } from '#runtime/files/file-platform.ts';
-import type { FileEntry } from '#runtime/files/file-entry.ts';
-import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';
+import { path } from '#runtime/files/file-platform.ts';
 
 import { counted } from '../amounts.ts';
 import { pathBelow } from '../find-inputs.ts';
-import { bytesObject } from '../packed-object.ts';
+import { fileSetObject } from '../packed-object.ts';
 import type { Packing } from '../packing.ts';
 import type { PythonProject } from './python-project.ts';
 
@@ -38,16 +36,21 @@ export function linkProjects(
   const roots = projects.flatMap(({ importRoots }) => importRoots.map((root) => placeInShard(packing, job, root)));
   const hasFiles = files.size > 0;
   const hasCommands = [...files.keys()].some((name) => name.startsWith('bin/'));
-  return { variables: projectVariables(env, roots, { hasFiles, hasCommands }), bundles: hasFiles ? [generatedBundle(packing, files)] : [] };
+  return {
+    variables: projectVariables(packing, env, roots, { hasFiles, hasCommands }),
+    bundles: hasFiles ? [generatedBundle(packing, files)] : [],
+  };
 }
 
 /** The variables through which a shard finds the modules in `roots`, and what PROJECT_FOLDER has. */
 export function projectVariables(
+  { options }: Packing,
   env: Readonly<Record<string, string>>,
   roots: readonly string[],
   { hasFiles, hasCommands }: { readonly hasFiles: boolean; readonly hasCommands: boolean },
 ): Record<string, string> {
-  const paths = [env['PYTHONPATH'] ?? '', ...roots, hasFiles ? `${WORK}/${PROJECT_FOLDER}` : ''].filter((each) => each !== '');
+  const inherited = options.startsLikeUser === true && process.platform === 'linux' ? options.variables?.['PYTHONPATH'] : '';
+  const paths = [env['PYTHONPATH'] ?? inherited ?? '', ...roots, hasFiles ? `${WORK}/${PROJECT_FOLDER}` : ''].filter((each) => each !== '');
   const programs = env['PATH'] ?? `${ENVIRONMENT_PATH}/bin:/usr/bin:/bin:/usr/local/bin`;
   return { PYTHONPATH: [...new Set(paths)].join(':'), ...(hasCommands && { PATH: `${WORK}/${PROJECT_FOLDER}/bin:${programs}` }) };
 }
@@ -81,18 +84,7 @@ export function commandFiles(scripts: Readonly<Record<string, string>>): [name: 
 /** `files` are texts by their paths in PROJECT_FOLDER. */
 export function generatedBundle(packing: Packing, files: ReadonlyMap<string, string>): Bundle {
   const contents = new Map(Array.from(files, ([name, text]) => [`${PROJECT_FOLDER}/${name}`, Buffer.from(text)]));
-  const entries = sortEntries(
-    Array.from(contents, ([name, bytes]): FileEntry => {
-      return {
-        type: 'file',
-        path: name,
-        size: bytes.length,
-        sha256: sha256Of(bytes),
-        executable: name.startsWith(`${PROJECT_FOLDER}/bin/`),
-      };
-    }),
-  );
-  const object = bytesObject(Buffer.concat([encodeListing(entries), ...entries.flatMap((entry) => contents.get(entry.path) ?? [])]));
-  packing.parts.push({ label: 'project metadata', contents: counted(entries.length, 'file'), objects: [object] });
+  const object = fileSetObject(contents, `${PROJECT_FOLDER}/bin/`);
+  packing.parts.push({ label: 'project metadata', contents: counted(files.size, 'file'), objects: [object] });
   return { object: object.ref, readOnly: true };
 }

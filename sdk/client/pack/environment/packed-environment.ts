@@ -48,6 +48,8 @@ export interface PackedEnvironment {
   readonly built?: BuiltEnvironment;
   /** Instead of `request`: the capture that the packer completes after the job's other files. */
   readonly capture?: Capturing;
+  /** The folder of the active environment that `request` reproduces. */
+  readonly replaces?: string;
   /** These replace the fields of the job. */
   readonly changes?: Pick<FileWork, 'run' | 'constraints'>;
   /** The job's variables, plus those of an environment.yml, and the search paths for the user's own Python projects. */
