@@ -1,6 +1,5 @@
-import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -17,32 +16,22 @@ import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
 import { describeTree, writeTree } from '#tests/support/environments.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { shellRoot } from '#tests/support/shell-root.ts';
 
-const SHELL = realpathSync('/bin/sh');
-const LIBRARIES = execFileSync('ldd', [SHELL], { encoding: 'utf8' }).match(/\/\S+/g) ?? [];
 const envOf = (workdir: string, home = '/home/ana') => ({
   PATH: '/usr/bin:/bin',
   HOME: home,
   ...captureVariable({ workdir, home, user: 'ana', stackBytes: 2 ** 24 }),
 });
 
-/** A root with nothing but the shell and these files. */
-function rootLayer(folder: string, files: Record<string, string | null>, others: Record<string, string | null> = {}) {
-  const programs = [['/bin/sh', SHELL], ...LIBRARIES.map((file) => [file, file])];
-  const all = { ...Object.fromEntries(programs.map(([name]) => [name, '#!'])), ...files };
-  const layer = writeLayer(folder, {
-    ...Object.fromEntries(Object.entries(all).map(([name, text]) => [CAPTURED_ROOT + name, text])),
-    ...others,
-  });
-  for (const [name, source] of programs) copyFileSync(source, path.join(layer.folder, CAPTURED_ROOT, name));
-  return layer;
-}
-
 describe.runIf(hasFullSandbox).each([true, false])('a captured command, with overlays: %s', (hasOverlays) => {
   const { folder, outputOf, reasonOf } = commandDriver(hasOverlays ? {} : { sandbox: { ...sandbox, overlays: undefined } });
 
   it.each(['/home/ana/a:b, c', '/tmp/x/p', '/work/app', '/work'])('has its user’s paths and may change its copies: %s', async (workdir) => {
-    const root = rootLayer(folder, { '/home/ana/.rc': 'home\n', [`${workdir}/out`]: `-> ${path.relative(workdir, '/home/ana/.rc')}` });
+    const root = shellRoot(folder, CAPTURED_ROOT, {
+      '/home/ana/.rc': 'home\n',
+      [`${workdir}/out`]: `-> ${path.relative(workdir, '/home/ana/.rc')}`,
+    });
     const many = Object.fromEntries(Array.from({ length: 300 }, (_, n) => [`many/${n}`, '']));
     const process = { env: envOf(workdir), layers: [writeLayer(folder, { own: 'project\n', ...many }), root] };
     const run =
@@ -56,7 +45,7 @@ describe.runIf(hasFullSandbox).each([true, false])('a captured command, with ove
     onTestFinished(() => rmSync(outside, { recursive: true }));
     const links = Object.fromEntries(['/etc', '/tmp', '/home', '/proc', '/corpgrid', '/up'].map((name) => [name, `-> ..${outside}`]));
     const before = readdirSync(folder);
-    const process = { env: envOf('/home/ana/p'), layers: [rootLayer(folder, links)] };
+    const process = { env: envOf('/home/ana/p'), layers: [shellRoot(folder, CAPTURED_ROOT, links)] };
     const run = `: >/tmp/a; : >/etc/a; : >/home/a; echo /up/* /corpgrid/stage/* /usr/bin/per? ${outside}*`;
     expect(await outputOf({ run, process })).toBe(`/up/* /corpgrid/stage/* /usr/bin/per? ${outside}*\n`);
     expect([readdirSync(outside), readdirSync(folder).length]).toEqual([[], before.length + 1]);
@@ -68,7 +57,7 @@ describe.runIf(hasFullSandbox).each([true, false])('a captured command, with ove
       const index = { complete: [`${H}/data`, `${H}/p`], importable: [], absent: [`${H}/none`], links: [[`${H}/link`, `${H}/data`]] };
       const standIns = { [`${STAND_INS}${H}/data/b`]: '', [`${STAND_INS}${H}/data/sub`]: null, [`${STAND_INS}${H}/p/.env`]: '' };
       const files = { [`${H}/data/a`]: 'sent\n', [`${H}/link`]: '-> data', [`${H}/lib/x`]: '#!/home/ana/perl' };
-      const layers = [rootLayer(folder, files, { [CAPTURE_INDEX]: JSON.stringify(index), ...standIns })];
+      const layers = [shellRoot(folder, CAPTURED_ROOT, files, { [CAPTURE_INDEX]: JSON.stringify(index), ...standIns })];
       const seen: string[] = [];
       const record = ({ observations }: { observations: string[][] }) =>
         void seen.push(

@@ -6,12 +6,14 @@ import { describe, expect, it } from 'vitest';
 
 import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import type { Layer, PreparedProcess } from '#agent/drivers/driver.ts';
+import { GENERATED_ETC } from '#agent/sandbox/process-tree.ts';
 import { outerInputsVariable } from '#contract/data/outer-inputs.ts';
 import { type Capture, CAPTURE_INDEX, CAPTURED_ROOT, captureVariable, STAND_INS } from '#contract/environments/capture.ts';
 import { Limits } from '#contract/jobs/spec/limits.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { shellRoot } from '#tests/support/shell-root.ts';
 
 const HOME = '/home/ana';
 const PROJECT = `${HOME}/code/p`;
@@ -124,6 +126,29 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
   it('may leave other files behind if it gets those that it names', async () => {
     expect(await resultOf('echo | tee ~/b >a.csv', ['*.csv'])).toBe('a.csv');
     expect(await resultOf('echo >../a.csv', ['*.csv'])).toContain('outside the working directory');
+  });
+
+  describe('in an image', () => {
+    const etc = Object.fromEntries(GENERATED_ETC.map((name) => [`/etc/${name}`, '']));
+    const files = { '/home/other/a': 'a\n', '/root/.rc': 'b\n', '/root/link': '-> ../app/c', '/app/c': 'c\n', '/link': '-> tmp' };
+    const image = path.join(shellRoot(folder, 'image', { ...etc, ...files }).folder, 'image');
+    const environment = { folder: image, layout: 'root', variables: {} } as PreparedProcess['environment'];
+    const script = ': >x && : >~/.x && read a </home/other/a && read b </root/.rc && read c </root/link && echo $(pwd -P) ~ $a$b$c';
+
+    it.each([
+      [PROJECT, HOME, `${PROJECT} ${HOME}`],
+      ['/root/p', '/root', '/root/p /tmp'],
+      ['/app', HOME, `/work ${HOME}`],
+      ['/link/p', '/link', '/work /tmp'],
+    ])('has its paths where they hide none of the image’s files: %s, %s', async (workdir, home, expected) => {
+      expect(await twice(script, { environment, env: envOf({ workdir, home }) })).toBe(`${expected} abc\n`);
+    });
+
+    it('has captured files among those of the image, and in their place', async () => {
+      const env = envOf({ hasOuterFiles: true, workdir: '/root/p', home: '/root' });
+      const layers = [writeLayer(folder, { [`${CAPTURED_ROOT}/root/.rc`]: 'B\n' })];
+      expect(await outputOf({ run: script, process: { environment, env, layers } })).toBe('/root/p /root aBc\n');
+    });
   });
 
   describe.each([true, false])('and has captured files, with overlays: %s', (hasOverlays) => {
