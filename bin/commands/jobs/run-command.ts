@@ -44,10 +44,7 @@ export function runCommand(program: Command): void {
     .option('--array <ranges>', 'one shard per index, as {index}: 0-9,15 or 0-100:10', once)
     .option('--grid <name=a,b>', 'one shard per combination of the listed values, each as {name}; repeatable', repeated)
     .optionsGroup('Files:')
-    .option(
-      '--workdir <dir>',
-      'folder or .tar.gz that every shard starts with (default: this folder, without hidden and git-ignored files)',
-    )
+    .option('--workdir <dir>', 'folder or .tar.gz that every shard starts with (default: this folder); files that look secret are withheld')
     .option('--no-workdir', 'start with an empty working directory')
     .option('--input <path...>', 'a file, folder or s3://BUCKET/KEY for every shard; repeatable')
     .option('--exclude <glob...>', 'never send these files, and hide them from shards; patterns as in .gitignore; repeatable')

@@ -79,7 +79,7 @@ async function serve(name: string, operands: readonly string[], typed: readonly 
   if ((await client.whoami()).role !== 'admin')
     throw new GridError('FORBIDDEN', 'this needs an admin key', { fix: 'ask an administrator of the grid' });
   try {
-    const [packed] = await packCommand(jobOfFlags(command, options).job, options);
+    const [packed] = await packCommand(jobOfFlags(command, options).job, options, { isUnfollowed: true });
     await showUpload(client, [packed]).finally(() => packed.close());
     const { spec } = packed;
     const timeoutSeconds = options.time === undefined ? undefined : spec.limits.timeoutSeconds;

@@ -12,6 +12,7 @@ import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
 import { GridError } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
+import type { PackOptions } from '#sdk/client/pack/packing.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
 import { outerInputsOf } from '#sdk/client/pack/job-origin.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
@@ -56,7 +57,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
     throw badFlag('--apply', '--output none returns no files', 'leave one of the two out');
   if (wait) checkWritable(options, job.outputs !== undefined && options.apply !== true);
   noteExpansion(options.each ?? [], typed);
-  const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options, options.clean !== true);
+  const pack = (): Promise<readonly [PackedJob]> => packCommand(job, options, { startsLikeUser: options.clean !== true });
   // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
   try {
@@ -108,7 +109,7 @@ function checkApplicable(packed: PackedJob): void {
 export function packCommand(
   job: Parameters<typeof packJob>[0],
   options: RunOptions,
-  startsLikeUser = false,
+  kind: Pick<PackOptions, 'startsLikeUser' | 'isUnfollowed'>,
 ): Promise<readonly [PackedJob]> {
   return showPacking(
     async (onProgress, endProgress) =>
@@ -117,7 +118,7 @@ export function packCommand(
           outFolders: writtenPaths(options),
           productsIn: options.apply && (await import('#sdk/client/sessions/applied-record.ts')).productsIn,
           fromFlags: true,
-          startsLikeUser,
+          ...kind,
           variables: process.env,
           builder: gridBuilder(options, endProgress),
           captureHost: {
