@@ -28,7 +28,7 @@ export const OBSERVATION_KINDS = [
   'timeZone',
   /** The name of a system call that the sandbox refused. */
   'refused',
-  /** The command was captured with a `CaptureIndex`. The record has every use of a path that the user's disk may answer differently. */
+  /** The record has every use of a path in its job's scope that the user's disk may answer differently. The subject is `Capture.workdir`. */
   'checked',
   /** With `checked`: a source file of the working directory that the command opened, or a program there that it started. At most 300. */
   'source',

@@ -207,7 +207,7 @@ export function checkedObservations(
   );
   const isReportable = (subject: string): boolean => !subject.includes('\ufffd') && maskText(subject, process?.secrets ?? []) === subject;
   return [
-    ['checked', '', ''],
+    ['checked', view.workdir.slice(0, MAX_SUBJECT_LENGTH).toWellFormed(), ''],
     ...(checkpoints?.from === undefined ? [] : [['incomplete', 'resumed', ''] satisfies Observation]),
     ...[...facts, ...named].map((each): Observation => (isReportable(each[1]) ? each : ['incomplete', 'name', ''])),
   ];

@@ -45,9 +45,15 @@
   const inputNames = $derived(new Set(inputs.value?.files.map((file) => file.slice(file.lastIndexOf('/') + 1))));
   const isOutput = $derived(declaredBy(description.outputs ?? []));
   const isData = (path: string): boolean => looksLikeData(path) && !isOutput(path) && !inputNames.has(path) && (description.shards.per !== 'file' || Boolean(inputs.value));
+  const subjectsOf = (wanted: string): string[] => (record.value?.observations ?? []).flatMap(({ kind, subject }) => (kind === wanted ? subject : []));
+  /** A checked record may have absolute paths for the working directory. */
+  const workdir = $derived(isCaptured ? undefined : subjectsOf('checked')[0]);
+  const relative = (path: string): string => (workdir && path.startsWith(`${workdir}/`) ? path.slice(workdir.length + 1) : path);
+  const connections = $derived(subjectsOf('connection'));
   const missing = $derived(
     (record.value?.observations ?? [])
-      .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^[/~]/.test(subject)) && !WORKER_FILE.test(subject)))
+      .map((each) => ({ ...each, subject: relative(each.subject) }))
+      .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^([/~]|\.\.\/)/.test(subject)) && !WORKER_FILE.test(subject)))
       .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject) || isData(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
@@ -62,6 +68,9 @@
   <Problem problem={record.problem} title="The paths that the command did not find could not be read." />
 {/if}
 {#each notes as note (note)}<p class="quiet"><Sentence text={visible(note)} /></p>{/each}
+{#if connections.length > 0}
+  <p class="quiet">The job has no network, so the command could not reach <code>{visible(listed(connections, 3))}</code>.</p>
+{/if}
 {#if ofOtherShards.length > 0}
   <Notice tone="warn">
     <p>

@@ -48,7 +48,7 @@ for (const kind of KINDS)
       // The grade `own` does not have the user's paths.
       const plain = (subject: string): string => subject.replace(`${USER.workdir}/`, '').replace(`${USER.home}/`, '~/');
       const of = (wanted: string): string[] => observations.flatMap(([each, subject]) => (each === wanted ? plain(subject) : []));
-      expect(observations).toContainEqual(['checked', '', '']);
+      expect(observations).toContainEqual(['checked', view.workdir ?? USER.workdir, '']);
       return { ...finished, observations, of };
     }
 
@@ -57,7 +57,7 @@ for (const kind of KINDS)
         const script = `cat data/a.csv ${name} ../beside ~/.rc /opt/none /etc/none; no-such-program; mkdir made; cat made/x; tar cf new data`;
         const { observations } = await checked({ run: script }, PROJECT_SCOPE);
         expect(observations.map(([each, subject]) => `${each} ${subject}`).sort()).toEqual([
-          'checked ',
+          'checked /work',
           'created made',
           'listing data',
           `missing ${name}`,
@@ -125,7 +125,7 @@ for (const kind of KINDS)
       const reported = Promise.withResolvers<WatchRecord>();
       const recordSoFar = (record: WatchRecord): void => void (JSON.stringify(record).includes('gone') && reported.resolve(record));
       const finished = run({
-        run: 'young-search; cat gone; sleep 100',
+        run: 'cat gone; sleep 100',
         signal: stop.signal,
         process: { layers, env: captureVariable(USER), record: () => undefined, recordSoFar },
       });
