@@ -241,7 +241,7 @@ async function missedLocally(
   if (spec.watch === false || origin === undefined || localViewIn(spec.env) === undefined) return { warnings: [], notes: [] };
   const record = recordOfShard(shard, watched, seconds);
   const isEmpty = record.observations.some(({ kind }) => kind === 'input') && (await isInputEmpty());
-  return capturedMisses(record, checkMerged(record, isEmpty ? { ...origin, hasWholeInput: true } : origin), origin);
+  return capturedMisses(record, checkMerged(record, isEmpty ? { ...origin, hasEmptyInput: true } : origin), origin);
 }
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {

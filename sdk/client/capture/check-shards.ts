@@ -141,7 +141,7 @@ export class ShardChecker {
 
   #compare([kind, subject, detail]: Observation): Found {
     const { scope, needsOwnFile } = this.#origin;
-    if (kind === 'input') return this.#origin.hasWholeInput ? undefined : differenceAt(kind, '');
+    if (kind === 'input') return this.#origin.hasEmptyInput ? undefined : differenceAt(kind, '');
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;

@@ -50,8 +50,8 @@ export const JobOrigin = z.object({
   isUnwatched: z.literal(true).optional(),
   /** Whether the job could be submitted with `capture`. */
   mayCapture: z.boolean().optional(),
-  /** The shards have the client's standard input after all: it was empty, or a repair has sent it. */
-  hasWholeInput: z.literal(true).optional(),
+  /** The client's standard input has turned out to be empty, like that of the shards. */
+  hasEmptyInput: z.literal(true).optional(),
   /** Wall clock, ms. */
   packedAt: z.number(),
 });

@@ -16,7 +16,10 @@ export function captureHost(beforePrint: () => void): CaptureHost {
     },
     async ask(question) {
       beforePrint();
-      return canAsk() ? (await confirm(question)) === true : undefined;
+      const answer = canAsk() ? await confirm(question) : undefined;
+      // The prompt has taken the Ctrl-C that must also cancel a running job.
+      if (answer === null) process.emit('SIGINT');
+      return answer === null ? false : answer;
     },
   };
 }

@@ -110,14 +110,14 @@ export class Repairer {
     const round = this.#round;
     if (await this.#acceptEmptyInput(round.running.found, signal)) return void (this.#round = this.#start(round.job));
     const marked = round.running.found.filter(isMarked);
-    if (marked.length > 0) round.plan ??= await this.#prepare(marked, signal);
+    if (marked.length > 0) round.plan ??= await this.#prepare(marked, signal, true);
+    signal.throwIfAborted();
     if (typeof round.plan !== 'object') {
       round.isErrorShown = true;
       for (const text of this.#errors()) note(onOneLine(`error: ${text}. The job continues`));
       return;
     }
     if (!this.#mayStop()) return note('the repair starts when the long shards without a miss have ended');
-    signal.throwIfAborted();
     // Nothing interrupts the following steps, so that the job is not left cancelled without its repair.
     const isStopped = await this.#client.control(round.job.id, 'cancel').then(
       () => true,
@@ -155,7 +155,7 @@ export class Repairer {
   /** Returns whether shards have read a standard input that turns out to be empty, as theirs was. */
   async #acceptEmptyInput(shards: readonly CheckedShard[], signal?: AbortSignal): Promise<boolean> {
     if (!this.#given.hasInput || !shards.some(readsInput) || !(await isInputEmpty(signal))) return false;
-    this.#origin = { ...this.#origin, hasWholeInput: true };
+    this.#origin = { ...this.#origin, hasEmptyInput: true };
     rememberOrigin(this.job.id, this.#origin);
     return true;
   }
@@ -176,7 +176,7 @@ export class Repairer {
     return this.#rounds.late >= MAX_ROUNDS ? `${MAX_ROUNDS} repairs have not been enough` : undefined;
   }
 
-  async #prepare(marked: readonly CheckedShard[], signal: AbortSignal): Promise<Repair | string> {
+  async #prepare(marked: readonly CheckedShard[], signal: AbortSignal, isEarly = false): Promise<Repair | string> {
     const client = this.#client;
     const { id, shards } = this.job;
     this.#round.tried = new Set(marked.map(({ shard }) => shard));
@@ -189,7 +189,7 @@ export class Repairer {
       const isUsed = (await client.pipeline(id)).some(({ from = [], needs = [] }) => [...from, ...needs].includes(id));
       const lacks = describeMarks(marked, this.#origin);
       note(onOneLine(printable(`${isUsed ? 'preparing the next run of' : 'repairing'} job ${shortId(id)}: ${lacks}`)));
-      const repair = await this.#given.repair(marked, signal);
+      const repair = await this.#given.repair(marked, signal, isEarly);
       if (typeof repair === 'string') return repair;
       if (isUsed) return 'later steps use the job. The same command now sends what they lacked';
       for (const text of repair.warnings) note(onOneLine(`warning: ${text}`));
@@ -211,7 +211,7 @@ export class Repairer {
     try {
       const submitted = await this.#client.repair(round.job.id, { ...request, shards });
       this.#rounds[kind] += 1;
-      this.#origin = { ...this.#origin, ...origin, ...(request.stdin && { hasWholeInput: true }) };
+      this.#origin = { ...this.#origin, ...origin };
       this.#round = this.#start(submitted);
       rememberOrigin(submitted.id, this.#origin);
       note(`job ${submitted.id} repeats ${counted(submitted.shards - (submitted.inherited?.shards ?? 0), 'shard')}`);
