@@ -79,10 +79,15 @@ export function captureVariable(capture: Capture): Record<string, string> {
 
 const Pairs = z.array(z.tuple([z.string(), z.unknown()]));
 
+/** An agent needs the view of a job several times for each shard. */
+let last: { readonly text: string; readonly view: Capture | undefined } | undefined;
+
 /** Undefined for a job that is compared with no user's disk, such as one from the API or the web UI. */
 export function localViewIn(env: Readonly<Record<string, string>> | undefined): Capture | undefined {
   const text = env?.[CAPTURE_VARIABLE];
-  return text === undefined ? undefined : Capture.safeParse(Object.fromEntries(Pairs.safeParse(parseJson(text)).data ?? [])).data;
+  if (text === undefined) return undefined;
+  if (last?.text !== text) last = { text, view: Capture.safeParse(Object.fromEntries(Pairs.safeParse(parseJson(text)).data ?? [])).data };
+  return last.view;
 }
 
 export function settingFilesIn(env: Readonly<Record<string, string>> | undefined): ObjectRef | undefined {

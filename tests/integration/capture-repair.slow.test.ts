@@ -220,13 +220,14 @@ it('repairs a shard that tries more paths than a record holds, also for a job fi
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: lines(2), warnings: [] });
 });
 
-it('names the files that shards write outside the project, and the printed option returns them', async () => {
+it('fails shards that write outside the project, and the printed option returns them', async () => {
   const { HOME, shell } = await home({ out: null, '.state': null });
   const run = (flags: string) =>
     shell(`corpgrid run --capture ${flags} --array 0-1 -- sh -c 'echo {index} | tee ~/.state/last > ~/out/run{index}.csv'`);
-  const { warnings } = await run('');
-  expect(warnings).toEqual([expect.stringMatching(/wrote \S+\/out\/run\d.csv outside .* Add --output '\S+\/out\/\*.csv'$/)]);
-  for (const flags of [warnings[0].split('. Add ')[1], "--output '../out/run{index}.csv'"]) {
+  const { code, stderr } = await run('');
+  const advice = /wrote \S+\/out\/run\d.csv outside .* add (--output '\S+\/out\/\*.csv')/.exec(stderr)?.[1] ?? '';
+  expect([code, advice], stderr).toEqual([1, expect.stringContaining('--output')]);
+  for (const flags of [advice, "--output '../out/run{index}.csv'"]) {
     expect(await run(flags)).toMatchObject({ code: 0, warnings: [] });
     expect((await shell(`cat results/outside-project${HOME}/out/*; ls ~/out`)).stdout).toBe(lines(2));
   }

@@ -2,7 +2,7 @@ import nodePath, { type PlatformPath } from 'node:path';
 
 import { GPU_LIBRARY_PATH, GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
-import { type Capture, CAPTURE_VARIABLE, localViewIn } from '#contract/environments/capture.ts';
+import { type Capture, CAPTURE_VARIABLE, localViewIn, WORK_PATH } from '#contract/environments/capture.ts';
 import { isSystemPath } from '#contract/environments/machine-paths.ts';
 
 import type { PreparedAttempt, Environment } from '../driver.ts';
@@ -76,6 +76,17 @@ function userVariables(view: Capture, tree: ProcessTree, isImage: boolean): Reco
   return { ...others, PATH: [...new Set(folders)].filter(Boolean).join(nodePath.delimiter) };
 }
 
+/** A job's search paths name the working directory /work. That is no link to it if the user has other files there. */
+function withoutWorkLink(given: Environment['variables'], tree: ProcessTree): Record<string, string> {
+  const { PWD = '', HOME = '' } = tree.environment;
+  const isIn = (folder: string, entry: string): boolean => `${entry}/`.startsWith(`${folder}/`);
+  const placed = (entry: string): string =>
+    isIn(WORK_PATH, entry) && !isIn(PWD, entry) && !isIn(HOME, entry) ? PWD + entry.slice(WORK_PATH.length) : entry;
+  const lists = Object.entries(given).filter(([name]) => name === 'PATH' || name === 'PYTHONPATH');
+  if (lists.length === 0 || tree.files().seenAs?.includes(WORK_PATH) !== false) return {};
+  return Object.fromEntries(lists.map(([name, value]) => [name, value.split(':').map(placed).join(':')]));
+}
+
 /** Later ones win: the sandbox's defaults, the user's variables, the reservation, the built environment or image, and the job's `env`. */
 export function environmentOf(
   tree: ProcessTree,
@@ -101,6 +112,7 @@ export function environmentOf(
     };
     given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(view.variables ?? []), ...given, ...driver } }, {}, gpus);
   }
+  if (view?.scope === 'user') given = { ...given, ...withoutWorkLink(given, tree) };
   // The client has put the commands of the user's own packages before the environment's.
   if (user['PATH'] && given['PATH'])
     given = { ...given, PATH: given['PATH'].replace(`${ENVIRONMENT_PATH}/bin:`, (bin) => `${bin}${user['PATH']}:`) };

@@ -18,7 +18,7 @@ my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
 my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $EAGAIN) = (0x102, 0x800, 4, 11);
 my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) = (0x5401, 0x5402, 0x540e, 0x5414, 0x80045430, 0x40045431, 0x4000);
 my ($STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x7ff, 2, 0x40049409, 5, 13, 18, 39);
-my $STALE_FOLDER = 200;
+my ($STALE_FOLDER, $MAX_UNKEPT) = (200, 8);
 # The pipes are not read for this long after the start and after a small write, so that the agent is not woken for every byte.
 my ($FIRST_REST_SECONDS, $REST_SECONDS) = (0.003, 0.001);
 
@@ -123,7 +123,7 @@ sub create {
 }
 
 sub reset_folders {
-  my (%kept, @folders, $has_created, $has_large_file);
+  my (%kept, @folders, @new, $has_large_file);
   prune($_, m{^/(?:tmp|dev/shm)\z} ? 01777 : 0755, {}) for @emptied;
   # Probed before the second command, so that a sandbox for one command does not pay for it.
   state $keeps_copies;
@@ -137,10 +137,13 @@ sub reset_folders {
     create($path, $wanted);
     $has_large_file ||= (lstat $path)[7] > 1 << 20;
     # A command's own files are never kept: the next command's have the same source paths.
-    $has_created = $created{$path} = "$wanted " . attributes($path) unless $own{$path};
+    push @new, $path unless $own{$path};
   }
+  # A stand-in returns after each shard whose own file has replaced it. Creating a few of them again costs less than a tick.
+  delete @created{ splice @new } if @new <= $MAX_UNKEPT && !grep { -s || !-f } @new;
+  $created{$_} = "$shared{$_} " . attributes($_) for @new;
   # The agent reads the files of the last tick again, to see whether the command has changed them.
-  wait_for_tick() if $has_large_file || $has_created && ($keeps_copies // 1);
+  wait_for_tick() if $has_large_file || @new && ($keeps_copies // 1);
   set_time($_) for @folders;
 }
 

@@ -60,7 +60,8 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
   });
 
   it('has its own folder /work if its project is below it', async () => {
-    expect(await twice('pwd -P; ls /work', { env: envOf({ workdir: '/work/p' }) })).toBe('/work/p\np\n');
+    const env = { ...envOf({ workdir: '/work/p' }), PYTHONPATH: '/work/src:/work/p/lib' };
+    expect(await twice('echo $(pwd -P; ls /work) $PYTHONPATH', { env })).toBe('/work/p p /work/p/src:/work/p/lib\n');
   });
 
   it('counts its home folder as scratch space', async () => {
@@ -89,6 +90,8 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
     const list = (layers: Layer[], record?: () => void) =>
       outputOf({ job: 'stand-ins', run: 'echo $(ls -A) $(cat a)', process: { env: envOf(), layers: [standIns, ...layers], record } });
     expect(await list([writeLayer(folder, { a: 'mine' }, { isOwn: true })], () => undefined)).toBe('a venv mine\n');
+    expect(await list([], () => undefined)).toBe('a venv\n');
+    await outputOf({ job: 'stand-ins', run: 'echo changed >a', process: { env: envOf(), layers: [standIns], record() {} } });
     expect(await list([], () => undefined)).toBe('a venv\n');
     expect(await list([])).toBe('\n');
   });
