@@ -351,7 +351,8 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await page.getByRole('button', { name: 'Submit job' }).click();
     const { files } = await downloadResults(page);
     expect(files).toMatchObject({ 'shard-000000': 'bytes: 0\n', 'shard-000001': 'bytes: 3000000\n', 'shard-000002': 'bytes: 3\n' });
-    const packed = await packDefinition(job, folder, randomUUID());
+    // No client checks a job of the form, so it has no stand-ins.
+    const packed = await packDefinition(job, folder, randomUUID(), { isUnfollowed: true });
     // A browser knows the times of files but not those of folders, so its object of times differs.
     const contents = packed.objects.filter(({ ref }) => ref.sha256 !== packed.spec.fileTimes?.sha256);
     const offers = await Promise.all(contents.map(({ ref }) => grid.client.post('/api/objects', ref)));
