@@ -20,8 +20,13 @@ export function mountPointOf(relative: string): string | null {
   return below === relative || pathProblem(below) !== null || SYSTEM_FOLDER.test(below.split('/', 1).join('')) ? null : `/${below}`;
 }
 
-const OuterInput = z.tuple([z.number().int(), z.string(), z.string().refine((relative) => mountPointOf(relative) !== null)]);
-/** The position among the bundles with `readOnly`, the path in that bundle, and the path from the working directory. */
+/** A job that starts like its user's command names an input by its absolute path. Only the full Linux sandbox can put it there. */
+export function isOwnPath(location: string): boolean {
+  return location.startsWith('/') && pathProblem(location.slice(1)) === null;
+}
+
+const OuterInput = z.tuple([z.number().int(), z.string(), z.string().refine((relative) => isOwnPath(relative) || mountPointOf(relative) !== null)]);
+/** The position among the bundles with `readOnly`, the path in that bundle, and the path from the working directory or `isOwnPath`. */
 export type OuterInput = readonly [position: number, place: string, relative: string];
 
 export function outerInputsVariable(inputs: readonly OuterInput[]): Record<string, string> {

@@ -43,7 +43,7 @@ export const Capture = z.object({
   home: z.string().regex(/^\/[^:\n\0]*$/),
   /** The soft limit of the stack. Null if there is none. */
   stackBytes: z.number().int().min(MIN_STACK_BYTES).nullable(),
-  /** The user's variables. Without a `scope`, only those whose names a job's `env` cannot have, such as exported shell functions. */
+  /** The user's variables. Without a `scope`, only those that a job's `env` cannot have, such as exported shell functions. */
   variables: z.array(z.tuple([z.string().regex(/^[^=\0]+$/), z.string().regex(/^[^\0]*$/)])).optional(),
   /** The major version of the captured CUDA runtime, in a job with GPUs. */
   cuda: z.number().int().optional(),

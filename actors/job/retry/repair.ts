@@ -5,7 +5,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { isOwnerOrAdmin } from '#contract/api/owner-check.ts';
 import type { RepairRequest } from '#contract/api/retry.ts';
 import { layoutsOf } from '#contract/environments/built-environment.ts';
-import { captureIn, localViewIn } from '#contract/environments/capture.ts';
+import { captureIn, hasRoot, localViewIn } from '#contract/environments/capture.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { isSpecField, JobSpec } from '#contract/jobs/job-spec.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
@@ -50,7 +50,7 @@ export async function checkRepair(store: Store, before: JobSpec, spec: JobSpec, 
     throw new GridError('BAD_SPEC', `${path}: ${message}`, { path });
   }
   if (!isDeepStrictEqual(spec.constraints?.pools, before.constraints?.pools)) await checkPools(store, tenant, spec.constraints?.pools);
-  const needsRoot = ({ env }: JobSpec): boolean => captureIn(env) !== undefined || localViewIn(env)?.hasOuterFiles === true;
+  const needsRoot = ({ env }: JobSpec): boolean => hasRoot(localViewIn(env));
   const { os, arch } = spec.constraints ?? {};
   if (needsRoot(spec) === needsRoot(before) && isDeepStrictEqual(spec.constraints, before.constraints)) return;
   const fits = ({ capabilities: machine }: DeviceRow): boolean =>

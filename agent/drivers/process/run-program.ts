@@ -83,7 +83,8 @@ export async function runProgram(
     noteWriterFor(needs.request)(
       `warning: this machine gives shards equal process ids (${idsProblem}), so seed random numbers with the shard’s index`,
     );
-  for (const { relative, place } of borrowed.tree.unplaced ?? [])
+  // The record shows whether the command has looked for an input at its absolute path.
+  for (const { relative, place } of borrowed.tree.unplaced?.filter((tree) => !tree.relative.startsWith('/')) ?? [])
     noteWriterFor(needs.request)(`warning: this machine cannot put an input at ${relative}, so the command finds it only as ${place}`);
   if (process?.session?.workspace.home !== undefined && environmentOf(borrowed.tree, needs.request, needs.gpus)['HOME'] !== HOME_PATH)
     noteWriterFor(needs.request)(`warning: the job sets HOME, but the next session gets only the working directory and ${HOME_PATH}`);

@@ -70,7 +70,6 @@ export class JobCapture {
   async inAdvance(): Promise<Captured['changes']> {
     const base = this.#base;
     const { packing, job, capture } = base;
-    if (packing.options.again !== undefined) return {};
     const renewed = this.#list && renewList(this.#list, base);
     const files = await CapturedFiles.select(
       base,
@@ -207,7 +206,6 @@ export class JobCapture {
     return {
       request: { ...changes, shards, fileTimes: times?.ref, stdin: this.#stdin },
       objects: [...input, ...packing.parts.slice(length).flatMap((part) => part.objects), ...(times === undefined ? [] : [times])],
-      warnings: [],
       origin: this.origin,
     };
   }

@@ -9,9 +9,12 @@ import { ifPossible } from '#runtime/errors.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
+import type { JobOrigin } from '../pack/job-origin.ts';
+import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import type { Packing } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 import { UserDisk } from './user-disk.ts';
+import type { UserSettings } from './user-settings.ts';
 
 /** A job before anything is captured, compared with this machine's disk. All paths are local and absolute. */
 export interface FirstUpload {
@@ -63,4 +66,17 @@ export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others
   const written = [...packing.written].flatMap(([each, { destination }]) => (isCapturedInAdvance(job) && each !== destination ? [] : each));
   const disk = new UserDisk(workdir, home, written, undefined, job.exclude);
   return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
+}
+
+/** The URL of a notice is a credential, and a step has no meaning without its pipeline. */
+export function recipeOf(
+  { packing: { options, startedAt }, job, home }: FirstUpload,
+  { capture, variables }: UserSettings,
+): JobOrigin['recipe'] {
+  if ((job.notify ?? options.pipeline) !== undefined || job.stdin === OWN_STDIN) return undefined;
+  const { outFolders = [], startsLikeUser = false, jobFile } = options;
+  const { VIRTUAL_ENV = '', CONDA_PREFIX = '', PATH = '' } = options.variables ?? {};
+  const ofSoftware = Object.entries({ VIRTUAL_ENV, CONDA_PREFIX, PATH, HOME: home }).filter(([, value]) => value !== '');
+  const sent = { ...Object.fromEntries([...ofSoftware, ...(capture.variables ?? [])]), ...variables };
+  return { job, options: { variables: sent, outFolders: [...outFolders], startsLikeUser, jobFile }, packedAt: startedAt };
 }

@@ -15,7 +15,7 @@ import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import type { JobCapture } from './capture-job.ts';
 import { cacheName } from './capture-list.ts';
-import { type FirstUpload, firstUploadOf } from './first-upload.ts';
+import { type FirstUpload, firstUploadOf, recipeOf } from './first-upload.ts';
 import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
 import { deactivated, userSettings } from './user-settings.ts';
 
@@ -32,15 +32,18 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
   const hasUnsentInput = options.hasUnsentInput === true && job.stdin === undefined;
   const view = { ...settings.capture, ...(hasUnsentInput && { hasUnsentInput }) };
   const software = [job.environment, local['VIRTUAL_ENV'], local['CONDA_PREFIX']];
-  const listName = cacheName(workdir, view.scope, programOf(job, workdir), software, job.constraints, job.workdir === false);
+  const listName =
+    options.again?.listName ?? cacheName(workdir, view.scope, programOf(job, workdir), software, job.constraints, job.workdir === false);
   return {
     work: job,
     async complete(spec, shardFiles): Promise<Captured> {
       const first = firstUploadOf({ packing, job, spec, workdir, home: local['HOME'] ?? homedir(), view, shardFiles, environment });
       const open = async (): Promise<JobCapture> => new (await import('./capture-job.ts')).JobCapture(first, listName);
-      const origin = { captureList: listName, withheldVariables: [...settings.withheld] };
+      const origin = { captureList: listName, withheldVariables: [...settings.withheld], recipe: recipeOf(first, settings) };
       const isRemembered =
-        options.captureHost !== undefined && packing.isChecked({ ...job, watch: undefined }) && readScan(listName) !== null;
+        (options.usesList ?? options.captureHost !== undefined) &&
+        packing.isChecked({ ...job, watch: undefined }) &&
+        readScan(listName) !== null;
       const { length } = packing.parts;
       try {
         const capture = isRemembered && options.again === undefined ? await open() : undefined;
@@ -53,7 +56,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         packing.parts.length = length;
         removeScan(listName);
       }
-      const objects = namesOf(first);
+      const objects = options.again === undefined ? namesOf(first) : [];
       const bundles = objects[0] && [...(spec.bundles ?? []), { object: objects[0].ref, readOnly: true }];
       let capture: JobCapture | undefined;
       return {

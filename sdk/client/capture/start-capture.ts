@@ -11,7 +11,7 @@ import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { JobCapture } from './capture-job.ts';
 import { cacheName } from './capture-list.ts';
-import { firstUploadOf, isOuterInput } from './first-upload.ts';
+import { firstUploadOf, isOuterInput, recipeOf } from './first-upload.ts';
 import { outputPatternOf } from './outer-outputs.ts';
 import { userSettings } from './user-settings.ts';
 
@@ -21,7 +21,8 @@ export function startCapture(packing: Packing, job: FileWork): Capturing {
   if (!isFolder(given))
     throw new GridError('BAD_SPEC', `${given} is not a folder, so a trial cannot run in it`, { fix: 'unpack it first' });
   const workdir = realpathSync(given);
-  const { capture, variables, withheld } = userSettings(workdir, job, packing.options.variables ?? process.env);
+  const settings = userSettings(workdir, job, packing.options.variables ?? process.env);
+  const { capture, variables, withheld } = settings;
   const outputs = job.outputs?.map((pattern) => outputPatternOf(pattern, capture));
   const hasOuterOutputs = outputs?.some((pattern, n) => pattern !== job.outputs?.[n] && pattern.startsWith(`${OUTER_OUTPUTS}/`));
   const view = { ...capture, ...(hasOuterOutputs && { hasOuterOutputs }) };
@@ -38,9 +39,11 @@ export function startCapture(packing: Packing, job: FileWork): Capturing {
   return {
     work: { ...job, inputs, ...(outputs && { outputs }), ...(sharedReason(workdir) !== undefined && { workdir: false }) },
     async complete(spec, shardFiles) {
-      const capturing = new JobCapture(firstUploadOf({ packing, job, spec, workdir, home: view.home, view, shardFiles }), listName);
-      const changes = await capturing.inAdvance();
-      return { changes, objects: [], origin: { ...capturing.origin, withheldVariables: [...withheld] }, repair: capturing.repair };
+      const first = firstUploadOf({ packing, job, spec, workdir, home: view.home, view, shardFiles });
+      const capturing = new JobCapture(first, packing.options.again?.listName ?? listName);
+      const changes = packing.options.again === undefined ? await capturing.inAdvance() : {};
+      const origin = { ...capturing.origin, withheldVariables: [...withheld], recipe: recipeOf(first, settings) };
+      return { changes, objects: [], origin, repair: capturing.repair };
     },
   };
 }

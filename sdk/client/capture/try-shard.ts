@@ -73,11 +73,15 @@ export async function tryShard(
   const moved = own && movedFile(path.join(workdir, own.path), own.location);
   const isOwn = (location: string): boolean => own !== undefined && pathBelow(path.join(workdir, own.path), location) !== null;
   const isOuter = (location: string): boolean => pathBelow(workdir, location) === null;
+  const { awaited = [] } = order;
+  // A sandbox has the outer inputs at their paths, unless a shard has missed one.
+  const inputs = view.scope === undefined ? [] : packing.outerInputs.map(([, , name]) => path.resolve(workdir, name));
+  const mounted = inputs.filter((input) => awaited.every((each) => pathBelow(input, each) === null));
+  const isLacked = (location: string): boolean => base.maySend(location) && mounted.every((input) => pathBelow(input, location) === null);
   // A search of the PATH passes through folders, which alone are no reason to need a sandbox with the user's root.
   const needsOuter =
-    view.scope === undefined ||
-    [...all.files, ...all.listed, ...(order.awaited ?? [])].some((each) => each !== '/' && isOuter(each) && base.maySend(each));
-  const isKept = (location: string): boolean => !isOwn(location) && base.maySend(location) && (needsOuter || !isOuter(location));
+    view.scope === undefined || [...all.files, ...all.listed, ...awaited].some((each) => each !== '/' && isOuter(each) && isLacked(each));
+  const isKept = (location: string): boolean => !isOwn(location) && isLacked(location) && (needsOuter || !isOuter(location));
   const trial = {
     ...all,
     used: all.used.filter(isKept),

@@ -1,4 +1,5 @@
 import { type Dirent, readdirSync, realpathSync, type Stats } from 'node:fs';
+import path from 'node:path';
 
 import { belongsToMachine, pathIn } from '#contract/environments/machine-paths.ts';
 import { isClientRecord } from '#contract/jobs/results-layout.ts';
@@ -20,7 +21,7 @@ export function isOrdinary(entry: Dirent | Stats): boolean {
 
 /** The disk whose answers a shard must get: all local drives, and those of the project and the home folder. */
 export class UserDisk extends LocalDisk {
-  #written: readonly string[];
+  #written: ReadonlySet<string>;
   readonly #workdir: string;
   readonly #excludes: ((name: string) => boolean) | undefined;
 
@@ -40,7 +41,7 @@ export class UserDisk extends LocalDisk {
       workdir,
       new Map(Array.from(mounts, ([point, isLocal]) => [point, isLocal || own.some((each) => pathBelow(point, each) !== null)])),
     );
-    this.#written = [...written.filter((location) => pathBelow(workdir, location)), SCANS];
+    this.#written = new Set([...written.filter((location) => pathBelow(workdir, location)), SCANS]);
     this.#workdir = workdir;
     this.#excludes = exclude && excludedBy(exclude);
   }
@@ -53,17 +54,18 @@ export class UserDisk extends LocalDisk {
 
   /** Whether this path is in the CLI's own results in the project, or in its cache. Neither is captured. */
   isWrittenByCli(location: string): boolean {
-    return this.#written.some((each) => location === each || location.startsWith(`${each}/`));
+    const folder = path.dirname(location);
+    return this.#written.has(location) || (folder !== location && this.isWrittenByCli(folder));
   }
 
   get written(): readonly string[] {
-    return this.#written;
+    return [...this.#written];
   }
 
   /** Earlier results that a trial has read or listed are the program's input, like any other file. */
   treatAsInputs(locations: readonly string[]): void {
     const isUsed = (each: string): boolean => isFolder(each) && locations.some((location) => `${location}/`.startsWith(`${each}/`));
-    this.#written = this.#written.filter((each) => each === SCANS || !isUsed(each));
+    this.#written = new Set(this.written.filter((each) => each === SCANS || !isUsed(each)));
   }
 
   /** The entries of a real folder that a shard must see. Undefined if it cannot be listed. */

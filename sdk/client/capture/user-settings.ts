@@ -145,7 +145,9 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const secret = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
   const changing = given.flatMap(([name]) => (job.cache === true && OF_THIS_RUN.test(name) ? name : []));
   const sent = given.filter(([name]) => !secret.includes(name) && !changing.includes(name));
-  const isInEnv = ([name]: Variable): boolean => scope === undefined && VariableName.safeParse(name).success;
+  // In `env`, braces would be a placeholder.
+  const isInEnv = ([name, value]: Variable): boolean =>
+    scope === undefined && VariableName.safeParse(name).success && !/\{\w+\}/.test(value);
   const tooLarge = tooLargeOf(sent.filter((each) => !isInEnv(each)));
   const shared = sent.filter((each) => !isInEnv(each) && !tooLarge.includes(each[0]));
   const { PWD = workdir, TMPDIR = '/tmp' } = local;

@@ -44,7 +44,7 @@ export const JobOrigin = z.object({
   exclude: z.array(z.string()).optional(),
   /** The names of the user's variables that were not sent, because they look secret. */
   withheldVariables: z.array(z.string()).optional(),
-  /** For a captured job: the name of its list in the client's cache. */
+  /** The name of its list in the client's cache. */
   captureList: z.string().optional(),
   /** The job has `watch: false`. */
   isUnwatched: z.literal(true).optional(),
@@ -52,6 +52,19 @@ export const JobOrigin = z.object({
   mayCapture: z.boolean().optional(),
   /** The client's standard input has turned out to be empty, like that of the shards. */
   hasEmptyInput: z.literal(true).optional(),
+  /** What is needed to pack the job again. The variables are those that were sent. */
+  recipe: z
+    .object({
+      job: z.unknown(),
+      options: z.object({
+        variables: z.record(z.string(), z.string()),
+        outFolders: z.array(z.string()),
+        startsLikeUser: z.boolean(),
+        jobFile: z.string().optional(),
+      }),
+      packedAt: z.number(),
+    })
+    .optional(),
   /** Wall clock, ms. */
   packedAt: z.number(),
 });

@@ -1,6 +1,6 @@
 import { isBucketUrl } from '#contract/data/buckets.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
-import { mountPointOf } from '#contract/data/outer-inputs.ts';
+import { isOwnPath, mountPointOf } from '#contract/data/outer-inputs.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import { foldersAbove } from '#runtime/files/file-entry.ts';
@@ -9,7 +9,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
 import { warnOfEarlierResults } from './workdir/earlier-results-warning.ts';
-import { placeOf, withRealParent } from './find-inputs.ts';
+import { pathBelow, placeOf, withRealParent } from './find-inputs.ts';
 import { addBundle, packTree } from './pack-tree.ts';
 import { ARCHIVE, atField, type Packing } from './packing.ts';
 import { rowFilesOf } from './sources/row-files.ts';
@@ -57,13 +57,15 @@ export async function packBundles(packing: Packing, job: FileWork, shardFiles: r
   return bundles;
 }
 
-/** The path from the working directory to an input outside it, if a shard can have the input there. */
-function outerPathOf({ folder }: Packing, { run, workdir, mounts }: FileWork, given: string): string | null {
+/** The path by which the command finds an input outside the working directory, if a shard can have the input there. */
+function outerPathOf({ folder, options }: Packing, { run, workdir, mounts }: FileWork, given: string): string | null {
   const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
-  if (run === undefined || path.isAbsolute(given) || !isFolder(root)) return null;
-  const relative = path.relative(root, path.resolve(folder, given)).split(path.sep).join('/');
-  const target = mountPointOf(relative);
-  return target === null || (mounts !== undefined && `${target}/`.startsWith('/data/')) ? null : relative;
+  const location = path.resolve(folder, given);
+  if (run === undefined || !isFolder(root) || pathBelow(root, location) !== null) return null;
+  const relative = path.relative(root, location).split(path.sep).join('/');
+  const target = path.isAbsolute(given) ? null : mountPointOf(relative);
+  if (target !== null && !(mounts !== undefined && `${target}/`.startsWith('/data/'))) return relative;
+  return options.startsLikeUser === true && isOwnPath(location) ? location : null;
 }
 
 /** An input from elsewhere takes precedence over a file of the working directory with the same path. */

@@ -71,7 +71,7 @@ export interface PackOptions {
   /** The job's `exclude`. */
   readonly exclude?: readonly string[] | undefined;
   /** The absolute path of the job file, which may have any name. */
-  readonly jobFile?: string;
+  readonly jobFile?: string | undefined;
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
   /** With `fromFlags`: the labels of the form fields that stand for the flags, which advice then names. */
@@ -92,7 +92,9 @@ export interface PackOptions {
   readonly builder?: EnvironmentBuilder;
   readonly captureHost?: CaptureHost;
   /** An earlier job is packed again for its repair, so nothing is captured in advance. */
-  readonly again?: { readonly packedAt: number; readonly isWhole: boolean };
+  readonly again?: { readonly packedAt: number; readonly isWhole: boolean; readonly listName: string };
+  /** The job gets what the repairs of earlier runs have sent. That is the default with a `captureHost`. */
+  readonly usesList?: boolean;
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
   /**

@@ -4,7 +4,6 @@ import path from 'node:path';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import { MIB } from '#contract/primitives.ts';
-import { isCapturedRoot } from '#contract/environments/capture.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
@@ -16,6 +15,7 @@ import { appliedOf, rememberAppliedJob, supersededIn } from '../sessions/applied
 import type { SubmitListener } from '../submit-job.ts';
 import { uploadAll } from '../upload-all.ts';
 import { findApplied } from './find-applied.ts';
+import { capturedBundlesOf, hasCapturedFiles, presentCaptured } from './captured-bundles.ts';
 import { packPresentFiles, type Place } from './present-files.ts';
 
 export interface RetryOrder extends Place, Pick<RetryChanges, 'limits' | 'resources' | 'out'>, Pick<SubmitListener, 'onBytes'> {
@@ -36,7 +36,14 @@ const MAX_COMPARED_BYTES = 256 * MIB;
 
 const CAPTURE_AGAIN = 'repeat its command with --capture, which sends only the changes';
 
-const isCaptured = ({ bundles }: JobFiles): boolean => bundles.some(({ entries }) => isCapturedRoot(entries));
+const AS_CAPTURED = 'the files that repairs have sent';
+
+/** The files of the job's first upload, and its other bundles. */
+async function filesOf(client: GridClient, id: string): Promise<{ files: JobFiles; captured: JobFiles['bundles'] }> {
+  const all = await client.jobFiles(id);
+  const captured = capturedBundlesOf(all.bundles);
+  return { files: { ...all, bundles: all.bundles.filter((bundle) => !captured.includes(bundle)) }, captured };
+}
 
 /** Runs a failed or cancelled job again, with its own files or the present ones. @throws GridError CONFLICT, BAD_REQUEST, BAD_SPEC */
 export async function retryJob(client: GridClient, id: string, order: RetryOrder): Promise<Retried> {
@@ -65,24 +72,34 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
       fix: 'add --failed to run only the shards without a result, or submit a new job',
     });
   }
-  const files = await client.jobFiles(id);
-  if (isCaptured(files))
-    throw new GridError('BAD_REQUEST', `job ${id} was captured, so its files cannot be replaced`, { fix: CAPTURE_AGAIN });
+  const { files, captured } = await filesOf(client, id);
+  if (job.isCaptured) throw new GridError('BAD_REQUEST', `job ${id} was captured, so its files cannot be replaced`, { fix: CAPTURE_AGAIN });
   if (!hasLocalFiles(files) && order.workdir === undefined) {
     throw new GridError('BAD_REQUEST', `job ${id} has no working directory and no input files to update`, {
       fix: files.run === undefined ? 'to run a changed module, submit the job’s file again' : 'to give it this folder, add --workdir .',
     });
   }
-  const { changes, differences, kept, times, packing } = await packPresentFiles(client, job, files, order);
+  const { changes, differences, kept, times: ownTimes, packing } = await packPresentFiles(client, job, files, order);
   try {
-    const objects = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
+    const isSameFolder = origin?.root === path.resolve(packing.folder, order.workdir ?? '.');
+    const present = await presentCaptured(captured, isSameFolder ? origin : undefined);
+    const last = (present?.bundles ?? captured).map(({ entries: _entries, ...bundle }) => bundle);
+    const times = ownTimes && (present?.times ?? ownTimes);
+    const objects = [packing.parts.flatMap((part) => part.objects), present?.objects ?? [], times ?? []].flat();
     await uploadAll(client, [...new Map(objects.map((each) => [each.ref.sha256, each])).values()], order);
     const superseded = job.session?.project === undefined ? undefined : await supersededIn(folder);
-    const retried = await retry({ ...changes, superseded, ...(times && { fileTimes: times.ref }) });
-    const fixed = [...fixedParts(job, files), ...kept];
+    const retried = await retry({
+      ...changes,
+      bundles: [...(changes.bundles ?? []), ...last],
+      superseded,
+      ...(times && { fileTimes: times.ref }),
+    });
+    const fixed = [...fixedParts(job, files), ...kept, ...(present === undefined && hasCapturedFiles(captured) ? [AS_CAPTURED] : [])];
     const notes = [
       differences.length === 0
-        ? 'the present files are the same as those of the job'
+        ? hasCapturedFiles(captured)
+          ? 'the retry uses the present files'
+          : 'the present files are the same as those of the job'
         : `the retry uses the present files: ${differences.join('; ')}`,
       ...(fixed.length === 0 ? [] : [`as submitted: ${fixed.join(', ')}; only a new job changes them`]),
       ...leftOutLines(reportedLeftOut(packing.leftOut, false)),
@@ -121,10 +138,11 @@ async function staleFilesNotes(client: GridClient, job: JobSummary, order: Retry
   const advice = order.fromFlags === true ? 'add --update' : 'set `update`';
   const notCompared = `the retry uses the files as they were submitted; for the present ones, ${advice}`;
   try {
-    const files = await client.jobFiles(job.id);
+    const { files, captured } = await filesOf(client, job.id);
     const ofModule =
       files.run === undefined ? ['the retry runs the module as it was submitted; for a changed one, submit the job’s file again'] : [];
-    if (isCaptured(files)) return [`the retry uses the files as they were captured; for the present ones, ${CAPTURE_AGAIN}`];
+    if (job.isCaptured) return [`the retry uses the files as they were captured; for the present ones, ${CAPTURE_AGAIN}`];
+    if (hasCapturedFiles(captured)) return [notCompared];
     if (!hasLocalFiles(files)) return ofModule;
     const objects = [...files.bundles.map(({ object }) => object), ...(files.table?.packs ?? [])];
     if (objects.reduce((total, { size }) => total + size, 0) > MAX_COMPARED_BYTES) return [notCompared, ...ofModule];

@@ -192,7 +192,6 @@ export class Repairer {
       const repair = await this.#given.repair(marked, signal, isEarly);
       if (typeof repair === 'string') return repair;
       if (isUsed) return 'later steps use the job. The same command now sends what they lacked';
-      for (const text of repair.warnings) note(onOneLine(`warning: ${text}`));
       await step((update) =>
         uploadAll(client, repair.objects, { signal, onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
       );

@@ -36,7 +36,6 @@ export interface Repair {
   readonly request: RepairRequest;
   /** To be uploaded first. */
   readonly objects: readonly PackedObject[];
-  readonly warnings: readonly string[];
   /** These replace the fields of the job's origin. A repair that sends system software ends its `scope`. */
   readonly origin?: Partial<JobOrigin>;
 }

@@ -1,7 +1,7 @@
 import type { JobFiles } from '#contract/api/retry.ts';
 import { groupBy } from '#contract/group-by.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
-import { captureIn } from '#contract/environments/capture.ts';
+import { localViewIn, STAND_INS } from '#contract/environments/capture.ts';
 import { type FileRoles, OUTSIDE } from '#contract/jobs/spec/file-roles.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
@@ -85,6 +85,7 @@ export class MergedFiles {
   async merge(dropped: readonly DroppedFile[], job: Wanted): Promise<ShardInput[]> {
     const { spec, source, isSameSource, keepsFiles } = this.#order;
     const { csv, jsonl, stdin, packages = [] } = spec.fileRoles ?? {};
+    const view = localViewIn(spec.env);
     const withRole = [...(isSameSource ? [csv, jsonl] : []), stdin, ...packages].filter((name) => name !== undefined);
     const known = new Set([...this.shared.before.keys(), ...this.#rows.keys(), ...withRole]);
     const names = dropped.map(({ path }) => path);
@@ -102,12 +103,13 @@ export class MergedFiles {
     for (const path of keepsFiles ? [] : [...this.shared.before.keys(), ...this.#own.keys()]) {
       if (this.added.has(path)) continue;
       this.shared.remove(path);
+      if (view !== undefined) this.shared.remove(`${STAND_INS}${view.workdir}/${path}`);
       if (!this.#own.delete(path)) this.changes.removed.push(path);
     }
     for (const [path, { type }] of this.shared.entries()) if (type === 'file' && !this.added.has(path)) this.changes.unchanged.push(path);
     if (!isSameSource) this.#shareUnmatched();
     await this.#assignShared();
-    if (isSameSource && captureIn(spec.env) !== undefined) this.#shareWithListedFolders();
+    if (isSameSource && view !== undefined) this.#shareWithListedFolders();
     return [...inputs, ...(await this.#ownInputs())].sort(byPath);
   }
 
@@ -181,7 +183,7 @@ export class MergedFiles {
     }
   }
 
-  /** If a captured command lists a folder of inputs, every shard has all of them. A new input in that folder is then shared too. */
+  /** If a trial has read all inputs of a folder, every shard has all of them. A new input in that folder is then shared too. */
   #shareWithListedFolders(): void {
     const byFolder = groupBy([...this.#rows.keys()], (path) => paths.dirname(path));
     const whole = new Set([...byFolder].flatMap(([folder, files]) => (files.every((file) => this.shared.before.has(file)) ? folder : [])));
