@@ -14,12 +14,12 @@ beforeAll(async () => {
 });
 afterAll(() => endWithoutLeak(grid));
 
-/** Runs the CLI in a folder with these files, and returns the newest job with its record. */
+/** Runs the CLI in a new folder with these files, and returns the newest job with its record. Under `--clean`, the folder's path does not matter. */
 async function jobOf(
   args: string[],
   { code = 0, files = {} } = {},
 ): Promise<{ id: string; reused?: number | undefined; record: JobWatchRecord }> {
-  const ended = await (await userFolder(grid, files)).corpgrid(...args);
+  const ended = await (await userFolder(grid, files)).corpgrid(...(args[0] === 'run' ? args.toSpliced(1, 0, '--clean') : args));
   expect(ended.code, ended.stderr).toBe(code);
   const [job = { id: randomUUID() }] = await grid.client.jobs(1);
   return { ...job, record: await grid.client.watchRecord(job.id) };
