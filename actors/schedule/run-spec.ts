@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { fillPlaceholders, resolverOf } from '#contract/jobs/placeholders.ts';
-import { templatesOf, unknownPlaceholders } from '#contract/jobs/shard-command.ts';
+import { placeholderNames, templatesOf } from '#contract/jobs/shard-command.ts';
 import { dueText } from '#contract/schedules/schedules.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
@@ -69,7 +69,7 @@ function zoneVariable(given: string): string {
 function withDate(spec: JobSpec, date: string): JobSpec {
   const { run, env, merge, buckets, shards } = spec;
   const dateOf = (written: string): string | undefined => (written.toLowerCase() === 'date' ? date : undefined);
-  const parameter = resolverOf(unknownPlaceholders(spec).known);
+  const parameter = resolverOf(placeholderNames(spec));
   const ofJob = (text: string): string => fillPlaceholders(text, dateOf);
   const ofShard = (text: string): string => fillPlaceholders(text, (written) => (parameter(written) ? undefined : dateOf(written)));
   return {

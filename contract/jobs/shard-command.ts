@@ -187,13 +187,10 @@ export function cmdRefusal(spec: Template, row: TableRow | null): string | null 
   return command.refusal ?? null;
 }
 
-/** Placeholders that look like names but have no value, and the names that do. An unknown one reaches the program as it was typed. */
-export function unknownPlaceholders(spec: Template): { readonly unknown: string[]; readonly known: string[] } {
+/** The names of the job's placeholders. Other text in braces reaches the program as it was typed. */
+export function placeholderNames(spec: Template): string[] {
   // The count of a job over another job's outputs is not known before its submission.
-  const known = [...valuesOf('outputsOf' in spec.shards ? { ...spec, shards: { count: 1 } } : spec, 0, null).keys()];
-  const resolve = resolverOf(known);
-  const written = new Set(templatesOf(spec).flatMap(placeholdersIn));
-  return { unknown: [...written].filter((name) => /^\p{L}[\p{L}\p{N}_-]*$/u.test(name) && resolve(name) === undefined), known };
+  return [...valuesOf('outputsOf' in spec.shards ? { ...spec, shards: { count: 1 } } : spec, 0, null).keys()];
 }
 
 /** What a shard works on, as reports name it. */

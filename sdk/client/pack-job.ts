@@ -11,9 +11,7 @@ import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Trust } from '#contract/jobs/spec/trust.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
 import { outerInputsVariable } from '#contract/data/outer-inputs.ts';
-import { placeholdersIn } from '#contract/jobs/placeholders.ts';
 import { lastStepFolders } from '#contract/jobs/results-layout.ts';
-import { unknownPlaceholders } from '#contract/jobs/shard-command.ts';
 import { JobId, MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, realpathSync } from '#runtime/files/file-platform.ts';
@@ -36,6 +34,7 @@ import { type JobOrigin, originOf } from './pack/job-origin.ts';
 import { readBounded } from './pack/read-bounded.ts';
 import { recordRoles } from './file-rules/record-roles.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
+import { checkPlaceholders } from './pack/sources/check-placeholders.ts';
 import { rowFilesOf } from './pack/sources/row-files.ts';
 import { isFolder } from './pack/walk-files.ts';
 import { findWritten } from './pack/written-paths.ts';
@@ -248,7 +247,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files);
     bundles.push(...(environment?.bundles ?? []));
-    const { shards, fields = [], shardFiles = source.files } = await source.pack();
+    const { shards, fields, shardFiles = source.files } = await source.pack();
+    if (options.withEarlier === undefined) checkPlaceholders(packing, job, shards, fields);
     const stdin = await packStdin(packing, job);
     const { workdir: _workdir, inputs: _inputs, exclude: _exclude, out: _out, prune: _prune, notify, ...settings } = job;
     const env = { ...job.env, ...environment?.variables, ...outerInputsVariable(packing.outerInputs) };
@@ -283,6 +283,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       ...recordRoles(packing, job, environment?.request !== undefined),
     };
     const spec = checked(JobSpec, (await options.withEarlier?.(packed as Partial<JobSpec>, packing)) ?? packed);
+    if (options.withEarlier !== undefined) checkPlaceholders(packing, job, spec.shards);
     const commandWarnings =
       options.withEarlier === undefined ? reviewCommand(packing, { ...job, ...environment?.changes }, source.files) : [];
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
@@ -297,13 +298,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
       locations: [...packing.locations, ...source.files.map(({ location }) => location)],
       leftOut: reportedLeftOut(packing.leftOut, packing.isChecked(job)),
-      warnings: [
-        ...warnings,
-        ...packing.warnings,
-        ...placeholderWarnings(captured ? { ...spec, env } : spec, fields, options),
-        ...(options.isScheduled ? fixedCopyWarnings(job) : []),
-        ...commandWarnings,
-      ],
+      warnings: [...warnings, ...packing.warnings, ...(options.isScheduled ? fixedCopyWarnings(job) : []), ...commandWarnings],
       timeReader: packing.times.size > 0 ? packing.timeReader : undefined,
       origin:
         job.run === undefined
@@ -341,23 +336,6 @@ function fixedCopyWarnings({ shards, from, inputs = [], stdin = '' }: JobFile): 
   const local = [...each, ...sources, ...inputs, stdin].filter((name) => name !== '' && !isBucketUrl(name));
   const fix = 'Read changing data from a bucket, or replace the schedule (--replace) after each change';
   return local.length === 0 ? [] : [`every run gets today’s copy of ${listed(local)}, and sees no later changes or new files. ${fix}`];
-}
-
-function placeholderWarnings(spec: JobSpec, fields: readonly string[], { isScheduled = false }: PackOptions): string[] {
-  const isUnfilled = (name: string): boolean => !isScheduled || name.toLowerCase() !== 'date';
-  const { unknown, known } = unknownPlaceholders(spec);
-  const braced = (names: readonly string[]): string[] => [...new Set(names)].map((name) => `{${name}}`);
-  const available = listed(braced([...known, ...fields, ...(isScheduled ? ['date'] : [])]), 12);
-  const { inputs = [], each = [], out = '' } = spec.buckets ?? {};
-  const inUrls = [...inputs, ...each, out].flatMap(placeholdersIn).filter((name) => !/,|\.\./.test(name));
-  return [
-    ...braced(unknown.filter(isUnfilled)).map(
-      (name) => `${name} is not a placeholder of this job and stays as typed. The job has ${available}`,
-    ),
-    ...braced(inUrls.filter(isUnfilled)).map(
-      (name) => `${name} stays as typed in an s3:// URL. Only a schedule fills in a placeholder there: {date}`,
-    ),
-  ];
 }
 
 /** An overriding quorum counts votes, and still compares results as the job says. */

@@ -108,7 +108,7 @@ it('runs on request in its own zone, reuses unchanged objects, and keeps only it
     shards: { each: 's3://grid/new/*' },
     inputs: 'list',
     run: 'date +%z',
-    out: 's3://grid/{stem}/{date}',
+    out: 's3://grid/zoned/{date}',
   };
   const { corpgrid } = await userFolder(grid, { 'job.json': JSON.stringify(job), list: '1' });
   const { stderr } = await corpgrid(
@@ -122,8 +122,7 @@ it('runs on request in its own zone, reuses unchanged objects, and keeps only it
     '--keep',
     '1',
   );
-  for (const text of ['today’s copy of list', '{stem} stays as typed', 'no CORPGRID_DUE_AT', ', uploaded']) expect(stderr).toContain(text);
-  expect(stderr).not.toContain('{date} stays');
+  for (const text of ['today’s copy of list', 'no CORPGRID_DUE_AT', ', uploaded']) expect(stderr).toContain(text);
   expect((await corpgrid('schedules', 'pause', 'zoned')).stdout).toContain('paused');
   await front.put({ 'new/b': 'b' });
   expect(await corpgrid('schedules', 'run', 'zoned')).toMatchObject({

@@ -1,23 +1,18 @@
-import { splitCmd } from '#contract/jobs/cmd-line.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { isShell, scriptPositions } from '#contract/jobs/nested-shell.ts';
-import { placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
 import { CRLF_PROBLEM, startProblem } from '#contract/jobs/script-start.ts';
 import { templatesOf } from '#contract/jobs/shard-command.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { openSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 
-import { type FlagLabels, flagName, flagValues } from '../run-flags/flag-labels.ts';
-import { listed } from './amounts.ts';
 import type { Packing } from './packing.ts';
-import { directiveWarnings, variableWarnings } from './slurm/warnings.ts';
 import { systemWarnings } from './system-warnings.ts';
 import { gridWarnings } from './value-doubts.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
 /**
- * Warns of what works in the user's shell or under another scheduler, but not in a shard. Each rule is a guess, so none refuses the job.
+ * Warns of what works in the user's shell, but not in a shard. Each rule is a guess, so none refuses the job.
  */
 
 const SCRIPT_BYTES = 64 * 1024;
@@ -29,15 +24,8 @@ const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
 const PREFIX = /^(if|while|!|\{|xargs|timeout|stdbuf|-.*|\d+[smh]?)$/;
 const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
 const ENV_START = /^#!\s*\S*\/env +(?:-\S+ +)*(\S+)/;
-const DIRECTIVE = /^#(PBS|BSUB|\$) +-/m;
-const TASK_VARIABLE = /\b(PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
-/** The placeholders of GNU parallel, Snakemake, HTCondor and Slurm. */
-const OTHER_PLACEHOLDER = /(?<!\$)\{(\d?(\.|\/|\/\.|\/\/)?|#|(wildcards|params|input|output)\.\w+)\}|\$\((Process|ProcId|Item)\)|%a\b/;
 
 const TIME_READER = /\b(g?make|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
-
-/** Commands that skip a last line without a line break. Adding the break would change the input of existing jobs. */
-const LINE_READER = /\bwhile\s+(IFS=\S*\s+)?read\b(?![^\n;]*\|\|)|\bwc\s+-l\b/;
 
 /** A job's command, and the local files that it is sent. */
 interface ReviewedJob {
@@ -66,16 +54,10 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const isForLinux = job.constraints?.os?.includes('win32') !== true;
   const { labels } = packing.options;
   const isRepaired = /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' '));
-  const ofSyntax = [
-    ...values,
-    ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired, labels)) : []),
-    ...foreignSyntaxWarnings(job, text, labels),
-    ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start, labels)),
-  ];
+  const ofSyntax = [...values, ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired)) : [])];
   if (isCaptured) return ofSyntax;
   return [
     ...ofSyntax,
-    ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)], labels),
     ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels),
     ...(packing.hardLinks === undefined
       ? []
@@ -157,57 +139,22 @@ function shellTextOf({ startedBy, start }: Script): string {
   return startedBy === 'shell' || /^#!.*sh\b/.test(start) ? start.replaceAll(/^\s*#.*/gm, '').replaceAll('`', ';') : '';
 }
 
-/** These scripts, and those that they start. */
-function withNested(reviewed: ReviewedJob, scripts: readonly Script[]): Script[] {
-  const found = new Map(scripts.map((script) => [script.name, script]));
-  for (const script of found.values())
-    for (const inner of commandsOf(shellTextOf(script)).flatMap((words) => scriptOf(reviewed, words) ?? [])) found.set(inner.name, inner);
-  return [...found.values()];
+/** The text of the command, of the scripts that it starts, and of those that they start. Works before the job's files are listed. */
+export function commandSources({ folder }: Packing, job: FileWork): string[] {
+  const root = path.resolve(folder, typeof job.workdir === 'string' ? job.workdir : '.');
+  const scriptsOf = (run: string | readonly string[]): Script[] =>
+    commandsOf(run).flatMap((words) => ifPossible(() => scriptOf({ root }, words)) ?? []);
+  const found = new Map(scriptsOf(job.run ?? []).map((script) => [script.name, script]));
+  for (const script of found.values()) for (const inner of scriptsOf(shellTextOf(script))) found.set(inner.name, inner);
+  return [
+    ...templatesOf(job).slice(0, MAX_WORDS),
+    ...Array.from(found.values(), ({ start }) => start).filter((text) => !text.includes('\0')),
+  ];
 }
 
 /** `isRepaired`: the command changes modes or line ends itself. */
-function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean, labels?: FlagLabels): string[] {
+function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean): string[] {
   const shellProblem = startedBy === 'shell' && /^[^\n]*\r\n/.test(start) ? CRLF_PROBLEM : null;
   const problem = isRepaired ? null : startedBy === 'system' ? startProblem(start, mayStart) : shellProblem;
-  const directive = DIRECTIVE.exec(start)?.[1];
-  const options = ['--array', '--cpus', '--gpus', '--memory'].map((flag) => flagName(flag, labels)).join(', ');
-  return [
-    problem !== null && `${name} ${problem}`,
-    directive !== undefined &&
-      `the #${directive} lines of ${name} are ignored. The options for them are ${options} and ${flagName('--time', labels)}`,
-  ].filter((warning) => warning !== false);
-}
-
-/** `text` is the command and the scripts that it starts. */
-function foreignSyntaxWarnings(job: FileWork, text: string, labels?: FlagLabels): string[] {
-  const { run = '', shards, env = {}, outputs = [] } = job;
-  const templates = templatesOf(job);
-  const placeholders = templates.flatMap(placeholdersIn).filter((name) => /^\p{L}[^.]*$/u.test(name));
-  const readsVariables = text.includes('CORPGRID_');
-  const variable = TASK_VARIABLE.exec(text)?.[1];
-  const usesNoShardValue = !('count' in shards || 'jsonl' in shards) && placeholders.length === 0 && !readsVariables;
-  const other = usesNoShardValue ? OTHER_PLACEHOLDER.exec(templates.join(' '))?.[0] : undefined;
-  const names = 'grid' in shards && !readsVariables ? Object.keys(shards.grid) : [];
-  const used = new Set(templates.flatMap(placeholdersIn).map(resolverOf(names)));
-  const unused = names.filter((name) => !used.has(name));
-  const words = typeof run === 'string' || splitCmd(run) !== null ? [] : run;
-  const operator = words.find((word, n) => word === '&&' || word === '2>&1' || (word === '>' && outputs.includes(words[n + 1] ?? '')));
-  return [
-    variable !== undefined &&
-      !(variable in env) &&
-      !text.includes(`${variable}=`) &&
-      `a shard has no ${variable}. For an array, set it with ${flagValues(['--env', `${variable}={index}`], labels)}`,
-    other !== undefined &&
-      `${other} is not a placeholder here and stays as typed. Write ${'each' in shards ? '{file}, {name} or {stem}' : 'array' in shards ? '{index}' : 'a parameter’s name in braces'}`,
-    'jsonl' in shards &&
-      LINE_READER.test(text) &&
-      !text.includes('awk 1') &&
-      'a shard’s JSONL line has no line break, so `while read` and `wc -l` skip it. If they read that line, pass it through `awk 1`',
-    unused.length > 0 &&
-      `the command does not use ${listed(unused.map((name) => `{${name}}`))}, so shards repeat each other unless the program reads CORPGRID_PARAM_NAME`,
-    words.includes(':::') &&
-      !words.includes('parallel') &&
-      `::: is passed to the program as typed. Use ${flagName('--each', labels)} for files and --grid for values`,
-    operator !== undefined && `${operator} is passed to the program as typed, because no shell reads the command. Write it as sh -c '…'`,
-  ].filter((warning) => warning !== false);
+  return problem === null ? [] : [`${name} ${problem}`];
 }

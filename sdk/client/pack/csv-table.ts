@@ -3,7 +3,7 @@ import { CsvError, parse } from 'csv-parse';
 import { MAX_COLUMNS, MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { counted, listed, sizeText } from './amounts.ts';
+import { counted, sizeText } from './amounts.ts';
 import { columnNameOf, type CsvLayout, usedWidthOf, layoutOf, linesOf } from './csv-layout.ts';
 import { CsvReview } from './csv-review.ts';
 import type { Packing } from './packing.ts';
@@ -85,10 +85,6 @@ function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted
   if (repeated !== undefined) throw refuse(`has two columns named "${repeated}"`, 'give each column its own name');
   for (const column of names.filter((each) => each === 'shard' || each === 'shards')) {
     warn(`{${column}} is built in, so the column "${column}" of ${name} does not reach the program; rename the column`);
-  }
-  const folded = new Set(wanted.map((each) => each.toLowerCase()));
-  if (!names.some((column) => folded.has(column.toLowerCase()))) {
-    warn(`no placeholder names a column of ${name}. Line ${line} was read as its header: ${listed(names)}`);
   }
   return { line, cells, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth: usedWidthOf(cells) };
 }

@@ -3,7 +3,6 @@ import { z } from 'zod';
 import { Capture, localViewIn } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { placeholdersIn } from '#contract/jobs/placeholders.ts';
 import { path } from '#runtime/files/file-platform.ts';
 
 import { captureObstacle } from './capture-obstacle.ts';
@@ -75,8 +74,8 @@ export function outerInputsOf({ root, folder, isBare, moved }: JobOrigin): Set<s
   return new Set(moved.flatMap(([name, location]) => (location === path.join(isBare ? folder : root, name) ? [] : name)));
 }
 
-/** Braces of awk or a shell. */
-const isForeign = (written: string): boolean => !/^\w+$/.test(written);
+/** The placeholders and variables that tell a shard which file is its own. */
+const OWN_FILE = /(?<!\$)\{(file|name|stem|dir|shard)\}|CORPGRID_(FILE|NAME|STEM|DIR|SHARD)\b/i;
 
 function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['software'] {
   if (environment === undefined) return builtEnvironment === undefined ? 'machine' : 'brought';
@@ -95,7 +94,9 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     folder,
     inputs: shared.map((file) => file.path),
     shardFiles: own.map((file) => file.path),
-    moved: [...shared, ...own].filter((file) => file.location !== path.join(root, file.path)).map((file) => [file.path, file.location]),
+    moved: [...shared, ...new Set(own)]
+      .filter((file) => file.location !== path.join(root, file.path))
+      .map((file) => [file.path, file.location]),
     outFolders: [...written.keys()],
     outputs,
     isBare: workdir === false || !isFolder(root),
@@ -104,7 +105,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     exclude: job.exclude,
     declares: environment && environment.capture !== true ? (environment.npm === undefined ? 'other' : 'npm') : undefined,
     command,
-    needsOwnFile: own.length > 0 && placeholdersIn([command, ...Object.values(job.env ?? {})].join(' ')).every(isForeign),
+    needsOwnFile: own.length > 0 && !OWN_FILE.test([command, ...Object.values(job.env ?? {})].join(' ')),
     mayCapture: captureObstacle(packing, job) === undefined && (!environment || (environment.bring ?? environment.capture) !== undefined),
     ...(spec.watch === false && { isUnwatched: true }),
     packedAt: startedAt,

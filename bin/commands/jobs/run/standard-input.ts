@@ -28,9 +28,10 @@ export function standardInput(): AsyncIterable<Uint8Array> {
 /** Whether the standard input may have data that the job does not name. It reads nothing: the data may belong to a `while read` loop. */
 export function hasUnsentInput({ stdin, csv, jsonl, lines }: JobFlags): boolean {
   const input = ifPossible(() => fstatSync(0));
-  if (stdin === true || input === undefined || !(input.isFIFO() || input.isSocket() || (input.isFile() && input.size > 0))) return false;
-  const rows = ifPossible(() => statSync(csv ?? jsonl ?? lines ?? ''));
-  return rows?.ino !== input.ino || rows.dev !== input.dev;
+  if (stdin === true || lines === '-' || input === undefined || !(input.isFIFO() || input.isSocket() || (input.isFile() && input.size > 0)))
+    return false;
+  const rows = [csv, jsonl, lines].map((name = '') => ifPossible(() => statSync(name)));
+  return !rows.some((file) => file?.ino === input.ino && file.dev === input.dev);
 }
 
 /**

@@ -1,6 +1,6 @@
 import { rangesOf } from '#contract/jobs/index-ranges.ts';
 
-/** Finds the variables of Slurm that a script reads, and the values that stand for them in a shard. */
+/** Finds the variables of Slurm, and the array indexes of other schedulers, that a script reads, and the values that stand for them in a shard. */
 
 /** What the job asks for. */
 interface Allocation {
@@ -16,14 +16,16 @@ interface Allocation {
 export function slurmVariablesIn(source: string): string[] {
   const text = source.replaceAll(/^[ \t]*#.*|[ \t]#[ \t][^"'\r\n]*$/gm, '');
   const isAssigned = (name: string): boolean => new RegExp(String.raw`(^|[\s;(])${name} ?=(?![^;\n]*${name}|=)`).test(text);
-  return [...new Set(text.match(/\bSLURMD?_[A-Z\d_]+\b/g))].filter((name) => !isAssigned(name));
+  return [...new Set(text.match(/\b(SLURMD?_[A-Z\d_]+|PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/g))].filter(
+    (name) => !isAssigned(name),
+  );
 }
 
 function valuesOf({ name, array, cpus, tasks, gpus, memoryMiB }: Allocation): (readonly [RegExp, string | number | undefined])[] {
   const ranges = array === undefined ? undefined : rangesOf(array);
   return [
     [/^SUBMIT_DIR$/, '/work'],
-    [/^ARRAY_TASK_ID$/, ranges ? '{index}' : '{shard}'],
+    [/^(ARRAY_TASK_ID|(PBS|SGE|LSB)_.*)$/, ranges ? '{index}' : '{shard}'],
     [/^ARRAY_TASK_COUNT$/, '{shards}'],
     [/^ARRAY_TASK_MIN$/, ranges ? Math.min(...ranges.map(({ first }) => first)) : 0],
     [/^ARRAY_TASK_MAX$/, ranges && Math.max(...ranges.map(({ first, count, step }) => first + (count - 1) * step))],

@@ -28,7 +28,6 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
   expect(linesOf(first.stderr)).toEqual([
     'left out: in/B.TXT matches the pattern only in another letter case',
     'left out: out/ was written by a download',
-    'warning: {typo} is not a placeholder of this job and stays as typed. The job has {shard}, {shards}, {file}, {name}, {stem}',
     expect.stringMatching(/^working directory: 3 files, \d+ B, uploaded$/),
     expect.stringMatching(/^input ref\.bin: 1 file, \d+ B, uploaded$/),
     expect.stringMatching(/^input files: 1 file, \d+ B, uploaded$/),

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { indexAt, indexCount, IndexRanges } from '#contract/jobs/index-ranges.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { mayReadVariables } from '#contract/jobs/spec/kind-rules.ts';
-import { shardCommandOf, unknownPlaceholders } from '#contract/jobs/shard-command.ts';
+import { placeholderNames, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const OBJECT = { sha256: '0'.repeat(64), size: 1 };
@@ -83,6 +83,7 @@ it('fills in a file, in arguments, variables and output patterns', () => {
       CORPGRID_SHARD: '2',
       CORPGRID_SHARDS: '3',
       CORPGRID_FILE: './-in/a [1].tar.gz',
+      CORPGRID_DIR: './-in',
       CORPGRID_NAME: 'a [1].tar.gz',
       CORPGRID_STEM: 'a [1].tar',
     },
@@ -105,9 +106,9 @@ it('finds columns whatever their letter case, and gives each its own variable', 
   });
 });
 
-it('names unknown placeholders, and leaves them as they were typed', () => {
+it('leaves unknown placeholders as they were typed', () => {
   const spec = job({ run: ['awk', '{print}', '{idnex}', '{index}', '${HOME}', '{}', '{a: 1}'], shards: { array: '5' } });
-  expect(unknownPlaceholders(spec)).toEqual({ unknown: ['print', 'idnex'], known: ['shard', 'shards', 'index'] });
+  expect(placeholderNames(spec)).toEqual(['shard', 'shards', 'index']);
   expect(shardCommandOf(spec, 0, null).argv).toEqual(['awk', '{print}', '{idnex}', '5', '${HOME}', '{}', '{a: 1}']);
 });
 

@@ -99,9 +99,7 @@ it('is the same job if nothing is changed, and keeps the settings that the form 
     constraints: { ...spec.constraints, pools: ['a'] },
     network: { grid: true, allow: ['example.com:443'] },
   });
-  expect((await again(first, {}, { source: 'array', array: '1-3' })).warnings).toEqual([
-    expect.stringContaining('{file} is not a placeholder'),
-  ]);
+  await expect(again(first, {}, { source: 'array', array: '1-3' })).rejects.toThrow('{file} is not a placeholder');
 });
 
 it('counts and selects shards, and may drop the earlier files', async () => {

@@ -18,11 +18,6 @@ describe('a script', () => {
     [['bash', '-e', 'job.sh'], 'echo\r\n', 'job.sh has Windows line ends'],
     [['sh', '-c', 'date && A=1 ./job.sh > log'], '#!/bin/bash\r\n', 'Windows line ends'],
     ['./job.sh', '\ufeff#!/bin/sh\n', 'byte order mark'],
-    ['bash job.sh', '#!/bin/bash\n#SBATCH --mem=8G\n', '#SBATCH lines of job.sh are ignored'],
-    ['bash job.sh', '#SBATCH --chdir=sub\n', 'no option replaces --chdir=sub'],
-    ['python3 job.sh', 'os.environ["SLURM_ARRAY_TASK_ID"]', "--env 'SLURM_ARRAY_TASK_ID={shard}'"],
-    ['sh job.sh', 'echo SLURM_NTASKS=$SLURM_NTASKS $SLURM_X # $SLURM_Y', 'Add --env SLURM_NTASKS=1 --env SLURM_X=VALUE'],
-    ['sh job.sh', 'if [ -n "$SLURM_JOB_ID" ]; then srun ./a; else ./a; fi', 'runs as it does without Slurm'],
     ['./plain.sh', '#!/bin/sh\n', './plain.sh is not executable'],
   ])('gets a warning for %j with %j', async (run, text, warning) => {
     expect(await warningsOf({ run }, { 'job.sh': text, 'plain.sh': text })).toEqual([expect.stringContaining(warning)]);
@@ -37,13 +32,6 @@ describe('a script', () => {
   ])('gets none if it works: %j', async (job, text) => {
     expect(await warningsOf(job, { 'job.sh': text, 'plain.sh': text })).toEqual([]);
   });
-});
-
-it('names the variables of Slurm in a program that a script starts', async () => {
-  const files = { 'job.sh': 'python3 a.py', 'a.py': 'environ["SLURM_ARRAY_TASK_ID"], environ["SLURM_ARRAY_TASK_MAX"]' };
-  expect(await warningsOf({ run: 'sh job.sh', shards: { array: '1-8:3' } }, files)).toEqual([
-    expect.stringContaining("--env 'SLURM_ARRAY_TASK_ID={index}' --env SLURM_ARRAY_TASK_MAX=7"),
-  ]);
 });
 
 it('names hidden settings before the files of tools, and a file that an input replaces', async () => {
@@ -78,35 +66,6 @@ describe('a job for other systems', () => {
     { run: ['cmd', '/c', 'type', 'data\\a.txt', '&&', 'dir'], ...on('windows') },
     { run: ['powershell', '-File', 'a.ps1', '{shard}'], ...on('windows') },
   ])('gets none for %j', async (job) => expect(await warningsOf(job, files)).toEqual([]));
-});
-
-describe('a command', () => {
-  const files = {
-    'in/a': '',
-    rows: '1',
-  };
-  const each = { each: 'in/*' };
-
-  it.each<[object, string]>([
-    [{ run: ['gzip', '{}'], shards: each }, '{} is not a placeholder here and stays as typed. Write {file}'],
-    [{ run: 'echo $(Process)', shards: { array: '1-2' } }, 'Write {index}'],
-    [{ run: 'while IFS= read -r line; do :; done', shards: { jsonl: 'rows' } }, 'has no line break'],
-    [{ run: 'wc -l', shards: { jsonl: 'rows' } }, 'pass it through `awk 1`'],
-    [{ run: ['echo', ':::', 'a'] }, '::: is passed to the program'],
-    [{ run: ['make', '&&', 'true'] }, '&& is passed to the program'],
-    [{ run: 'echo {a}', shards: { grid: { a: [1], b: [1, 2] } } }, 'does not use {b}'],
-  ])('gets a warning for %j', async (job, warning) => {
-    expect(await warningsOf(job, files)).toEqual([expect.stringContaining(warning)]);
-  });
-
-  it.each<object>([
-    { run: 'awk 1 | while read -r line; do :; done', shards: { jsonl: 'rows' } },
-    { run: 'while read -r line || [ -n "$line" ]; do :; done', shards: { jsonl: 'rows' } },
-    { run: 'find {file} -exec cat {} +', shards: each },
-    { run: ['/usr/bin/grep', '>', '/dev/null', '.'] },
-  ])('gets none for %j', async (job) => {
-    expect(await warningsOf(job, files)).toEqual([]);
-  });
 });
 
 it.each([

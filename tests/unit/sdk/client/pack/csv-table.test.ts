@@ -80,7 +80,6 @@ describe('a CSV file', () => {
     ['the header of a.csv is in line 3; the text above it was skipped as a title', 'Exported,today\n\nrate,mode\n1,a\n'],
     ['column 1 of a.csv has no name in line 1, so its values are left out', ',rate,mode\n0,1,a\n'],
     ['{shard} is built in, so the column "shard" of a.csv does not reach the program; rename the column', 'rate,mode,shard\n1,a,x\n'],
-    ['no placeholder names a column of a.csv. Line 1 was read as its header: 0.1, fast', '0.1,fast\n0.2,slow\n'],
   ])('gets the warning: %s', async (warning, csv) => {
     expect((await pack(csv)).warnings).toContain(warning);
   });

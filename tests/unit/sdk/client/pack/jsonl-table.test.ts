@@ -29,10 +29,11 @@ describe('JSONL lines', () => {
     ]);
   });
 
-  it('are named in the warning about a misspelt field', async () => {
-    expect((await pack('{"ident":1}')).warnings).toEqual([
-      '{id} is not a placeholder of this job and stays as typed. The job has {shard}, {shards}, {ident}',
-    ]);
+  it('are named in the refusal of a misspelt field', async () => {
+    expect(await refusalOf(pack('{"ident":1}'))).toMatchObject({
+      message: '{id} is not a placeholder of this job, which has {shard}, {shards}, {ident}',
+      fix: 'write echo {ident}',
+    });
   });
 
   it('end with a line break for a command, and not in the request to a persistent worker', async () => {

@@ -80,9 +80,9 @@ describe('a job file', () => {
     expect((await pack(`${HEAD}run: [echo, “a b”]`)).warnings).toEqual([expect.stringMatching(/^line 3 of .* has typographic quotes/)]);
   });
 
-  it('gets a warning for an unknown placeholder, which stays as typed', async () => {
+  it('keeps braces that are no placeholder', async () => {
     const { spec, warnings } = await pack(`${HEAD}run: [awk, '{print}', '{ print $1 }', '\${HOME}', '{INDEX}']\nshards: { array: 3-4 }`);
-    expect(warnings).toEqual(['{print} is not a placeholder of this job and stays as typed. The job has {shard}, {shards}, {index}']);
+    expect(warnings).toEqual([]);
     expect(shardCommandOf(spec, 0, null).argv).toEqual(['awk', '{print}', '{ print $1 }', '${HOME}', '3']);
   });
 });
