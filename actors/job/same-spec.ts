@@ -8,8 +8,9 @@ import { needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
  */
 export function isMadeFrom(recorded: JobSpec, sent: JobSpec): boolean {
   const hasStarted = 'outputsOf' in sent.shards && 'inputs' in recorded.shards;
-  const each = sent.received === undefined ? recorded.received?.each : undefined;
-  const hasMatched = 'each' in sent.shards ? isDeepStrictEqual(each, sent.shards.each) : 'appended' in sent.shards;
+  const { each, values } = (sent.received === undefined && recorded.received) || {};
+  const hasMatched =
+    'each' in sent.shards ? isDeepStrictEqual([each, values], [sent.shards.each, sent.shards.values]) : 'appended' in sent.shards;
   const received = { ...sent, received: sent.received ?? recorded.received, ...(hasMatched && { shards: recorded.shards }) };
   const spec = hasStarted ? { ...received, needs: needsOf(received), shards: recorded.shards } : received;
   const asSent = sent.builtEnvironment === undefined ? { ...recorded, builtEnvironment: undefined } : recorded;

@@ -80,7 +80,7 @@ function withDate(spec: JobSpec, date: string): JobSpec {
     env: env && Object.fromEntries(Object.entries(env).map(([name, value]) => [name, ofShard(value)])),
     outputs: spec.outputs?.map(ofShard),
     merge: merge && { ...merge, args: merge.args.map(ofJob) },
-    shards: 'each' in shards ? { each: shards.each.map(ofJob) } : shards,
+    shards: 'each' in shards ? { ...shards, each: shards.each.map(ofJob) } : shards,
     buckets: buckets && {
       ...buckets,
       inputs: buckets.inputs?.map(ofJob),

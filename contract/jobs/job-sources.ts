@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { JobBuckets } from '../data/buckets.ts';
 import { type ObjectRef, Sha256 } from '../primitives.ts';
 import type { Bundle } from './process-fields.ts';
+import type { ValueSources } from './spec/shard-product.ts';
 
 /**
  * A job with `from` starts with the output files of other jobs, its sources. When they are done, the coordinator turns those files into
@@ -38,8 +39,9 @@ export interface Received {
   readonly bundles: readonly Bundle[];
   /** Replaces the job's own `bundles` if a source has deleted some of their files. */
   readonly uploaded?: readonly Bundle[] | undefined;
-  /** The patterns that the job's shard table has replaced. */
+  /** The patterns and the values that the job's shard table has replaced. */
   readonly each?: readonly string[] | undefined;
+  readonly values?: ValueSources | undefined;
   /** The size of the largest shard's own input, in bytes. */
   readonly largestInput?: number | undefined;
   /** The list of the objects that were read from buckets. */

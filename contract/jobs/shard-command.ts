@@ -12,6 +12,7 @@ import { fillPlaceholders, placeholdersIn, resolverOf } from './placeholders.ts'
 import type { Run } from './process-fields.ts';
 import { MAX_VALUE_BYTES, type SourceName, type TableRow } from './shard-table.ts';
 import { fillScript } from './shell-script.ts';
+import { valueFactors } from './spec/shard-product.ts';
 
 /** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
 
@@ -31,6 +32,7 @@ export interface ShardCommand {
 export function parametersOf({ shards }: Pick<JobSpec, 'shards'>, index: number, row: TableRow | null): ReadonlyMap<string, string> {
   if ('grid' in shards) return combinationOf(shards.grid, index);
   if ('array' in shards) return new Map([['index', indexAt(shards.array, index)]]);
+  if ('each' in shards) return new Map(valueFactors(shards.values).flatMap(({ columns }) => columns.map((name) => [name, ''])));
   return new Map('table' in shards ? shards.table.columns.map((name, n) => [name, row?.values?.[n] ?? '']) : []);
 }
 

@@ -6,6 +6,7 @@ import { SourcePatterns } from './job-sources.ts';
 import { AppendedShards } from './open-job.ts';
 import { ParameterGrid } from './parameter-grid.ts';
 import { ShardTable } from './shard-table.ts';
+import { ValueSources } from './spec/shard-product.ts';
 
 /**
  * The source of the map shards: a count; one shard per input object, which is its standard input; one per parameter combination, index or
@@ -23,7 +24,11 @@ export const Shards = z.union(
     z.strictObject({ array: IndexRanges }),
     z.strictObject({ table: ShardTable }),
     z.strictObject({ grid: ParameterGrid }),
-    z.strictObject({ each: SourcePatterns }),
+    z.strictObject({
+      each: SourcePatterns,
+      /** Each file gets a shard for each combination of these. */
+      values: ValueSources.optional(),
+    }),
     AppendedShards,
     z.strictObject({
       outputsOf: JobId,

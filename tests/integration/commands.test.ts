@@ -282,6 +282,16 @@ it('retries with the first run’s --apply, stdout and table, and keeps a file t
   expect([retried.code, files['a.txt']]).toEqual([0, 'mine']);
 });
 
+it('keeps the parameters of each file, when a retry takes the present files', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'bad' });
+  const step = '[ "$(cat {file})" != bad ] && echo $(cat {file}){rate}$CORPGRID_INDEX > {file}.{rate}';
+  await corpgrid('run', '--name', 'product', '--each', '*.txt', '--grid', 'rate=1,2', '--array', '7', '--apply', '--', 'sh', '-c', step);
+  await writeFiles(folder, { 'b.txt': 'b' });
+  const { code, stderr } = await corpgrid('retry', 'product', '--failed', '--update');
+  const files = { 'a.txt.1': 'a17\n', 'a.txt.2': 'a27\n', 'b.txt.1': 'b17\n', 'b.txt.2': 'b27\n' };
+  expect([code, await readFiles(folder)], stderr).toMatchObject([0, files]);
+});
+
 it('applies no change twice, when a retry takes the present files', async () => {
   const step = 'grep -q bad $1 && exit 1; printf + >> $1; printf %s $1 >> log; case $1 in c*) rm $1; esac';
   const { folder, corpgrid } = await userFolder(grid, { 'a.txt': 'a', 'b.txt': 'bad', 'c.txt': 'bad', log: '' });

@@ -134,7 +134,7 @@ it('runs on request in its own zone, reuses unchanged objects, and keeps only it
   const second = await (await client.schedules.run('zoned'))[0]?.wait();
   expect(second).toMatchObject({ state: 'done', shards: 2, reused: 1 });
   const date = new Date((second?.schedule?.dueAt ?? 0) + 9 * 3_600_000).toISOString().slice(0, 10);
-  expect(await front.texts(`{stem}/${date}/`)).toMatchObject({ 'shard-000000': '+0900\n', 'shard-000001': '+0900\n' });
+  expect(await front.texts(`zoned/${date}/`)).toMatchObject({ 'shard-000000': '+0900\n', 'shard-000001': '+0900\n' });
   await waitUntil('the first run is deleted', async () => (await client.schedules.get('zoned')).runs.length === 1);
   expect((await corpgrid('schedules', 'show', 'zoned')).stdout).toContain(second?.id.slice(0, 8));
   expect((await client.schedules.resume('zoned')).state).toBe('active');

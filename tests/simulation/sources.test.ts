@@ -116,6 +116,17 @@ describe('a job with sources', () => {
       for (const order of orders) expect(await read(order?.bundles[0]?.body)).toEqual(fileSetOf({ index: 'i' }));
     }));
 
+  it('combines each match with the values of a grid and an array', () =>
+    withScene(async ({ submit, finish, commandsOf }) => {
+      const product = { from: [A], shards: { each: ['*'], values: { grid: { rate: [1, 2] }, array: '7' } } };
+      await submit(A, [{ a: 'a', b: 'b' }]);
+      await submit(B, [], product);
+      await finish();
+      const names = ['CORPGRID_FILE', 'CORPGRID_PARAM_RATE', 'CORPGRID_INDEX'];
+      expect(commandsOf(B).map(({ process }) => names.map((name) => process?.env[name]).join(''))).toEqual(['a17', 'a27', 'b17', 'b27']);
+      expect(await finish(submit(B, [], product))).toMatchObject({ shards: 4 });
+    }));
+
   it.each<[string, Files[], Files[], object, RegExp]>([
     [
       'two shards write one path',

@@ -41,7 +41,7 @@ export function asSubmitted({ fromSecrets: _secrets, secretVersions: _versions, 
     ...spec,
     env: ownVariables(spec),
     ...(spec.environment === undefined && builtEnvironment && { builtEnvironment }),
-    ...(received?.each && { shards: { each: [...received.each] } }),
+    ...(received?.each && { shards: { each: [...received.each], ...(received.values && { values: received.values }) } }),
   };
 }
 

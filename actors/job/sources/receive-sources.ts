@@ -8,6 +8,7 @@ import { awaitedSources, awaitedUrls, type SealedSource } from '#contract/jobs/j
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { type Bundle, MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
 import { MIB, OBJECT_LIMIT, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
+import { valueFactors } from '#contract/jobs/spec/shard-product.ts';
 import { GridError } from '#runtime/errors.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -63,7 +64,7 @@ export async function receiveSources(
     const read = hasUrls
       ? await importObjects({ ...options, services, tenant, submittedBy, id: jobId, bytes }, spec.buckets ?? {})
       : undefined;
-    const each = 'each' in spec.shards ? spec.shards.each : undefined;
+    const { each, values } = 'each' in spec.shards ? spec.shards : {};
     const keys = spec.buckets?.each?.map((url) => splitBucketUrl(url).key);
     const items = each === undefined ? [] : matchSources(keys && read ? read.each : files, keys ?? each);
     const own = new Set(items.flatMap((item) => item.files));
@@ -74,15 +75,21 @@ export async function receiveSources(
     for (const group of groupBySize(read?.inputs ?? [], bytesOf, OBJECT_LIMIT - LISTING_BYTES))
       inputs.push({ object: await bytes.putFileSet(group), readOnly: true });
     const bundles = [...(await bundlesFrom(bytes, shared, MAX_BUNDLES - (spec.bundles?.length ?? 0) - inputs.length)), ...inputs];
-    const shards = each === undefined ? spec.shards : { table: await tableOf(bytes, items) };
+    const shards = each === undefined ? spec.shards : { table: await tableOf(bytes, items, valueFactors(values)) };
     const largestInput = items.reduce((largest, item) => Math.max(largest, sizeOf(item)), 0);
-    const received = { sources, bundles, ...(each && { each, largestInput }), ...(read && { imported: read.imported }) };
+    const received = {
+      sources,
+      bundles,
+      ...(each && { each, largestInput }),
+      ...(values && { values }),
+      ...(read && { imported: read.imported }),
+    };
     const resolved = { ...spec, shards, received: { ...received, ...(hasLostFiles && { uploaded }) } };
     if (!takesFileTimes(spec) || spec.cache === true) return { type: 'received', spec: resolved };
     const times = await storeTimes(bytes, spec, [...shared, ...(read?.inputs ?? []), ...own]);
     return { type: 'received', spec: { ...resolved, received: { ...resolved.received, times } } };
   } catch (error) {
-    if (error instanceof BucketError || (error instanceof GridError && error.code === 'BAD_SPEC'))
+    if (error instanceof BucketError || (error instanceof GridError && ['BAD_SPEC', 'TOO_LARGE'].includes(error.code)))
       return { type: 'broken', reason: reasonOf(error) };
     if (error instanceof UnusableSources) return { type: 'broken', reason: error.message };
     if (error instanceof LostOutput) return { type: 'broken', reason: 'its uploaded files are missing in the store: submit it again' };

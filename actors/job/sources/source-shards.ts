@@ -1,5 +1,6 @@
 import { sizeText } from '#contract/data/size-text.ts';
-import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
+import { MAX_PACKS, MAX_ROW_BYTES, MAX_TABLE_BYTES, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
+import { checkProduct, combinedRows, type SourceFactor } from '#contract/jobs/spec/shard-product.ts';
 import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { foldersAbove } from '#runtime/files/file-entry.ts';
@@ -67,7 +68,12 @@ function noMatch(pattern: string, files: readonly PlacedFile[], matchesOtherKind
  * Builds the shard table from the outputs of source jobs. A row refers to its file inside the source's output, so no bytes are copied. Only
  * folders, and files of too many outputs, are.
  */
-export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]): Promise<ShardTable> {
+export async function tableOf(
+  bytes: SourceBytes,
+  items: readonly SourceItem[],
+  factors: readonly SourceFactor[] = [],
+): Promise<ShardTable> {
+  checkProduct(items.length, factors);
   const objects = new Set(items.flatMap(({ isFolder, files }) => (isFolder ? [] : files.map(({ object }) => object.sha256))));
   const copiesFiles = objects.size > MAX_PACKS / 2;
   const packs = new Map<string, { readonly index: number; readonly object: ObjectRef }>();
@@ -90,17 +96,33 @@ export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]):
     const { object, places } = await writePack(bytes, group);
     for (const [item, place] of places) data.set(item, { pack: indexOf(object), ...place });
   }
+  let count = 0;
   function* lines(): Generator<Uint8Array> {
+    let size = 0;
     for (const item of items) {
       const { entry, folderModes } = item.files[0] ?? {};
       const { executable = false, mode } = !item.isFolder && entry?.type === 'file' ? entry : {};
       const row: TableRow = { path: item.path, ...(executable && { executable }), mode, ...(item.isFolder && { extract: true }) };
       if (!item.isFolder && foldersAbove(item.path, folderModes).length > 0) row.folderModes = folderModes?.slice();
-      yield Buffer.from(`${JSON.stringify({ ...row, data: data.get(item) })}\n`);
+      for (const combined of combinedRows({ ...row, data: data.get(item) }, factors)) {
+        const line = Buffer.from(`${JSON.stringify(combined)}\n`);
+        size += line.length;
+        count += 1;
+        if (line.length > MAX_ROW_BYTES || size > MAX_TABLE_BYTES)
+          throw new UnusableSources('the values of its shards are too long: give fewer');
+        yield line;
+      }
     }
   }
   const object = await bytes.put(lines());
-  return { object, count: items.length, columns: [], packs: Array.from(packs.values(), (pack) => pack.object), placeFiles: true };
+  return {
+    object,
+    count,
+    columns: factors.flatMap(({ columns }) => columns),
+    packs: Array.from(packs.values(), (pack) => pack.object),
+    placeFiles: true,
+    ...(factors.length > 0 && { sources: ['each', ...factors.map(({ source }) => source)] }),
+  };
 }
 
 async function writePack(bytes: SourceBytes, items: readonly SourceItem[]) {

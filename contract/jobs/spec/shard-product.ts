@@ -1,8 +1,10 @@
+import { z } from 'zod';
+
 import { GridError } from '#runtime/errors.ts';
 
 import { MAX_SHARDS } from '../../primitives.ts';
-import { indexAt, indexCount } from '../index-ranges.ts';
-import { combinationOf, gridSize, type ParameterGrid } from '../parameter-grid.ts';
+import { indexAt, indexCount, IndexRanges } from '../index-ranges.ts';
+import { combinationOf, gridSize, ParameterGrid } from '../parameter-grid.ts';
 import { FILE_NAMES, MAX_COLUMNS, type SourceName, type TableRow } from '../shard-table.ts';
 
 /** The product of several shard sources is a table with a row for each combination, in the order of nested loops. */
@@ -17,7 +19,10 @@ export interface Factor {
 export type SourceFactor = Factor & { readonly source: SourceName };
 
 /** The sources that need no file. */
-export function valueFactors({ grid, array }: { readonly grid?: ParameterGrid; readonly array?: string }): SourceFactor[] {
+export const ValueSources = z.strictObject({ grid: ParameterGrid.optional(), array: IndexRanges.optional() });
+export type ValueSources = z.infer<typeof ValueSources>;
+
+export function valueFactors({ grid, array }: ValueSources = {}): SourceFactor[] {
   const factors: SourceFactor[] = [];
   if (grid !== undefined) {
     const columns = Object.keys(grid);

@@ -57,10 +57,12 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   if ('count' in shards) return given(shards);
   const { each, grid, array } = shards;
   const sources = SourceName.options.filter((name) => name in shards);
+  const [rows] = rowFilesOf(shards);
   if (each !== undefined && (job.from !== undefined || each.some(isBucketUrl))) {
-    if (sources.length === 1) return given({ each });
-    const fix = 'submit one job for each value, or download the files first';
-    throw new GridError('BAD_SPEC', 'the files of a bucket or of another job cannot be combined with a second source', {
+    checkProduct(1, valueFactors(shards));
+    if (rows === undefined) return given({ each, ...(sources.length > 1 && { values: { grid, array } }) });
+    const fix = 'give the values as a grid, or download the files first';
+    throw new GridError('BAD_SPEC', `the files of a bucket or of another job cannot be combined with ${rows.name}`, {
       path: 'shards.each',
       fix,
     });
@@ -68,7 +70,6 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   const files = each && (await atField('shards.each', listShardFolders(packing, await findEach(packing, each))));
   if (sources.length > 1) return productOf(packing, job, files, valueFactors(shards), sources);
   if (files !== undefined) return fileTable(files, true, 'shards.each');
-  const [rows] = rowFilesOf(shards);
   if (rows === undefined) return given(grid === undefined ? { array: array ?? '' } : { grid });
   return {
     files: [],

@@ -78,7 +78,8 @@ export function checkPlaceholders(packing: Packing, job: FileWork, shards: JobSp
   const { run, args, env = {}, outputs = [], inputs = [], out = '' } = job;
   const { isScheduled = false, labels } = packing.options;
   if (job.worker !== undefined || (run === undefined && 'jsonl' in job.shards)) return;
-  const ofShard = [...new Set([...placeholderNames({ ...job, shards }), ...fields])];
+  // Parameters come in the order in which they were typed, to which `{1}` and `{2}` refer.
+  const ofShard = [...new Set([...('grid' in shards ? Object.keys(shards.grid) : []), ...placeholderNames({ ...job, shards }), ...fields])];
   const known = isScheduled ? [...ofShard, 'date'] : ofShard;
   const resolve = resolverOf(known);
   const used = new Set(templatesOf(job).flatMap(placeholdersIn).map(resolve));

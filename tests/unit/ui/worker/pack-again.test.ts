@@ -38,7 +38,7 @@ async function again(first: PackedJob, files: Files, edits: Partial<JobForm> = {
   }
   const job = await packJob(jobOfFlags(command, flags).job, await folderWith(files), randomUUID(), {
     async withEarlier(fields, packing) {
-      const repeated = await packAgain(packing, fields, { earlier, dropped, fetchInput });
+      const repeated = await packAgain(packing, fields, { earlier, dropped, named: [], fetchInput });
       comparison = repeated.comparison;
       return repeated.spec;
     },
@@ -100,6 +100,12 @@ it('is the same job if nothing is changed, and keeps the settings that the form 
     network: { grid: true, allow: ['example.com:443'] },
   });
   await expect(again(first, {}, { source: 'array', array: '1-3' })).rejects.toThrow('{file} is not a placeholder');
+});
+
+it('gives an added file the parameters of the earlier files', async () => {
+  const job = { shards: { ...EACH.shards, grid: { rate: [1, 2] } } };
+  const repeated = await again(await packed(PROJECT, job), { 'in/c/x.txt': '4' }, {}, { selection: 'new' });
+  expect(repeated.spec.shards).toMatchObject({ table: { count: 2, columns: ['rate'], sources: ['each', 'grid'] } });
 });
 
 it('counts and selects shards, and may drop the earlier files', async () => {

@@ -65,7 +65,7 @@ describe('a CSV file', () => {
   });
 
   it('loses no rows above a value that equals an unknown placeholder', async () => {
-    const job = await pack('action,file\ncopy,a\nprint,b\nmove,c\n', ['{print}']);
+    const job = await pack('action,file\ncopy,a\nprint,b\nmove,c\n', ['awk', '{print}']);
     expect([tableOf(job).columns, tableOf(job).count]).toEqual([['action', 'file'], 3]);
   });
 
