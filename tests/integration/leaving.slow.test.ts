@@ -115,7 +115,7 @@ describe('leaving', () => {
   });
 });
 
-it('the next step keeps its inputs although it is downloaded later, and a job warns of uploaded results', async () => {
+it('the next step keeps its inputs although it is downloaded later', async () => {
   const { folder, corpgrid } = await userFolder(grid);
   succeeded(await corpgrid('run', '--output', 'parts/*', '--', 'sh', '-c', 'mkdir -p parts; echo 1 > parts/a; echo 2 > parts/b'));
   const sum = ['--input', 'results/parts', '--output', 'all', '--', 'sh', '-c', 'cat results/parts/* > all'];
@@ -123,9 +123,6 @@ it('the next step keeps its inputs although it is downloaded later, and a job wa
   succeeded(await corpgrid('results', 'sum', '--wait'));
   expect(await readFiles(path.join(folder, 'results'))).toMatchObject({ 'parts/a': '1\n', 'parts/b': '2\n', all: '1\n2\n' });
   succeeded(await corpgrid('verify', 'results', '--grid-key', grid.gridKey));
-  expect(succeeded(await corpgrid('run', '--out', 'second', '--', 'true')).stderr).toContain(
-    'warning: results/ holds the results of an earlier job and is uploaded with the code',
-  );
 });
 
 it('writes one table for a sweep, with `run`, with `results` and from the SDK, and never over the file of parameters', async () => {

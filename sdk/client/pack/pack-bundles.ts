@@ -8,7 +8,6 @@ import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
-import { warnOfEarlierResults } from './workdir/earlier-results-warning.ts';
 import { pathBelow, placeOf, withRealParent } from './find-inputs.ts';
 import { addBundle, packTree } from './pack-tree.ts';
 import { ARCHIVE, atField, type Packing } from './packing.ts';
@@ -151,7 +150,6 @@ async function packWorkdir(packing: Packing, job: FileWork, given: string | unde
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }
-  await warnOfEarlierResults(packing, tree.files, given !== undefined);
   return isEmpty(tree) ? null : addTree(packing, WORKDIR, tree);
 }
 
