@@ -8,7 +8,7 @@ import { capturedHome } from '#tests/support/captured-home.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
-/** Generated home folders and programs, each run here and with `--capture`, while the disk changes between the runs. */
+/** Generated home folders and programs, each run here and on a grid, while the disk changes between the runs. */
 
 const HOMES = Number(process.env['TEST_CAPTURE_HOMES'] ?? 6);
 const SHARDS = 3;
@@ -102,8 +102,11 @@ type Scenario = typeof scenario extends fc.Arbitrary<infer Value> ? Value : neve
 /** Files that a shard has written are not returned, which needs a warning. */
 const OF_WRITES = /the command (wrote|deleted)/;
 
+/** The dot of a hidden name outside the project. */
+const HIDDEN_IN_HOME = /(?<!project\/[\w./]*)\.(?=cache|config|hidden|link)/g;
+
 /** Yields each run beside its local control. */
-async function* runsOf({ start, shards, changes }: Scenario, grid: Grid) {
+async function* runsOf({ start, shards, changes }: Scenario, grid: Grid, flags: string) {
   const program = (steps: readonly string[]): string => steps.map((each) => `{ ${each}; } 2>/dev/null; echo "$?"\n`).join('');
   const files: TreeFiles = {
     // The CLI refuses a command that reads most of a home folder.
@@ -117,7 +120,7 @@ async function* runsOf({ start, shards, changes }: Scenario, grid: Grid) {
     const each = 'cd ~/project; sh $n.sh; cd /; rm -rf ~; cp -a $HOME.kept ~';
     const local = await shell(`cp -a ~ $HOME.kept; for n in $(seq 0 ${SHARDS - 1}); do ${each}; done; rm -rf $HOME.kept`);
     expect(local.code, local.stderr).toBe(0);
-    const run = await shell(`corpgrid run --capture --array 0-${SHARDS - 1} -- sh {index}.sh`);
+    const run = await shell(`corpgrid run ${flags} --array 0-${SHARDS - 1} -- sh {index}.sh`);
     yield { ...run, local: local.stdout, warnings: run.warnings.filter((text) => !OF_WRITES.test(text)) };
   }
 }
@@ -131,8 +134,24 @@ afterAll(() => grid.end());
 
 it('every captured run prints what the local run prints, without a warning', LONG, async () => {
   const property = fc.asyncProperty(scenario, async (generated) => {
-    for await (const { code, stdout, warnings, local, stderr } of runsOf(generated, grid))
+    for await (const { code, stdout, warnings, local, stderr } of runsOf(generated, grid, '--capture'))
       expect({ code, stdout, warnings }, stderr).toEqual({ code: 0, stdout: local, warnings: [] });
   });
   await fc.assert(property, { numRuns: HOMES, endOnFailure: true });
+});
+
+it('every plain run prints what the local run prints or fails, and few fail', LONG, async () => {
+  const failures: string[] = [];
+  let runs = 0;
+  // A plain job has no caches of the home folder, and asks before it sends other hidden paths of it.
+  const visible = scenario.map((generated): Scenario => JSON.parse(JSON.stringify(generated).replaceAll(HIDDEN_IN_HOME, 'dot-')));
+  const property = fc.asyncProperty(visible, async (generated) => {
+    for await (const { code, stdout, warnings, local, stderr } of runsOf(generated, grid, '')) {
+      runs += 1;
+      if (code === 1) failures.push(stderr);
+      else expect({ code, stdout, warnings }, stderr).toEqual({ code: 0, stdout: local, warnings: [] });
+    }
+  });
+  await fc.assert(property, { numRuns: HOMES, endOnFailure: true });
+  expect(failures.length, failures.join('\n')).toBeLessThanOrEqual(Math.ceil(runs / 20));
 });

@@ -1,0 +1,118 @@
+import { spawnSync } from 'node:child_process';
+
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import type { TreeFiles } from '#tests/support/environments.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+/** What the repair of a job without `--capture` sends, asks and remembers. */
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await untilPresent(grid, [(await grid.startAgent('desk', { slots: 2 })).device]);
+});
+afterAll(() => grid.end());
+
+const home = (files: TreeFiles) => capturedHome(files, grid);
+const isStored = (text: string): boolean => spawnSync('grep', ['-rqF', text, grid.folder]).status === 0;
+const answering = (answer: string, command: string): string =>
+  `rm -f ~/../log; (until grep -qs 'Send ' ~/../log; do sleep 0.1; done; echo ${answer}) | script -qefc "${command}" ~/../log`;
+const SHARE = 'echo $((100 * $(cat $1) / ($(cat data/*.csv | tr "\\n" +) 0)))';
+const DATA = { 'project/data/a.csv': '1\n', 'project/data/b.csv': '3\n', 'project/data/c.csv': '6\n', 'project/share.sh': SHARE };
+
+it.for(['', '--clean', '--cache'])('shards that read each other’s files are repaired once, and the next run at once: %s', async (flag) => {
+  const { shell } = await home(DATA);
+  const run = (variable: string) => shell(`${variable} corpgrid run ${flag} --each 'data/*.csv' -- sh share.sh {file}`);
+  const first = await run('');
+  expect(first, first.stderr).toMatchObject({ code: 0, stdout: '10\n30\n60\n', warnings: [], trials: 1, jobs: { length: 2 } });
+  const second = await run(flag === '--cache' ? '' : 'OTHER=/a/b');
+  expect(second, second.stderr).toMatchObject({ code: 0, stdout: first.stdout, warnings: [], trials: 0, jobs: { length: 1 } });
+  expect((await grid.client.job(second.jobs[0])).reused).toBe(flag === '--cache' ? 3 : undefined);
+});
+
+it('keeps the results of other shards verifiable, and forgets what is gone', async () => {
+  const { shell } = await home({ 'lib/1': 'one\n', 'project/go.sh': 'cat ~/lib/$1 2>/dev/null || echo none' });
+  const run = await shell('corpgrid run --array 0-1 -- sh go.sh {index}');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'none\none\n', stderr: expect.stringContaining('1 result inherited') });
+  expect(await shell(`corpgrid results ${run.jobs[0]} --out ~/got; corpgrid verify ~/got --grid-key ${grid.gridKey}`)).toMatchObject({
+    code: 0,
+  });
+  expect(await shell('corpgrid run -- sh go.sh 1')).toMatchObject({ code: 0, stdout: 'one\n', trials: 0 });
+  expect(await shell('rm -r ~/lib; corpgrid run -- sh go.sh 1')).toMatchObject({ code: 0, stdout: 'none\n', warnings: [], trials: 0 });
+});
+
+it('repairs a long job once, although only one shard has run and each reads another file', async () => {
+  const files = Object.fromEntries([0, 1, 2, 3].map((n) => [`reads/${n}`, `${n}\n`]));
+  const { shell } = await home({ ...files, 'project/go.sh': 'cat ~/reads/$1 || sleep 600; [ ! -e /etc/hostname ] || sleep 600' });
+  const run = await shell('corpgrid run --max-parallel 1 --array 0-3 -- sh go.sh {index}');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '0\n1\n2\n3\n', trials: 2, jobs: { length: 2 } });
+});
+
+it('sends no cache, secret or excluded file that the trial has read', async () => {
+  const canary = `CANARY${'q5'.repeat(20)}`;
+  const { shell } = await home({
+    '.cache/tool/state': canary,
+    '.netrc': `password ${canary}`,
+    'project/.gitignore': 'data',
+    'project/data/a': '1\n',
+    'project/data/private': canary,
+  });
+  const run = await shell("corpgrid run --exclude private -- sh -c 'cat ~/.cache/tool/state ~/.netrc >/dev/null 2>&1; cat da*/*; true'");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n', warnings: [], trials: 1 });
+  expect(isStored(canary)).toBe(false);
+});
+
+it('asks once for a hidden file of the home folder, and otherwise fails', async () => {
+  const canary = `CANARY${'r6'.repeat(20)}`;
+  const { shell } = await home({ '.config/tool/settings': canary });
+  const command = (verb: string) => `corpgrid run -- sh -c '${verb} ~/.config/tool/settings; true'`;
+  expect(await shell(command('cat'))).toMatchObject({ code: 1, stderr: expect.stringContaining('~/.config/tool/ needs your consent') });
+  expect(await shell(answering('n', command('cat')))).toMatchObject({ code: 1, stdout: expect.stringContaining('you have declined') });
+  expect(isStored(canary)).toBe(false);
+  expect(await shell(answering('y', command('cat')))).toMatchObject({ code: 0, stdout: expect.stringContaining(canary) });
+  expect(await shell(command('head'))).toMatchObject({ code: 0, stdout: expect.stringContaining(canary) });
+});
+
+it('without a trial, sends what a machine reports only after a question', async () => {
+  const canary = `CANARY${'s7'.repeat(20)}`;
+  const { shell } = await home({ 'notes/diary': canary, 'project/go.sh': 'cat ~/notes/diary; true' });
+  const [source] = (await shell("corpgrid run --out ~/got -- sh -c 'echo > made'")).jobs;
+  const command = `corpgrid run --from ${source} -- sh go.sh`;
+  expect(await shell(command)).toMatchObject({ code: 1, trials: 0, stderr: expect.stringContaining('nobody could be asked') });
+  expect(isStored(canary)).toBe(false);
+  const agreed = await shell(answering('y', command));
+  expect(agreed, agreed.stdout).toMatchObject({ code: 0, stdout: expect.stringMatching(/Send ~\/notes\/diary\?[^]*CANARY/) });
+});
+
+it('becomes a whole capture if the machine lacks a program of the system', async () => {
+  const { shell } = await home({ 'usr/house-calc': '#!/bin/sh\necho 42\n', 'project/go.sh': 'house-calc | cat' });
+  const unshare = process.getuid?.() === 0 ? 'unshare -m' : 'unshare -cm --keep-caps';
+  const run = () =>
+    shell(`PATH=$PATH:/usr/local/bin ${unshare} sh -ec 'mount --bind ~/usr /usr/local/bin; corpgrid run --cache -- sh go.sh'`);
+  const first = await run();
+  expect(first, first.stderr).toMatchObject({ code: 0, stdout: '42\n', warnings: [], trials: 1 });
+  const second = await run();
+  expect(second, second.stderr).toMatchObject({ code: 0, stdout: '42\n', trials: 0 });
+  expect(await grid.client.job(second.jobs[0])).toMatchObject({ isCaptured: true, reused: 1 });
+});
+
+it('has an input with an absolute path at that path and in the working directory', async () => {
+  const { shell } = await home({ 'store/ref': 'ref\n', 'store/x.csv': 'x\n', 'project/.gitignore': 'rate', 'project/rate': '5\n' });
+  const run = (more: string) =>
+    shell(`corpgrid run --input ~/store/ref --each ~/store/x.csv -- sh -c 'cat ~/store/ref ref {file} ${more}'`);
+  expect(await run('')).toMatchObject({ code: 0, stdout: 'ref\nref\nx\n', warnings: [], trials: 0 });
+  const repaired = await run('&& cat ra?e');
+  expect(repaired, repaired.stderr).toMatchObject({ code: 0, stdout: 'ref\nref\nx\n5\n', warnings: [], trials: 1 });
+});
+
+it('a retry with the present files has the present names and repaired files', async () => {
+  const { shell } = await home({ 'project/.gitignore': '*.dat', 'project/a.dat': '1\n', 'project/go.sh': 'cat *.dat; exit 1' });
+  const { jobs } = await shell('corpgrid run -- sh go.sh');
+  const retried = await shell(`echo 2 > a.dat; touch b.dat; echo 'cat a.d?t; echo *.dat' > go.sh; corpgrid retry --update ${jobs.at(-1)}`);
+  expect(retried, retried.stderr).toMatchObject({ code: 0, warnings: [] });
+  const [last] = await grid.client.jobs();
+  expect((await shell(`corpgrid results ${last.id}`)).stdout).toBe('2\na.dat b.dat\n');
+});
