@@ -176,7 +176,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     cause ??= why;
   }
   const stop = (): void => endFor('stopped');
-  const { session, okExitCodes = [] } = request.process ?? {};
+  const { session, network, okExitCodes = [] } = request.process ?? {};
   const timeoutSeconds = (): number => session?.changedTimeLimit?.() ?? limits.timeoutSeconds;
   const time = createTimeLimit(
     host,
@@ -186,7 +186,6 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   const suspension = createSuspension(time);
   const output = createProgramOutput(request, limits, endFor);
   const scratch = createScratchMeter(host.clock, borrowed, needs, output.stdoutPath);
-  const network = request.process?.network;
   const memory = memoryGuardOf(host, borrowed, needs);
   const shown = session && watchInstalls(noteWriterFor(request));
   const background = createBackgroundWait(host.scheduler, request, { tree, time, suspension, output });
