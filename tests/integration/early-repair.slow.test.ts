@@ -65,6 +65,12 @@ it('repairs a job that nobody has followed', async () => {
   expect(await shell(`corpgrid results ${id}`)).toMatchObject({ code: 0, stdout: '42\n', trials: 0 });
 });
 
+it('lets two commands follow one job through its repair', async () => {
+  const { shell } = await home({ 'project/go.sh': `${RATE} || sleep 600` });
+  const run = await shell(`corpgrid run --name both -- sh go.sh 2> ~/log & ${until('^job ')}; corpgrid results both --wait; wait $!`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '42\n42\n' });
+});
+
 it('fails a pipeline whose first step has missed a file, and then the same command works', async () => {
   const steps = ['a: { run: sh go.sh, outputs: [a], shards: { count: 1 } }', 'b: { run: cat a, from: [a], shards: { count: 1 } }'];
   const { shell } = await home({

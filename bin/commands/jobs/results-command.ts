@@ -1,5 +1,6 @@
 import path from 'node:path';
 
+import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exportLine, resultsLines } from '#bin/terminal/job-summary.ts';
 import { missedField, reportMissed } from '#bin/terminal/missed-lines.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
@@ -16,6 +17,7 @@ import type { ApplyFlags } from './apply-results.ts';
 import { deliver, download, exportTo } from './finish-run.ts';
 import { interruptible } from '../interruptible.ts';
 import { checkWritable } from './run/destinations.ts';
+import { followRepairs, storedRepairer } from './run/with-repairer.ts';
 import { clientOf } from '../settings.ts';
 import { type Destinations, prefixOf } from './way-back.ts';
 import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
@@ -24,7 +26,7 @@ export interface ResultsOptions extends ApplyFlags, Destinations {
   readonly apply?: boolean;
 }
 
-/** The results of a captured job that was repaired are those of its repair. */
+/** The results of a job that was repaired are those of its repair. */
 async function lastRepairOf(client: GridClient, id: string): Promise<JobSummary> {
   const job = await client.job(id);
   if (job.repairedBy === undefined) return job;
@@ -45,17 +47,22 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
     if (!wait && !isOver(job)) throw notFinalError(job);
     checkWritable(options, job.hasOutputs === true && applying === undefined);
     if (!isOver(job)) note(`following job ${shortId(job.id)}; Ctrl-C leaves it running`);
-    return deliver(client, job, { ...options, project: await applying?.projectFolder(client, job.id), cancels: false });
+    const repairer = partial ? undefined : await storedRepairer(client, job, options);
+    return deliver(client, job, { ...options, repairer, project: await applying?.projectFolder(client, job.id), cancels: false });
   }
   const completed = partial ? newestFailedOrCancelled : newestDone;
-  const found = await lastRepairOf(
+  const first = await lastRepairOf(
     client,
     await findJob(client, given, out === undefined ? newest : (jobs) => completed(jobs) ?? newest(jobs), note),
   );
-  const { id } = found;
   if (table !== undefined) checkWritable(options, false);
   await interruptible(async (signal) => {
     const prefix = prefixOf(options);
+    const repairer = partial || !isOver(first) ? undefined : await storedRepairer(client, first, options);
+    const [found = first] = await followRepairs([first], [repairer], { signal }, async ([last = first], stopped) => [
+      last === first ? first : await showJobProgress(client, last.id, { signal: stopped }),
+    ]);
+    const { id } = found;
     const job = out === undefined || prefix !== undefined ? found : undefined;
     if (job !== undefined && !isOver(job) && !partial) throw notFinalError(job);
     const files =
@@ -67,7 +74,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
       ...(exported ? [exportLine(exported)] : []),
       ...(written ? tableLines(written) : []),
     ];
-    const missed = await missedBy(client, found, signal);
+    const missed = await missedBy(client, found, signal, repairer?.known);
     if (options.json === true) printJson({ job: id, ...missedField(missed), ...files, ...exported, table: written });
     else for (const line of lines) (table === TO_STDOUT ? note : print)(line);
     // A job that failed only because it could not write to its bucket has all its results.

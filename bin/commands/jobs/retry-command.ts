@@ -23,6 +23,8 @@ import { deliver, finishRun } from './finish-run.ts';
 import { recallDelivery, rememberDelivery } from './first-delivery.ts';
 import { forEachJob } from './for-each-job.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
+import type { Repairer } from './run/repair-run.ts';
+import { storedRepairer } from './run/with-repairer.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
 import { step } from './submit-packed.ts';
 import { type Destinations, prefixOf } from './way-back.ts';
@@ -59,14 +61,19 @@ export async function retryCommand(ids: readonly string[], options: RetryOptions
     if (delivery !== undefined) rememberDelivery(job.id, delivery);
     return [job, delivery];
   }
-  if (hasPlace) return submit(ids[0] ?? '').then(([job, places]) => finishRun(client, job, { ...places, json, wait }));
+  const repairerOf = async (job: JobSummary): Promise<Repairer | undefined> => (wait ? storedRepairer(client, job, options) : undefined);
+  if (hasPlace) {
+    const [job, places] = await submit(ids[0] ?? '');
+    return finishRun(client, job, { ...places, json, wait, repairer: await repairerOf(job) });
+  }
   const submitted = new Map<string, Awaited<ReturnType<typeof submit>>>();
   await forEachJob(ids, false, async (given) => submitted.set(given, await submit(given)));
   const jobs: object[] = [];
   for (const [started, places] of submitted.values()) {
     if (places !== undefined && wait) {
       note(`job ${started.id}`);
-      await deliver(client, started, { ...places, json, cancels: false, onJson: (document) => jobs.push(document) });
+      const repairer = await repairerOf(started);
+      await deliver(client, started, { ...places, json, repairer, cancels: false, onJson: (document) => jobs.push(document) });
       continue;
     }
     const job = wait ? await showJobProgress(client, started.id) : started;

@@ -1,3 +1,5 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
 import { step } from '#bin/commands/jobs/submit-packed.ts';
 import { note, onOneLine } from '#bin/terminal/print.ts';
 import { NO_RECORD } from '#contract/agent/watch-record.ts';
@@ -13,7 +15,7 @@ import { describeMarks } from '#sdk/client/capture/describe-checks.ts';
 import { RunningCheck } from '#sdk/client/capture/running-check.ts';
 import { followJob } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { type KnownChecks, rememberOrigin } from '#sdk/client/missed/job-misses.ts';
+import { type KnownChecks, recallOrigin, rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import { printable } from '#sdk/client/missed/miss.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
 import type { Captured, Repair } from '#sdk/client/pack/environment/packed-environment.ts';
@@ -26,6 +28,7 @@ import { isInputEmpty } from './standard-input.ts';
 const MAX_ROUNDS = 3;
 /** A repair waits for a shard without a miss that has run for longer. */
 const MAX_DISCARDED_SECONDS = 300;
+const OTHER_REPAIR_MS = 2_000;
 
 export interface Repairable {
   readonly origin: JobOrigin;
@@ -133,7 +136,11 @@ export class Repairer {
   async next(job: JobSummary, signal: AbortSignal, firstUnprinted = 0): Promise<JobSummary | undefined> {
     const round = this.#round;
     const marked = (await this.#checkEnded(job, signal)).filter((each) => isMarked(each) && each.shard >= firstUnprinted);
-    if (marked.length === 0 || job.state === 'cancelled') return undefined;
+    if (marked.length === 0) return undefined;
+    // Another command may follow the same job, and have stopped it for a repair that it is about to submit.
+    if (job.state === 'cancelled' && !isOver(round.job)) await sleep(OTHER_REPAIR_MS, undefined, { signal });
+    if (await this.#adoptRepair()) return this.job;
+    if (job.state === 'cancelled') return undefined;
     round.plan ??= await this.#prepare(marked, signal);
     signal.throwIfAborted();
     if (typeof round.plan === 'object') await this.#submit(round.plan, marked, 'late');
@@ -142,6 +149,15 @@ export class Repairer {
 
   #start(job: JobSummary): Round {
     return { job, running: new RunningCheck(this.#client, job, this.#origin) };
+  }
+
+  async #adoptRepair(): Promise<boolean> {
+    const { repairedBy } = await this.#client.job(this.job.id);
+    if (repairedBy === undefined) return false;
+    note(`job ${shortId(this.job.id)} was repaired by job ${shortId(repairedBy)}`);
+    this.#origin = recallOrigin(repairedBy) ?? this.#origin;
+    this.#round = this.#start(await this.#client.job(repairedBy));
+    return true;
   }
 
   async #checkEnded(job: JobSummary, signal?: AbortSignal): Promise<readonly CheckedShard[]> {
@@ -215,7 +231,7 @@ export class Repairer {
       rememberOrigin(submitted.id, this.#origin);
       note(`job ${submitted.id} repeats ${counted(submitted.shards - (submitted.inherited?.shards ?? 0), 'shard')}`);
     } catch (error) {
-      round.plan = failureOf(error);
+      if (!(await this.#adoptRepair().catch(() => false))) round.plan = failureOf(error);
     }
   }
 }

@@ -1,10 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { BackgroundUpload } from '#bin/commands/jobs/background-upload.ts';
+import type { GridOptions } from '#bin/commands/settings.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import type { JobFile } from '#contract/jobs/job-file.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { recallOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 
+import { captureHost } from './capture-host.ts';
+import { gridBuilder } from './grid-builder.ts';
 import type { Repairer } from './repair-run.ts';
 
 /** Agents report a record after about two seconds. The pause between polls grows with the time for which a job is followed. */
@@ -12,8 +17,13 @@ const POLL_MS = { first: 3_000, least: 1_000, most: 5_000, growth: 1.2 };
 
 export type RepairerOf = (submitted: JobSummary) => Promise<Repairer | undefined>;
 
-function effectOf({ spec, notify }: PackedJob): string | undefined {
-  const effects = { 'a network': spec.network, secrets: spec.secrets, 'a bucket': spec.buckets, notices: notify };
+function effectOf({
+  network,
+  secrets,
+  buckets,
+  notify,
+}: Partial<Record<'network' | 'secrets' | 'buckets' | 'notify', unknown>>): string | undefined {
+  const effects = { 'a network': network, secrets, 'a bucket': buckets, notices: notify };
   return Object.entries(effects).find(([, value]) => value)?.[0];
 }
 
@@ -30,7 +40,8 @@ export async function withRepairer<T>(
     const job = jobs.find(({ id }) => id === submitted.id);
     if (job?.repair === undefined || job.origin === undefined || job.origin.isUnwatched || submitted.session) return undefined;
     const { Repairer } = await import('./repair-run.ts');
-    return new Repairer(client, submitted, { origin: job.origin, repair: job.repair, effect: effectOf(job), hasInput: true });
+    const effect = effectOf({ ...job.spec, notify: job.notify });
+    return new Repairer(client, submitted, { origin: job.origin, repair: job.repair, effect, hasInput: true });
   };
   try {
     return await submit(
@@ -40,6 +51,16 @@ export async function withRepairer<T>(
   } finally {
     for (const job of jobs) if (job.repair !== undefined) job.close();
   }
+}
+
+/** The repairer of a job that another process has submitted from this machine. */
+export async function storedRepairer(client: GridClient, job: JobSummary, options: GridOptions): Promise<Repairer | undefined> {
+  const origin = recallOrigin(job.id);
+  if (origin?.recipe === undefined || origin.isUnwatched || job.session) return undefined;
+  const [{ Repairer }, { repairOfStored }] = await Promise.all([import('./repair-run.ts'), import('#sdk/client/capture/pack-stored.ts')]);
+  const repair = repairOfStored(client, job, origin, { captureHost: captureHost(() => {}), builder: gridBuilder(options, () => {}) });
+  const effect = effectOf({ ...(origin.recipe.job as JobFile), buckets: job.buckets });
+  return new Repairer(client, job, { origin, repair, effect, hasInput: false });
 }
 
 export interface Repairing {
