@@ -20,7 +20,7 @@ import { captureObstacle } from '../pack/capture-obstacle.ts';
 import { startedPrograms } from '../pack/command-review.ts';
 import { commandFiles, generatedBundle, projectVariables } from '../pack/environment/link-projects.ts';
 import { parsed } from '../pack/environment/package-files.ts';
-import { DEFAULT_CUDA, type PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import { DEFAULT_CUDA, NoBuilder, type PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { packTree } from '../pack/pack-tree.ts';
 import type { Packing, PackOptions } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
@@ -170,7 +170,7 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
 
 /** Undefined if no active environment is to be built. @throws GridError if the shards cannot have it */
 export async function packActiveEnvironment(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {
-  const { fromFlags, builder } = packing.options;
+  const { fromFlags, builder, startsLikeUser } = packing.options;
   const root = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.');
   const active = job.run === undefined ? undefined : findActive(root, job.run, packing.options);
   if (active === undefined) return undefined;
@@ -178,7 +178,10 @@ export async function packActiveEnvironment(packing: Packing, job: FileWork): Pr
     return await reproduce(packing, job, active, root);
   } catch (cause) {
     if (!(cause instanceof GridError)) throw cause;
-    const option = captureObstacle(packing, job) === undefined ? '--capture' : `--bring ${shellWord(active.programs[0] ?? 'python')}`;
+    const mayTry = captureObstacle(packing, job) === undefined;
+    // The shards will miss its programs, and the repair sends them.
+    if (cause instanceof NoBuilder && startsLikeUser === true && mayTry && job.watch !== false) return undefined;
+    const option = mayTry ? '--capture' : `--bring ${shellWord(active.programs[0] ?? 'python')}`;
     const send = process.platform === 'linux' ? `add ${option} to send it from here` : 'name the packages with --pip or --conda';
     const fix =
       fromFlags === true

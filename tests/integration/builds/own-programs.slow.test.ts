@@ -71,11 +71,11 @@ describe('an active environment', () => {
   const ACTIVATE = 'python3 -m venv ~/venv; . ~/venv/bin/activate; site=$(echo ~/venv/lib/*/site-packages); echo RATE = 19 >$site/rates.py';
   const TAX = { 'project/tax.py': 'try:\n from rates import RATE\nexcept ImportError:\n RATE = 0\nprint(100 + RATE)' };
 
-  it('is named if nothing can build it, and both printed options work', async () => {
-    const runs = ['', '--no-environment', '--bring python3'].map((option) => `corpgrid run ${option} -- python3 tax.py || echo failed`);
+  it('is sent as files if nothing can build it', async () => {
+    const runs = ['', '--no-environment', '--bring python3'].map((option) => `corpgrid run ${option} -- python3 tax.py`);
     const { stdout, stderr } = await inHome(TAX, [ACTIVATE, ...runs].join('; '));
-    expect(stdout).toBe('failed\n100\n119\n');
-    expect(stderr).toMatch(/venv: nothing can build it.*add --capture/s);
+    expect(stdout).toBe('119\n100\n119\n');
+    expect(stderr).not.toContain('warning:');
   });
 
   describe('with a builder', { timeout: 900_000 }, () => {

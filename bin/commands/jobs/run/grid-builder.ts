@@ -8,6 +8,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { NoBuilder } from '#sdk/client/pack/environment/packed-environment.ts';
 import type { EnvironmentBuilder } from '#sdk/client/pack/packing.ts';
 
 /** The `--why` reasons for which the CLI gives up on a build. It does wait for a builder that is only busy. */
@@ -36,7 +37,7 @@ async function followIfPossible(client: GridClient, build: string): Promise<JobS
   const impossible = new AbortController();
   function onJob({ waiting }: JobSummary): void {
     if (waiting === undefined || (waiting.status !== 'unplaceable' && !UNAVAILABLE.has(waiting.reason))) return;
-    impossible.abort(new GridError('CONFLICT', `nothing can build it now (${waiting.text})`));
+    impossible.abort(new NoBuilder('CONFLICT', `nothing can build it now (${waiting.text})`));
   }
   return showJobProgress(client, build, { signal: impossible.signal, onJob }).finally(() => impossible.signal.throwIfAborted());
 }
@@ -55,12 +56,12 @@ export function gridBuilder(
         .filter(({ os, state }) => os === 'linux' && state !== 'revoked')
         .filter(({ arch }) => constraints?.arch?.some((allowed) => allowed === arch) ?? true)
         .filter(({ pools = [] }) => constraints?.pools?.some((pool) => pools.includes(pool)) ?? true);
-      if (devices.length === 0) throw new GridError('CONFLICT', 'the grid has no Linux machine for this job');
+      if (devices.length === 0) throw new NoBuilder('CONFLICT', 'the grid has no Linux machine for this job');
       return devices.filter(({ arch }) => arch === 'arm64').length > devices.length / 2 ? 'arm64' : 'x64';
     },
     async build(wanted, name) {
       const client = clientOf(options);
-      if ((await client.builders()).length === 0) throw new GridError('CONFLICT', 'nothing can build it, because the grid has no builder');
+      if ((await client.builders()).length === 0) throw new NoBuilder('CONFLICT', 'nothing can build it, because the grid has no builder');
       beforePrint();
       note(onOneLine(`using ${name}; --no-environment ignores it`));
       if (options.wait !== false) await obtainEnvironment(client, wanted, (build) => followIfPossible(client, build));

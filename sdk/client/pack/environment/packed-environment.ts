@@ -4,6 +4,7 @@ import type { EnvironmentRequest } from '#contract/environments/environment-requ
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { CheckedShard } from '../../capture/checked-shard.ts';
 import type { JobOrigin } from '../job-origin.ts';
@@ -11,6 +12,9 @@ import type { PackedObject } from '../packed-object.ts';
 import type { FoundFile } from '../walk-files.ts';
 
 export const DEFAULT_CUDA = '12';
+
+/** No machine can start the build of an environment now. */
+export class NoBuilder extends GridError {}
 
 export interface Capturing {
   /** The job for the rest of the packing. Its inputs outside the working directory are captured at their own paths instead. */

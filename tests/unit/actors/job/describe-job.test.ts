@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
 
 import { describeJob } from '#actors/job/views/describe-job.ts';
+import { captureVariable, PROJECT_SCOPE } from '#contract/environments/capture.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { packWorkers } from '#sdk/workers/pack-workers.ts';
 import { writeTree } from '#tests/support/environments.ts';
@@ -44,4 +45,10 @@ describe('the description of a job with a worker', () => {
     const spec = specOf({ run: ['python', '-m', 'serve'], env: { PYTHONPATH: 'lib' } });
     expect(await describeJob(noObjects, spec, noReports)).toMatchObject({ command: spec.run, calls: undefined, env: spec.env });
   });
+});
+
+it('does not show the variables of the user’s shell', async () => {
+  const env = { A: '1', ...captureVariable({ ...PROJECT_SCOPE, scope: 'user', variables: [['RATE', '5']] }) };
+  const spec = JobSpec.parse({ version: 1, name: 'job', run: ['true'], shards: { count: 1 }, env });
+  expect((await describeJob({ open: async () => null }, spec, async () => [])).env).toEqual({ A: '1' });
 });

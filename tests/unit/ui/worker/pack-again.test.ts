@@ -194,3 +194,9 @@ it('warns of each added file that lacks its expected effect', async () => {
   expect(await warningsOf(withPackages, { 'deps.txt': 'scipy' })).toContain('deps.txt: the packages stay');
   expect((await again(withPackages, { 'deps.txt': 'scipy' }, { pip: 'deps.txt' })).spec.environment).toEqual({ pip: ['scipy'] });
 });
+
+it('neither shows nor loses the view of the user’s machine when the variables are edited', async () => {
+  const first = await packed({}, { env: { A: '1' } });
+  expect([formOf(first.spec).env, Object.keys(first.spec.env ?? {})]).toEqual(['A=1', ['A', 'GRID_CAPTURE']]);
+  expect((await again(first, {}, { env: 'A=2' })).spec.env).toEqual({ ...first.spec.env, A: '2' });
+});
