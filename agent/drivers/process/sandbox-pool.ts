@@ -79,63 +79,13 @@ function filesOf({ layers, plan }: CapturedLayers, links: string | undefined): C
   return { folders, entries: plan.entries, isCopied: links === undefined };
 }
 
-export function createSandboxPool({
-  host: { scheduler },
-  sandbox,
-  trialFolder,
-  onCopying,
-  settingsFolder,
-  listSoftware,
-}: DriverContext): SandboxPool {
+/** Starts new sandboxes with their inputs, as an overlay where that is possible and pays. */
+function createOpener(
+  { host: { scheduler }, sandbox, trialFolder, onCopying, settingsFolder, listSoftware }: DriverContext,
+  room: CopyRoom,
+) {
   const settings = settingsFolder === undefined || process.platform !== 'linux' ? undefined : new PublicSettings(settingsFolder);
-  const idle = new Map<OpenSandbox, Cancellable>();
-  const closing = new Set<Promise<void>>();
-  const room = new CopyRoom(trialFolder);
-  const linkLayers = new LinkLayers(trialFolder, sandbox.overlays?.owner);
-  /** A machine may have more slots than cores. Its shards then end in waves, which must not close the sandboxes of the next wave. */
-  let maxIdle = MAX_IDLE_SANDBOXES;
-  const lent = new Set<OpenSandbox>();
-  let isClosed = false;
   let lastProblem: string | null | undefined;
-
-  function removeFromIdle(opened: OpenSandbox): void {
-    idle.get(opened)?.cancel();
-    idle.delete(opened);
-  }
-
-  function close(opened: OpenSandbox): Promise<void> {
-    removeFromIdle(opened);
-    const done = opened.tree.close().finally(() => closing.delete(done));
-    closing.add(done);
-    return done;
-  }
-
-  async function closeIdle(): Promise<void> {
-    for (const opened of idle.keys()) void close(opened);
-    await Promise.all(closing);
-  }
-
-  function lend(opened: OpenSandbox, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
-    const { tree, shared, key, oomKills, copied } = opened;
-    if (!isWarm && lent.size + idle.size === 0) maxIdle = MAX_IDLE_SANDBOXES;
-    maxIdle = Math.max(maxIdle, lent.add(opened).size);
-    return {
-      tree,
-      shared,
-      own,
-      isWarm,
-      oomKills,
-      copied,
-      async release(how) {
-        lent.delete(opened);
-        copied?.();
-        if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
-        const timer = scheduler.after(IDLE_MS, () => void close(opened));
-        idle.set(opened, timer);
-        evictOldest(idle, maxIdle, close);
-      },
-    };
-  }
 
   async function hasOverlays(): Promise<boolean> {
     const problem = await sandbox.overlays?.problemIn(trialFolder);
@@ -185,6 +135,60 @@ export function createSandboxPool({
     const reserved = overlay ? undefined : room.reserve(shared);
     const copied = await reserved?.catch((error: unknown) => tree.close().then(() => Promise.reject(error)));
     return { tree, shared, key, copied, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
+  }
+
+  return { hasOverlays, open };
+}
+
+export function createSandboxPool(context: DriverContext): SandboxPool {
+  const { host, sandbox, trialFolder } = context;
+  const idle = new Map<OpenSandbox, Cancellable>();
+  const closing = new Set<Promise<void>>();
+  const room = new CopyRoom(trialFolder);
+  const { hasOverlays, open } = createOpener(context, room);
+  const linkLayers = new LinkLayers(trialFolder, sandbox.overlays?.owner);
+  /** A machine may have more slots than cores. Its shards then end in waves, which must not close the sandboxes of the next wave. */
+  let maxIdle = MAX_IDLE_SANDBOXES;
+  const lent = new Set<OpenSandbox>();
+  let isClosed = false;
+
+  function removeFromIdle(opened: OpenSandbox): void {
+    idle.get(opened)?.cancel();
+    idle.delete(opened);
+  }
+
+  function close(opened: OpenSandbox): Promise<void> {
+    removeFromIdle(opened);
+    const done = opened.tree.close().finally(() => closing.delete(done));
+    closing.add(done);
+    return done;
+  }
+
+  async function closeIdle(): Promise<void> {
+    for (const opened of idle.keys()) void close(opened);
+    await Promise.all(closing);
+  }
+
+  function lend(opened: OpenSandbox, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
+    const { tree, shared, key, oomKills, copied } = opened;
+    if (!isWarm && lent.size + idle.size === 0) maxIdle = MAX_IDLE_SANDBOXES;
+    maxIdle = Math.max(maxIdle, lent.add(opened).size);
+    return {
+      tree,
+      shared,
+      own,
+      isWarm,
+      oomKills,
+      copied,
+      async release(how) {
+        lent.delete(opened);
+        copied?.();
+        if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
+        const timer = host.scheduler.after(IDLE_MS, () => void close(opened));
+        idle.set(opened, timer);
+        evictOldest(idle, maxIdle, close);
+      },
+    };
   }
 
   async function lendRooted(needs: SandboxNeeds, captured: CapturedLayers): Promise<BorrowedSandbox> {
