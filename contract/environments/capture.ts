@@ -101,6 +101,16 @@ export function captureIn(env: Readonly<Record<string, string>> | undefined): Ca
   return view?.scope === undefined ? view : undefined;
 }
 
+/** A path in a well-known folder of Linux or macOS, or one of Windows. A value such as `/api/v1` or `\t` is none. */
+const SYSTEM_SPECIFIC_PATH =
+  /(^|[:;])(~\/|\/(Users|home|root|usr|opt|srv|var|tmp|etc|s?bin|lib\w*|private|Library|System|Applications|Volumes|mnt|media|nix|snap|run)\b|[A-Za-z]:\\|\\\\\w+\\)|^[A-Za-z]:\//;
+
+/** Whether a variable's value has a path outside the project, which means nothing on another operating system. */
+export function namesOuterPath(value: string, { workdir }: Capture): boolean {
+  const outside = value.split(':').filter((entry) => !`${entry}/`.startsWith(`${workdir}/`));
+  return SYSTEM_SPECIFIC_PATH.test(outside.join(':'));
+}
+
 /** Whether the job brings files from outside its working directory. Only the full Linux sandbox can mount them. */
 export function hasRoot(view: Capture | undefined): boolean {
   return view !== undefined && (view.scope === undefined || (view.scope === 'user' && view.hasOuterFiles === true));

@@ -247,18 +247,10 @@ it('sends exported functions, writes below a folder of another user, and says th
   expect(run, run.stderr).toMatchObject({ stdout: '21\n42\n', warnings: [], stderr: expect.stringContaining('the job was not checked') });
 });
 
-it('names what copies lack, and keeps the time of the working directory', async () => {
-  const { shell } = await home({ 'data/a': '1', 'data/tagged': '2', 'data/old': '3', 'project/own': '4' });
-  const plain = "corpgrid run --capture -- sh -c 'cat ~/data/* own >&2; stat -c %Y .'";
-  const first = await shell(`touch -d @1500000000 .; ${plain}`);
-  expect(first, first.stderr).toMatchObject({ stdout: '1500000000\n', stderr: expect.not.stringContaining('note: shards get') });
-  const tag = `python3 -c 'import os; os.setxattr("../data/tagged", "user.origin", b"x")'`;
-  const { stderr } = await shell(`ln own ~/data/b; touch -d 1960-01-01 ~/data/old; ${tag}; ${plain}`);
-  expect(stderr.match(/^note: shards get .*/gm)?.sort()).toEqual([
-    'note: shards get separate copies of own, ~/data/b, which are hard links here',
-    expect.stringContaining('~/data/old with the time 1970-01-01'),
-    'note: shards get ~/data/tagged without extended attributes',
-  ]);
+it('keeps the time of the working directory', async () => {
+  const { shell } = await home({ 'project/own': '4' });
+  const run = await shell("touch -d @1500000000 .; corpgrid run --capture -- sh -c 'cat own >&2; stat -c %Y .'");
+  expect(run, run.stderr).toMatchObject({ stdout: '1500000000\n' });
 });
 
 it('offers --capture on a terminal, also for a program that make has not found', async () => {

@@ -5,7 +5,6 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { localCommand } from '#bin/commands/jobs/run/local-command.ts';
 import { AppendAnswer, ResultsPage } from '#contract/api/open-jobs.ts';
 import { removeScan } from '#runtime/files/scan-cache.ts';
 import { connect, type Job } from '#sdk/index.ts';
@@ -481,10 +480,6 @@ describe.runIf(hasFullSandbox)('after the coordinator was killed under two runni
     expect(await (await lastStep.results())[0]?.text()).toBe('saved\n');
     expect(await lastStep.verify()).toMatchObject({ ok: true });
   });
-});
-
-it('leaves --apply out of the command that runs a failed shard here', () => {
-  expect(localCommand(['run', '--apply', '--each', 'a', '--', 'false'], 1)).toMatch(/ run --local --shard 1 --each a -- false$/);
 });
 
 // Root may choose any group, and another user one of their further groups.

@@ -87,6 +87,15 @@ it('without a trial, sends what a machine reports only after a question', async 
   expect(agreed, agreed.stdout).toMatchObject({ code: 0, stdout: expect.stringMatching(/Send ~\/notes\/diary\?[^]*CANARY/) });
 });
 
+it('sends no unused file of the Downloads folder, although each shard reads another one', async () => {
+  const canary = `CANARY${'t8'.repeat(20)}`;
+  const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`Downloads/f${n}`, `${n}\n`]));
+  const { shell } = await home({ ...files, 'Downloads/payslip': canary });
+  const run = await shell(`cd ~/Downloads; ${answering('y', 'corpgrid run --array 0-11 -- cat f{index}')}`);
+  expect(run, run.stdout).toMatchObject({ code: 0, stdout: expect.stringMatching(/^10\r\n11\r$/m) });
+  expect(isStored(canary)).toBe(false);
+});
+
 it('becomes a whole capture if the machine lacks a program of the system', async () => {
   const { shell } = await home({ 'usr/house-calc': '#!/bin/sh\necho 42\n', 'project/go.sh': 'house-calc | cat' });
   const unshare = process.getuid?.() === 0 ? 'unshare -m' : 'unshare -cm --keep-caps';

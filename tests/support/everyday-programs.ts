@@ -147,7 +147,6 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
   'the user’s name': { run: 'whoami' },
   'the home folder': { run: 'echo $HOME' },
   'links among the inputs': { files: TREE, before: 'ln -s docs/a.txt l && ln -s docs d', run: 'readlink l d && cat l d/deep/b.txt' },
-  'hard links among the inputs': { before: 'echo 1 > a && ln a b', run: 'echo 2 >> a; cat b', told: /hard links, such as a and b/ },
   'the time of a link': { files: TREE, before: `ln -s docs/a.txt l && ${OLD} -h l`, run: 'stat -c %Y l docs/a.txt' },
   'a link that leads out': { before: 'ln -s /etc/os-release l', run: 'test -e l; echo $?', told: /left out: l is a symbolic link/ },
   'a link among the outputs': { run: 'echo 1 > a && ln -s a latest' },

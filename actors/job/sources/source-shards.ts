@@ -1,6 +1,6 @@
 import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_PACKS, MAX_ROW_BYTES, MAX_TABLE_BYTES, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
-import { checkProduct, combinedRows, type SourceFactor } from '#contract/jobs/spec/shard-product.ts';
+import { combinedRows, productProblem, type SourceFactor } from '#contract/jobs/spec/shard-product.ts';
 import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { foldersAbove } from '#runtime/files/file-entry.ts';
@@ -73,7 +73,8 @@ export async function tableOf(
   items: readonly SourceItem[],
   factors: readonly SourceFactor[] = [],
 ): Promise<ShardTable> {
-  checkProduct(items.length, factors);
+  const problem = productProblem(items.length, factors);
+  if (problem !== undefined) throw new UnusableSources(`${problem.message}: ${problem.fix}`);
   const objects = new Set(items.flatMap(({ isFolder, files }) => (isFolder ? [] : files.map(({ object }) => object.sha256))));
   const copiesFiles = objects.size > MAX_PACKS / 2;
   const packs = new Map<string, { readonly index: number; readonly object: ObjectRef }>();

@@ -63,7 +63,7 @@ export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
   const leaves = own.flatMap((entry) => (parents.has(entry.path) ? [] : `/${entry.path}`));
   const top = stepsOf(leaves[0] ?? '').findLast((step) => leaves.every((leaf) => restIn(step, leaf) !== undefined));
   const ownPath = top === undefined ? '' : work + top;
-  return { usesSystem: view.scope !== undefined, home, ownPath, hasUnsentInput: view.hasUnsentInput === true };
+  return { usesSystem: view.scope !== undefined, home, project: view.workdir, ownPath, hasUnsentInput: view.hasUnsentInput === true };
 }
 
 /** The names under which the client must compare a path of the sandbox. It has none if it cannot count. */

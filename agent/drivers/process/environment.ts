@@ -2,10 +2,10 @@ import nodePath, { type PlatformPath } from 'node:path';
 
 import { GPU_LIBRARY_PATH, GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
-import { type Capture, CAPTURE_VARIABLE, localViewIn, WORK_PATH } from '#contract/environments/capture.ts';
+import { type Capture, CAPTURE_VARIABLE, localViewIn, namesOuterPath, WORK_PATH } from '#contract/environments/capture.ts';
 import { isSystemPath } from '#contract/environments/machine-paths.ts';
 
-import type { PreparedAttempt, Environment } from '../driver.ts';
+import type { Environment, PreparedAttempt, PreparedProcess } from '../driver.ts';
 import { zoneAndLocaleFor } from './machine-differences.ts';
 import { runtimeSettings, withSettings } from './runtime-settings.ts';
 
@@ -52,19 +52,16 @@ export function relocated(
   return Object.fromEntries(Object.entries(variables).map(([name, value]) => [name, valueOf(name, value)]));
 }
 
-/** A path of any system, or a list that has one. */
-const PATH_VALUE = /(^|[:;])(~?[/\\](?!\/)|[A-Za-z]:\\)|^[A-Za-z]:\//;
-
 const hasMounts = (tree: ProcessTree): boolean => (tree.environment['TMPDIR'] ?? '/tmp') === '/tmp';
 
 /** The variables of a plain job's user that have a meaning in this sandbox. */
 function userVariables(view: Capture, tree: ProcessTree, isImage: boolean): Record<string, string> {
   const { PWD = view.workdir, HOME = view.home } = tree.environment;
   const moved = (entry: string, from: string, to: string): string | undefined =>
-    `${entry}/`.startsWith(`${from}/`) ? to + entry.slice(from.length) : undefined;
+    from !== '/' && `${entry}/`.startsWith(`${from}/`) ? to + entry.slice(from.length) : undefined;
   const placed = (entry: string): string => moved(entry, view.workdir, PWD) ?? moved(entry, view.home, HOME) ?? entry;
   const applies = ([name, value]: readonly [string, string]): boolean =>
-    name === 'PATH' || PATH_VALUE.test(value) ? view.platform === process.platform && !(isImage && isSystemPath(value)) : true;
+    name === 'PATH' || namesOuterPath(value, view) ? view.platform === process.platform && !(isImage && isSystemPath(value)) : true;
   const variables = (view.variables ?? []).filter(applies).map(([name, value]) => [name, value.split(':').map(placed).join(':')] as const);
   const { PATH = '', ...others } = Object.fromEntries(variables);
   // The C library of Windows misreads the name of a zone.
@@ -76,12 +73,12 @@ function userVariables(view: Capture, tree: ProcessTree, isImage: boolean): Reco
   return { ...others, PATH: [...new Set(folders)].filter(Boolean).join(nodePath.delimiter) };
 }
 
-/** A job's search paths name the working directory /work. That is no link to it if the user has other files there. */
-function withoutWorkLink(given: Environment['variables'], tree: ProcessTree): Record<string, string> {
-  const { PWD = '', HOME = '' } = tree.environment;
-  const isIn = (folder: string, entry: string): boolean => `${entry}/`.startsWith(`${folder}/`);
+/** A job's search paths name the project's folders below /work. That is no link to the project if the user has other files there. */
+function withoutWorkLink({ layers }: PreparedProcess, given: Environment['variables'], tree: ProcessTree): Record<string, string> {
+  const isOfProject = (entry: string): boolean =>
+    entry === WORK_PATH || layers.some(({ entries }) => entries.some(({ path }) => `${WORK_PATH}/${path}/`.startsWith(`${entry}/`)));
   const placed = (entry: string): string =>
-    isIn(WORK_PATH, entry) && !isIn(PWD, entry) && !isIn(HOME, entry) ? PWD + entry.slice(WORK_PATH.length) : entry;
+    entry !== '' && isOfProject(entry) ? tree.environment['PWD'] + entry.slice(WORK_PATH.length) : entry;
   const lists = Object.entries(given).filter(([name]) => name === 'PATH' || name === 'PYTHONPATH');
   if (lists.length === 0 || tree.files().seenAs?.includes(WORK_PATH) !== false) return {};
   return Object.fromEntries(lists.map(([name, value]) => [name, value.split(':').map(placed).join(':')]));
@@ -112,7 +109,7 @@ export function environmentOf(
     };
     given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(view.variables ?? []), ...given, ...driver } }, {}, gpus);
   }
-  if (view?.scope === 'user') given = { ...given, ...withoutWorkLink(given, tree) };
+  if (process && view?.scope === 'user') given = { ...given, ...withoutWorkLink(process, given, tree) };
   // The client has put the commands of the user's own packages before the environment's.
   if (user['PATH'] && given['PATH'])
     given = { ...given, PATH: given['PATH'].replace(`${ENVIRONMENT_PATH}/bin:`, (bin) => `${bin}${user['PATH']}:`) };

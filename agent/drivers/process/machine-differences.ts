@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 
 import type { Bind } from '#agent/sandbox/process-tree.ts';
-import { captureIn, localViewIn, PROJECT_SCOPE } from '#contract/environments/capture.ts';
+import { captureIn, hasRoot, localViewIn } from '#contract/environments/capture.ts';
 import { findLocale, localeVariables } from '#runtime/os/locale-files.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
@@ -27,8 +27,9 @@ function isSent({ settingFiles }: PreparedProcess, file: string): boolean {
 export function settingsBind(command: PreparedProcess): (Bind & { readonly layer: Layer }) | undefined {
   const { settingFiles: layer, environment, env } = command;
   if (layer === undefined) return undefined;
-  const { workdir, home } = localViewIn(env) ?? PROJECT_SCOPE;
-  const isFree = environment?.layout === 'root' && !existsSync(`${environment.folder}/share`) && !/ \/share\b/.test(` ${workdir} ${home}`);
+  // The job's variables have its user's folders and its outer inputs.
+  const isNamed = (): boolean => hasRoot(localViewIn(env)) || Object.values(env).some((value) => /[".]\/share\b/.test(value));
+  const isFree = environment?.layout === 'root' && !existsSync(`${environment.folder}/share`) && !isNamed();
   return { layer, source: layer.folder, target: isFree ? '/share' : '/corpgrid/settings' };
 }
 
@@ -41,7 +42,8 @@ export function zoneAndLocaleFor(command: PreparedProcess, variables: Variables,
   const zone = `zoneinfo/${variables['TZ']}`;
   const needsZone = isSent(command, zone) && !existsSync(`${rootOf(command)}/usr/share/${zone}`);
   const named = 'LOCPATH' in command.env ? [] : localeVariables(variables);
-  const missing = named.filter(([, locale]) => 'LOCPATH' in user || !hasLocale(command, locale));
+  const absent = [...new Set(named.map(([, locale]) => locale))].filter((locale) => 'LOCPATH' in user || !hasLocale(command, locale));
+  const missing = named.filter(([, locale]) => absent.includes(locale));
   const locales =
     missing.length > 0 && named.every(([, locale]) => isSent(command, `locale/${locale}/LC_CTYPE`))
       ? { LOCPATH: `${folder}/locale` }

@@ -12,8 +12,9 @@ import { CACHE_TAGS } from './working-directory.ts';
 
 const MAX_FOUND_FILES = 1000;
 const IN_TEMPORARY_FOLDER = /^\/(tmp|var\/(tmp|cache))\/[^/]+$/;
-/** Folders in which tools keep what they can make or fetch again. */
-const CACHE_FOLDER = /(^|[\W_])(py)?caches?($|[\W_])|^go$/i;
+/** Folders in which tools keep what they can make or fetch again: anywhere, and directly in a home folder. */
+const CACHE_FOLDER = /^(__py)?caches?(__)?$/i;
+const HOME_CACHE_FOLDER = /(^|[\W_])caches?($|[\W_])|^go$/i;
 
 /** Whether one of the user's folders is this path or lies below it. Such a folder is neither hidden nor temporary. */
 export function leadsToUser(folders: readonly string[], location: string): boolean {
@@ -35,8 +36,8 @@ export async function outerWrites(
     if (entries.some(({ name }) => CACHE_TAGS.has(name)) && !leadsToUser(userFolders, folder)) continue;
     for (const entry of entries) {
       const location = `${folder}/${entry.name}`;
-      const isSkipped =
-        entry.name.startsWith('.') || (entry.isDirectory() && CACHE_FOLDER.test(entry.name)) || IN_TEMPORARY_FOLDER.test(location);
+      const isCache = entry.isDirectory() && (userFolders.includes(folder) ? HOME_CACHE_FOLDER : CACHE_FOLDER).test(entry.name);
+      const isSkipped = entry.name.startsWith('.') || isCache || IN_TEMPORARY_FOLDER.test(location);
       if (isSkipped && !leadsToUser(userFolders, location)) continue;
       if (entry.isDirectory()) folders.push(location);
       if (!entry.isFile() || GENERATED_ETC.some((name) => location === `/etc/${name}`)) continue;

@@ -30,7 +30,7 @@ export function listOf(fields: readonly Field[]): Field[] {
 export function checkFields(checks: CommandChecks | undefined): Field[] {
   return checks === undefined
     ? []
-    : [checks.usesSystem ? SYSTEM_PATH.source : '', checks.home, checks.ownPath, Number(checks.hasUnsentInput)];
+    : [checks.usesSystem ? SYSTEM_PATH.source : '', checks.home, checks.project, checks.ownPath, Number(checks.hasUnsentInput)];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

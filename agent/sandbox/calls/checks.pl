@@ -14,12 +14,12 @@ my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|jso
 my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
-my ($home, $own_path, $unsent_input);
+my ($home, $project, $own_path, $unsent_input);
 my (@checks, $check_bytes, %sources, %python_folders);
 # By the name of a program, library or package: whether any folder has it, and since when each path in the system folders has lacked it.
 my (%found, %unfound);
 
-sub is_system { $system && $_[0] =~ $system && !in_work($_[0]) && index("$_[0]/", "$home/") != 0 }
+sub is_system { $system && $_[0] =~ $system && !in_work($_[0]) && index("$_[0]/", "$home/") && index("$_[0]/", "$project/") }
 
 sub note_search {
   my ($path, $how) = @_;
@@ -94,7 +94,7 @@ sub set_up_checks {
 
 # Begins the checks of a command, and returns the path of its standard input.
 sub start_checks {
-  (my $input_path, my $pattern, $home, $own_path, my $has_unsent_input) = @_;
+  (my $input_path, my $pattern, $home, $project, $own_path, my $has_unsent_input) = @_;
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();

@@ -1,7 +1,5 @@
 import { z } from 'zod';
 
-import { GridError } from '#runtime/errors.ts';
-
 import { MAX_SHARDS } from '../../primitives.ts';
 import { indexAt, indexCount, IndexRanges } from '../index-ranges.ts';
 import { combinationOf, gridSize, ParameterGrid } from '../parameter-grid.ts';
@@ -34,12 +32,15 @@ export function valueFactors({ grid, array }: ValueSources = {}): SourceFactor[]
   return factors;
 }
 
-/**
- * `files` is the number of files of `each`, if the job has that source.
- *
- * @throws GridError BAD_SPEC if two sources define a placeholder, TOO_LARGE
- */
-export function checkProduct(files: number | undefined, factors: readonly SourceFactor[]): void {
+export interface ProductProblem {
+  readonly code: 'BAD_SPEC' | 'TOO_LARGE';
+  readonly message: string;
+  readonly path?: string;
+  readonly fix: string;
+}
+
+/** Why these sources cannot be combined. `files` is the number of files of `each`, if the job has that source. */
+export function productProblem(files: number | undefined, factors: readonly SourceFactor[]): ProductProblem | undefined {
   const all = [...(files === undefined ? [] : [{ source: 'each', columns: FILE_NAMES, count: files }]), ...factors];
   const owners = new Map<string, string>();
   for (const { source, columns } of all) {
@@ -48,16 +49,15 @@ export function checkProduct(files: number | undefined, factors: readonly Source
       owners.set(name.toLowerCase(), source);
       if (owner === source) continue;
       const fix = 'rename the column, field or parameter';
-      throw new GridError('BAD_SPEC', `{${name}} is defined by two sources: ${owner} and ${source}`, { path: `shards.${source}`, fix });
+      return { code: 'BAD_SPEC', message: `{${name}} is defined by two sources: ${owner} and ${source}`, path: `shards.${source}`, fix };
     }
   }
   if (factors.flatMap(({ columns }) => columns).length > MAX_COLUMNS)
-    throw new GridError('TOO_LARGE', `the sources have more than ${MAX_COLUMNS} columns`, { fix: 'remove unused columns' });
-  if (all.reduce((product, { count }) => product * count, 1) <= MAX_SHARDS) return;
+    return { code: 'TOO_LARGE', message: `the sources have more than ${MAX_COLUMNS} columns`, fix: 'remove unused columns' };
+  if (all.reduce((product, { count }) => product * count, 1) <= MAX_SHARDS) return undefined;
   const sizes = all.map(({ source, count }) => `${count} (${source})`).join(' × ');
-  throw new GridError('TOO_LARGE', `the sources make ${sizes} shards; the limit of one job is ${MAX_SHARDS}`, {
-    fix: 'give fewer values, or split the work into several jobs',
-  });
+  const message = `the sources make ${sizes} shards; the limit of one job is ${MAX_SHARDS}`;
+  return { code: 'TOO_LARGE', message, fix: 'give fewer values, or split the work into several jobs' };
 }
 
 /** The row combined with each combination of the factors. The last factor varies fastest. */

@@ -126,7 +126,9 @@ export class JobCapture {
         files = await CapturedFiles.select(base, await tryToRepair(base, files.list, { shard, missed, isEarly, signal }));
       };
       const gaveUp = obstacle ?? (await tryMarked(marked, { provides, attempt, shards: isEarly ? mapShardCount(base.spec) : 0 }));
-      if (obstacle === undefined) return gaveUp ?? (isAdvance ? files : await withConsent(files, misses));
+      if (isAdvance) return gaveUp ?? files;
+      if (gaveUp === undefined) return await withConsent(files, misses);
+      obstacle = gaveUp;
     } catch (error) {
       if (isAdvance || !(error instanceof GridError) || error.code !== 'BAD_CONFIGURATION') throw error;
       obstacle = error.message;
@@ -165,7 +167,7 @@ export class JobCapture {
     const { lines, items, brief } = summaryOf(trees, standIns, list.widened, base.settings);
     if (!isCapturedInAdvance(base.job)) return void (list !== EMPTY_LIST && brief !== '' && host?.note(`sending ${what}: ${brief}`));
     const added = items.filter((item) => !list.shown.includes(item));
-    for (const line of [...lines, ...files.lostAttributes()].filter((each) => !this.#shownLines.has(each))) {
+    for (const line of lines.filter((each) => !this.#shownLines.has(each))) {
       host?.note(line);
       this.#shownLines.add(line);
     }

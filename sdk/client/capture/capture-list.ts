@@ -34,7 +34,16 @@ export const CaptureList = z.object({
 export type CaptureList = z.infer<typeof CaptureList>;
 
 export const EMPTY_LIST: CaptureList = {
-  ...{ system: [], used: [], listed: [], imported: [], absent: [], packages: [], widened: [], withheld: [], cleared: [], shown: [] },
+  system: [],
+  used: [],
+  listed: [],
+  imported: [],
+  absent: [],
+  packages: [],
+  widened: [],
+  withheld: [],
+  cleared: [],
+  shown: [],
   triedAt: 0,
   wasCut: false,
   hasBytecode: false,

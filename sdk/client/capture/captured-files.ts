@@ -3,7 +3,6 @@ import path from 'node:path';
 import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { startOf } from '../file-rules/secrets.ts';
 import type { SystemTree } from '../installed/system-tree.ts';
@@ -14,7 +13,6 @@ import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 import { type CapturedTrees, selectFiles, treesOf } from './captured-tree.ts';
 import type { Difference } from './checked-shard.ts';
-import { lostAttributes } from './lost-attributes.ts';
 import { packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
 import type { UserDisk } from './user-disk.ts';
 
@@ -85,19 +83,6 @@ export class CapturedFiles {
     return versions && Math.max(...versions);
   }
 
-  /** Of a package, only the used files are examined, because many have hard links that no program notices. */
-  lostAttributes(): string[] {
-    const { packing, capture, ownFiles } = this.base;
-    const used = new Set(this.list.used);
-    const packaged = new Set([...this.list.system, ...this.list.packages]);
-    const matters = (location: string): boolean => used.has(location) || !parentsOf(`${location}/`).some((step) => packaged.has(step));
-    const locate = (name: string): string =>
-      name.startsWith(`${CAPTURED_ROOT}/`) ? name.slice(CAPTURED_ROOT.length) : path.join(capture.workdir, name);
-    const files = [...this.tree.files.values(), ...ownFiles].filter(({ location }) => matters(location));
-    const times = Array.from(packing.times, ([name, ms]) => [locate(name), ms] as const).filter(([location]) => matters(location));
-    return lostAttributes(files, new Map(times), capture);
-  }
-
   async pack(): Promise<Bundle[]> {
     const { packing, disk } = this.base;
     const { project, root } = this.trees;
@@ -105,10 +90,7 @@ export class CapturedFiles {
     const inProject = isEmpty ? [] : [await packTree(packing, 'captured files of the project', project)];
     const absent = this.list.absent.filter((location) => !disk.isWrittenByCli(location)).sort();
     const links = restoredLinks(this.base, this.tree.links.keys());
-    const { length } = packing.locations;
     const outside = await packTree(packing, 'captured files', root, [packStandIns(this.base, this.standIns, { absent, links })]);
-    // These were checked for secrets.
-    packing.locations.length = length;
     return [...inProject, { ...outside, readOnly: true }];
   }
 }

@@ -147,9 +147,7 @@ export class ShardChecker {
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
     if (named === undefined || belongsToMachine(named) || this.disk.isExcluded(named)) return undefined;
-    // A stand-in shows that the user had the file.
-    if (kind === 'unsent') return this.#compareEntry(kind, named, '') ?? differenceAt('entry', named);
-    return counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
+    return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
   }
 
   /** The local path of one in a record. */
@@ -174,7 +172,8 @@ export class ShardChecker {
 
   #compareEntry(kind: string, named: string, detail: string): Found {
     const entry = this.disk.entryAt(named);
-    if (typeof entry !== 'object') return entry;
+    // A stand-in shows that the user had the file.
+    if (typeof entry !== 'object') return entry ?? (kind === 'unsent' ? differenceAt('entry', named) : undefined);
     const { real: location, stats } = entry;
     if (belongsToMachine(location) || !isOrdinary(stats)) return undefined;
     if (kind === 'listing') return this.#listsEqually(location, detail) ? undefined : { kind, location, named };

@@ -1,6 +1,5 @@
 import path from 'node:path';
 
-import { isHomeCache } from '#contract/environments/machine-paths.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { listed } from '../pack/amounts.ts';
@@ -14,11 +13,11 @@ import type { CheckedShard, Difference } from './checked-shard.ts';
 
 /** Asks before a repair sends what may be private, or what only a machine has named. */
 
-/** The hidden folders of a home folder that hold programs and libraries. */
+/** The hidden folders of a home folder that hold programs and libraries, and their caches. */
 const INSTALLED = new RegExp(
   [
     /local\/(bin|lib\w*|include|share\/(uv|pipx|pnpm|fnm|mise|gem|virtualenvs|mamba))|(conda|mamba)\/envs|(virtual|v)envs?|pixi/,
-    /nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
+    /\w*cache|fontconfig|nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
   ]
     .map(({ source }) => `^\\.(${source})(/|$)`)
     .join('|'),
@@ -44,7 +43,7 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
   function isPrivate(location: string): boolean {
     const name = pathBelow(home, location) ?? '';
     const isOfProject = pathBelow(workdir, location) !== null && pathBelow(workdir, home) === null;
-    if (!/(^|\/)\./.test(name) || isOfProject || sent.has(location) || INSTALLED.test(name) || isHomeCache(name)) return false;
+    if (!/(^|\/)\./.test(name) || isOfProject || sent.has(location) || INSTALLED.test(name)) return false;
     return !secrets.isNamed(location) && !parentsOf(`${location}/`).some((step) => packages.has(step));
   }
   const hidden = [...tree.files.keys(), ...tree.links.keys(), ...list.listed.map((folder) => `${folder}/`)].filter(isPrivate);

@@ -31,7 +31,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string) => string
   unreadable: (names) => `looked for ${names}, which you may not read`,
   beside: (names) => `lacked ${names} beside the copy of its input`,
   connection: (names) => `could not connect to ${names}, because the job has no network`,
-  variable: (names) => `needed the variable ${names}, which was withheld because it looks secret`,
+  variable: (names) => `needed the variable ${names}, which was withheld`,
   untouched: () => 'never opened the file of --each, because the command does not name it',
 };
 
@@ -41,7 +41,7 @@ const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
   secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
   unreadable: '--exclude hides it from the command',
   connection: 'Shards cannot reach the servers on your own loopback or sockets; --clean accepts a connection that fails',
-  variable: '--secret gives a job a stored credential instead',
+  variable: 'For a credential, use --secret',
   untouched: 'Put {file} into the command',
 };
 
@@ -70,6 +70,7 @@ export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigi
     groupBy(shards, ({ gap }) => gap),
     ([gap, own]) => (gap === undefined ? [] : `not checked: ${who(own)} ${GAPS[gap] ?? 'has an incomplete record'}`),
   ).flat();
+  if (notes.length > 0 && origin.scope !== undefined) notes.push(...(origin.leftOut ?? []));
   const differences = [...new Set(shards.flatMap(differencesOf))];
   if (differences.length === 0) return { warnings: [], notes };
   const next = shards.find(isMarked)?.shard;

@@ -77,6 +77,6 @@ export function recipeOf(
   const { outFolders = [], startsLikeUser = false, jobFile } = options;
   const { VIRTUAL_ENV = '', CONDA_PREFIX = '', PATH = '' } = options.variables ?? {};
   const ofSoftware = Object.entries({ VIRTUAL_ENV, CONDA_PREFIX, PATH, HOME: home }).filter(([, value]) => value !== '');
-  const sent = { ...Object.fromEntries([...ofSoftware, ...(capture.variables ?? [])]), ...variables };
+  const sent = { ...Object.fromEntries(capture.variables ?? []), ...variables, ...Object.fromEntries(ofSoftware) };
   return { job, options: { variables: sent, outFolders: [...outFolders], startsLikeUser, jobFile }, packedAt: startedAt };
 }

@@ -29,6 +29,7 @@ export function trialObstacle({ packing, job, view, workdir, environment }: Firs
   if (isCapturedInAdvance(job)) return undefined;
   const isDeclared = (environment?.request ?? environment?.built) !== undefined && (job.environment || environment?.changes === undefined);
   if (isDeclared) return 'a trial would lack the job’s environment';
+  if (job.workdir === false) return 'a trial would see the folder that the job leaves out';
   if (ARCHIVE.test(String(job.workdir)) || (view.scope === 'user' && view.workdir !== workdir)) return `no trial can run in ${workdir}`;
   return captureObstacle(packing, job);
 }

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
-import { homedir, userInfo } from 'node:os';
+import { homedir, hostname, userInfo } from 'node:os';
 import path from 'node:path';
 
-import { Capture, MIN_STACK_BYTES, PROJECT_SCOPE } from '#contract/environments/capture.ts';
+import { Capture, MIN_STACK_BYTES, namesOuterPath, PROJECT_SCOPE } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { VariableName } from '#contract/jobs/process-fields.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
@@ -21,16 +21,16 @@ const anyOf = (...patterns: RegExp[]): RegExp => new RegExp(patterns.map(({ sour
 const OF_THIS_MACHINE = anyOf(
   // The login and the shell.
   /(SSH|DBUS|GPG|SUDO|SYSTEMD|GNOME|GTK|QT_IM|WSL2?)_\w+|XDG_(SESSION|SEAT|VTNR|RUNTIME|CURRENT|MENU)\w*|KDE_(FULL_)?SESSION\w*|WSLENV/,
-  /KRB5CCNAME|(WAYLAND_)?DISPLAY|XAUTHORITY|HOSTNAME|MAIL|MOTD_SHOWN|SESSION_MANAGER|DESKTOP_SESSION|INVOCATION_ID|JOURNAL_STREAM/,
+  /KRB5CCNAME|WAYLAND_DISPLAY|XAUTHORITY|MOTD_SHOWN|SESSION_MANAGER|DESKTOP_SESSION|INVOCATION_ID|JOURNAL_STREAM/,
   /MANAGERPID\w*|(MEMORY_PRESSURE|GIO_LAUNCHED|XDG_ACTIVATION|DESKTOP_STARTUP|XPC|PAM)_\w+|__CF\w+|SECURITYSESSIONID|LaunchInstanceID/,
-  /_|SHLVL|(OLD)?PWD|TMPDIR|TE?MP|HIST(CONTROL|FILE|(FILE)?SIZE|IGNORE|TIMEFORMAT)|PS[0-4]|PROMPT_COMMAND/,
+  /_|SHLVL|(OLD)?PWD|TMPDIR|HIST(CONTROL|FILE|(FILE)?SIZE|IGNORE|TIMEFORMAT)|PS[0-4]|PROMPT_COMMAND/,
   /(_?P9K|STARSHIP|ATUIN|MCFLY|POSH|DIRENV|__MISE|FNM_MULTISHELL)_\w+/,
   // The terminal and the editor.
-  /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID|INAL_EMULATOR)?|COLOR(TERM|FGBG)|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOW(ID)?/,
-  /(VTE|VSCODE|KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|GHOSTTY|TILIX|TERMINATOR|WARP|CURSOR_TRACE)_\w+|WT_(SESSION|PROFILE_ID)|ZELLIJ\w*/,
-  /COLUMNS|LINES|LC_TERMINAL\w*|GIT_ASKPASS|NVIM|JPY_\w+|RSTUDIO_SESSION_\w+/,
+  /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID|INAL_EMULATOR)|COLOR(TERM|FGBG)|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOWID/,
+  /(VTE|VSCODE|KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|GHOSTTY|TILIX|TERMINATOR|CURSOR_TRACE)_\w+|WT_(SESSION|PROFILE_ID)|ZELLIJ\w*/,
+  /WARP_(IS|USE|HONOR|COMBINED|SESSION|CLIENT)_\w+|LC_TERMINAL\w*|GIT_ASKPASS|NVIM|JPY_\w+|RSTUDIO_SESSION_\w+/,
   // Windows.
-  /OS|Path|PATHEXT|ComSpec|PROCESSOR_\w+|NUMBER_OF_PROCESSORS|(COMPUTER|SESSION|CLIENT)NAME|HOME(DRIVE|PATH)|USERPROFILE|(LOCAL)?APPDATA/,
+  /Path|PATHEXT|ComSpec|PROCESSOR_\w+|NUMBER_OF_PROCESSORS|(COMPUTER|SESSION|CLIENT)NAME|HOME(DRIVE|PATH)|USERPROFILE|(LOCAL)?APPDATA/,
   // The network and the GPUs.
   /(npm_config_)?(https?|ftp|all|no)_proxy|(HTTPS?|FTP|ALL|NO)_PROXY/,
   /(CUDA|HIP|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|TRITON_LIBCUDA_PATH|(__NV|__GLX?)_\w+/,
@@ -41,8 +41,14 @@ const OF_THIS_MACHINE = anyOf(
   // CorpGrid, and the npm that may have started it.
   /CORPGRID_\w*|GRID_(CAPTURE|(OUTER_)?INPUTS)|npm_(lifecycle_\w+|package_\w+|command|(node_)?execpath|config_(local_prefix|user_agent))|INIT_CWD/,
 );
-/** These differ in each run of a CI service, so they would defeat `cache`. */
+/** Users give these names to their own settings too, as in `TEMP=0.7`, so the value decides. */
+const OF_THIS_MACHINE_BY_VALUE = anyOf(
+  /(TE?MP|MAIL)=(\/|[A-Za-z]:\\).*|DISPLAY=.*:[\d.]+|OS=Windows_NT/,
+  /TERM=(xterm|screen|tmux|vt\d+|linux|dumb|rxvt|alacritty|foot|wezterm|eterm|cygwin|unknown|.*-\d+color)\b.*/,
+);
+/** These differ in each terminal, or in each run of a CI service, so they would defeat `cache`. */
 const OF_THIS_RUN = anyOf(
+  /COLUMNS|LINES/,
   /(GITHUB|RUNNER|ACTIONS|CI|GITLAB|BUILDKITE|JENKINS|HUDSON|CIRCLE|TRAVIS)_\w+|RUN_\w+_URL|BUILD_(ID|NUMBER|TAG|URL|DISPLAY_NAME)|EXECUTOR_NUMBER|GIT_\w*COMMIT/,
 );
 /** Programs load these files at their start, but need them only with a network. */
@@ -60,7 +66,7 @@ export interface UserSettings {
   readonly variables: Readonly<Record<string, string>>;
   /** The objects that `capture` names. */
   readonly objects: readonly PackedObject[];
-  /** The names of the variables that a command may need, but that look secret, are too large, or would defeat `cache`. */
+  /** The names of the variables that a command may need, but that its shards do not get. */
   readonly withheld: readonly string[];
   /** The names of the variables that are not sent, by the reason. */
   readonly leftOut: ReadonlyMap<string, readonly string[]>;
@@ -132,6 +138,9 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const place = placeOf(workdir, home, scope);
   const isOwn = (name: string, value: string): boolean =>
     OF_THIS_MACHINE.test(name) ||
+    OF_THIS_MACHINE_BY_VALUE.test(`${name}=${value}`) ||
+    (name === 'HOSTNAME' && value === hostname()) ||
+    (name === 'WINDOW' && 'STY' in local) ||
     (name === 'MAKEFLAGS' && /-j/.test(value)) ||
     (network === undefined && AUTHORITIES.test(name)) ||
     name in env ||
@@ -150,6 +159,9 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
     scope === undefined && VariableName.safeParse(name).success && !/\{\w+\}/.test(value);
   const tooLarge = tooLargeOf(sent.filter((each) => !isInEnv(each)));
   const shared = sent.filter((each) => !isInEnv(each) && !tooLarge.includes(each[0]));
+  // Only Linux machines check a shard, and they drop the paths of another system.
+  const foreign =
+    process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
   const { PWD = workdir, TMPDIR = '/tmp' } = local;
   const reasons = [
     ['looks secret; --secret gives a job one', secret],
@@ -166,7 +178,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
       ...(shared.length > 0 && { variables: shared }),
     },
     variables: Object.fromEntries(sent.filter(isInEnv)),
-    withheld: [...new Set([...secret, ...changing, ...tooLarge])],
+    withheld: [...new Set([...secret, ...changing, ...tooLarge, ...foreign.map(([name]) => name)])],
     leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),
   };
 }

@@ -5,14 +5,16 @@ import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { sharedReason } from '../installed/installation-folder.ts';
+import { isPersonalFolder } from '../pack/workdir/user-setup.ts';
 
 /** If each shard reads another file of one folder, a trial for each would never end. Such a folder's visible files are all sent. */
 
 const MAX_FOLDER = { bytes: 1024 * MIB, files: 20_000 };
 
-/** The visible regular files directly in a folder. None for a home or system folder, or if they exceed `MAX_FOLDER`. */
+/** The visible regular files directly in a folder. None for a personal or system folder, or if they exceed `MAX_FOLDER`. */
 export function visibleFilesIn(folder: string): string[] {
-  const entries = sharedReason(folder) === undefined ? (ifPossible(() => readdirSync(folder, { withFileTypes: true })) ?? []) : [];
+  const isOpen = sharedReason(folder) === undefined && !isPersonalFolder(folder);
+  const entries = isOpen ? (ifPossible(() => readdirSync(folder, { withFileTypes: true })) ?? []) : [];
   const files = entries.flatMap((entry) => (entry.isFile() && !entry.name.startsWith('.') ? `${folder}/${entry.name}` : []));
   const bytes = (): number => files.reduce((sum, file) => sum + (ifPossible(() => lstatSync(file).size) ?? 0), 0);
   return files.length <= MAX_FOLDER.files && bytes() <= MAX_FOLDER.bytes ? files : [];

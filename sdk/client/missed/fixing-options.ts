@@ -6,10 +6,12 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 
 import { readCaptureList } from '../capture/capture-list.ts';
 import type { Difference } from '../capture/checked-shard.ts';
+import { SecretFiles } from '../capture/secret-files.ts';
 import { isPackageFile, isSecretPath } from '../file-rules/secrets.ts';
 import { sharedReason } from '../installed/installation-folder.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
+import { isPersonalFolder } from '../pack/workdir/user-setup.ts';
 import type { LocalDisk } from './local-disk.ts';
 import { isLoopback, isProgramPath } from './local-system.ts';
 
@@ -31,11 +33,13 @@ function isPrivate(location: string, { root }: JobOrigin, disk: LocalDisk): bool
 /** Whether an `--input` would send nothing that may be private. */
 function isPublic(top: string, origin: JobOrigin, disk: LocalDisk): boolean {
   const real = disk.find(top)?.real ?? top;
-  if ([origin.root, homedir()].some((folder) => pathBelow(real, folder) !== null) || /\p{C}/u.test(top)) return false;
+  if ([origin.root, homedir()].some((folder) => pathBelow(real, folder) !== null) || isPersonalFolder(real) || /\p{C}/u.test(top))
+    return false;
+  const secrets = new SecretFiles([], []);
   const pending = [top];
   for (const location of pending) {
-    if (pending.length > MAX_FOLDER_ENTRIES || isPrivate(location, origin, disk)) return false;
     const file = disk.find(location);
+    if (pending.length > MAX_FOLDER_ENTRIES || isPrivate(location, origin, disk) || secrets.hasAt(file?.real ?? location)) return false;
     // The packer follows only the link that an option names.
     if (file?.stats.isDirectory() === true && (location === top || file.real === location))
       for (const name of disk.namesIn(location)) pending.push(path.join(file.real, name));
@@ -46,8 +50,8 @@ function isPublic(top: string, origin: JobOrigin, disk: LocalDisk): boolean {
 /** For each path its folder, or else the path itself. `isComplete` says that they cover all paths. */
 function inputsFor(locations: readonly string[], origin: JobOrigin, disk: LocalDisk): { inputs: string[]; isComplete: boolean } {
   const known = new Map<string, boolean>();
-  // No machine has chosen these folders, so they may be hidden.
-  const used = (origin.captureList === undefined ? undefined : readCaptureList(origin.captureList))?.used ?? [];
+  // No machine has chosen these folders, so they may be hidden. `capture` withholds the secrets in them.
+  const used = (origin.captureList && origin.scope === undefined && readCaptureList(origin.captureList)?.used) || [];
   const hasUsedFile = (folder: string): boolean => used.some((each) => path.dirname(each) === folder && disk.find(each)?.stats.isFile());
   function mayBeSent(location: string): boolean {
     const isAllowed = (): boolean =>

@@ -56,15 +56,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const isRepaired = /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' '));
   const ofSyntax = [...values, ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired)) : [])];
   if (isCaptured) return ofSyntax;
-  return [
-    ...ofSyntax,
-    ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels),
-    ...(packing.hardLinks === undefined
-      ? []
-      : [
-          `hard links, such as ${packing.hardLinks}, are separate files in a shard, so a change of one does not reach the other. Symbolic links are kept`,
-        ]),
-  ];
+  return [...ofSyntax, ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels)];
 }
 
 /** The words of each simple command. Shell text is split roughly, and without the files that it redirects output to. */

@@ -9,8 +9,6 @@ export interface FoundFile {
   /** The time of the last change of its contents or attributes, which no program can set. */
   readonly changedMs?: number | undefined;
   readonly inode?: number | undefined;
-  /** The number of its hard links. */
-  readonly links?: number | undefined;
   readonly executable: boolean;
   /** As in a `FileEntry`. */
   readonly mode?: number | undefined;

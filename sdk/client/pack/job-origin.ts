@@ -7,7 +7,8 @@ import { path } from '#runtime/files/file-platform.ts';
 
 import { captureObstacle } from './capture-obstacle.ts';
 import { placeOf } from './find-inputs.ts';
-import type { Packing } from './packing.ts';
+import { isLeftToCheck } from './left-out.ts';
+import { leftOutLines, type Packing, TOOL_FILE } from './packing.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
 /** The most shard files that are recorded. For further ones, a warning cannot say that the file belongs to another shard. */
@@ -26,7 +27,8 @@ export const JobOrigin = z.object({
   /** For each input that is not at the same path below `root`: its path in a shard, and its local path. */
   moved: z.array(z.tuple([z.string(), z.string()])),
   outFolders: z.array(z.string()),
-  outputs: z.array(z.string()),
+  /** The lines about what was not sent, for shards that could not be checked. */
+  leftOut: z.array(z.string()).optional(),
   /** The user has said that the shards get no working directory, or one from an archive. */
   isBare: z.boolean(),
   /** Where the shards' programs come from. Packages are added to those of the machine. */
@@ -41,7 +43,7 @@ export const JobOrigin = z.object({
   scope: Capture.shape.scope,
   /** The job's `exclude`. */
   exclude: z.array(z.string()).optional(),
-  /** The names of the user's variables that were not sent, because they look secret. */
+  /** The names of the user's variables that a command may need, but that its shards do not get. */
   withheldVariables: z.array(z.string()).optional(),
   /** The name of its list in the client's cache. */
   captureList: z.string().optional(),
@@ -83,7 +85,7 @@ function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['soft
 }
 
 export function originOf(packing: Packing, job: FileWork, shardFiles: readonly FoundFile[], spec: JobSpec): JobOrigin {
-  const { workdir, inputs = [], outputs = [], environment } = job;
+  const { workdir, inputs = [], environment } = job;
   const { folder, written, startedAt } = packing;
   const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
   const command = [job.run].flat().join(' ');
@@ -98,7 +100,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
       .filter((file) => file.location !== path.join(root, file.path))
       .map((file) => [file.path, file.location]),
     outFolders: [...written.keys()],
-    outputs,
+    leftOut: leftOutLines(packing.leftOut.filter((each) => isLeftToCheck(each) && !TOOL_FILE.test(each.path))),
     isBare: workdir === false || !isFolder(root),
     software: softwareOf(spec),
     scope: localViewIn(spec.env)?.scope,

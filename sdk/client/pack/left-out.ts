@@ -9,6 +9,7 @@ export const REASONS = {
   secret: 'looks secret',
   webhook: 'has the URL of a webhook',
   personal: 'is a personal folder, of which only the files that the command names are sent',
+  large: 'is above the size limit, so only the files that the command names are sent; --workdir . sends all',
   outerLink: 'is a symbolic link that leads out of the folder',
   letterCase: 'matches the pattern only in another letter case',
   folder: 'is a folder',
@@ -24,10 +25,14 @@ const CHECKED_REASONS: ReadonlySet<string> = new Set([
   REASONS.secret,
   REASONS.outerLink,
   REASONS.personal,
+  REASONS.large,
 ]);
 
-/** What the user is told was left out, each path once. For a checked job, that omits what the check reports if a shard needs it. */
+/** Whether the check reports it if a shard needs this path. */
+export const isLeftToCheck = ({ reason }: LeftOut): boolean => CHECKED_REASONS.has(reason);
+
+/** What the user is told was left out, each path once. */
 export function reportedLeftOut(leftOut: readonly LeftOut[], isChecked: boolean): LeftOut[] {
-  const reported = leftOut.filter(({ reason }) => !isChecked || !CHECKED_REASONS.has(reason));
+  const reported = leftOut.filter((each) => !isChecked || !isLeftToCheck(each));
   return [...new Map(reported.map((entry) => [entry.path, entry])).values()].sort((a, b) => comparePaths(a.path, b.path));
 }

@@ -1,7 +1,7 @@
 import { isBucketUrl } from '#contract/data/buckets.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { checkProduct, type SourceFactor, valueFactors } from '#contract/jobs/spec/shard-product.ts';
+import { productProblem, type SourceFactor, valueFactors } from '#contract/jobs/spec/shard-product.ts';
 import { SourceName, type TableRow } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, readChunks } from '#runtime/files/file-platform.ts';
@@ -16,6 +16,7 @@ import { ProductTable } from './sources/product-table.ts';
 import { packRowFile, readRows, type RowFile, rowFilesOf } from './sources/row-files.ts';
 import { type ReadRows, TableWriter } from './table-writer.ts';
 import type { FoundFile } from './walk-files.ts';
+import { refuseSecrets } from './workdir/withhold.ts';
 
 /** A job's shard source whose files have been found, but not read yet. */
 export interface ShardSource {
@@ -47,6 +48,7 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
     const { each, shardKiB } = shards.files;
     const isPlaced = each && job.run !== undefined;
     const files = await findFiles(packing, root ?? path.resolve(packing.folder, shards.files.root), shards.files, isPlaced);
+    await refuseSecrets(packing, job, files);
     if (each) return fileTable(files, isPlaced, 'shards.files');
     return { files, pack: async () => ({ shards: { inputs: await atField('shards.files', packFileGroups(packing, files, shardKiB)) } }) };
   }
@@ -68,6 +70,7 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
     });
   }
   const files = each && (await atField('shards.each', listShardFolders(packing, await findEach(packing, each))));
+  await refuseSecrets(packing, job, files ?? []);
   if (sources.length > 1) return productOf(packing, job, files, valueFactors(shards), sources);
   if (files !== undefined) return fileTable(files, true, 'shards.each');
   if (rows === undefined) return given(grid === undefined ? { array: array ?? '' } : { grid });
@@ -78,6 +81,11 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
       return { shards: { table }, fields };
     },
   };
+}
+
+function checkProduct(files: number | undefined, factors: readonly SourceFactor[]): void {
+  const problem = productProblem(files, factors);
+  if (problem !== undefined) throw new GridError(problem.code, problem.message, problem);
 }
 
 function given(shards: JobSpec['shards']): ShardSource {

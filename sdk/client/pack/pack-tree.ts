@@ -40,7 +40,6 @@ export async function packTree(packing: Packing, label: string, tree: Tree, last
   packing.step = `reading ${label}`;
   for (const { location } of tree.files) packing.locations.push(location);
   packing.treeFiles.push(tree.files);
-  findHardLinks(packing, tree);
   const group = new ScanGroup(tree.files);
   const sets: PlacedSet[] = [];
   for (const { folder, entries } of cutEntries([...tree.files, ...tree.others].sort(byPath), MAX_BUNDLE_PARTS - last.length)) {
@@ -112,17 +111,6 @@ async function packFileSet(packing: Packing, label: string, tree: Tree, group: S
       yield* (await describedSet()).read(start, end);
     },
   };
-}
-
-function findHardLinks(packing: Packing, { files }: Tree): void {
-  for (const file of files) {
-    if ((file.links ?? 1) < 2) continue;
-    // Another disk may have the same inode number.
-    const identity = `${file.inode} ${file.changedMs}`;
-    const first = packing.linked.get(identity) ?? file;
-    packing.linked.set(identity, first);
-    if (first.location !== file.location) packing.hardLinks ??= `${first.path} and ${file.path}`;
-  }
 }
 
 async function fileSetOf(packing: Packing, label: string, { files, others }: Tree): Promise<FileSet> {

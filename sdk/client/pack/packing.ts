@@ -173,10 +173,6 @@ export class Packing {
   readonly treeFiles: (readonly FoundFile[])[] = [];
   /** The modification times of the files and folders of the working directory, by path, in milliseconds. */
   readonly times = new Map<string, number>();
-  /** The first name of each file of a bundle that has several hard links, by its identity. */
-  readonly linked = new Map<string, { readonly path: string; readonly location: string }>();
-  /** The first two names that are hard links to one file. */
-  hardLinks: string | undefined;
   /** A part of the command or its scripts that appears to depend on the times of files. */
   timeReader: string | undefined;
   /** Wall clock, ms: before any file was looked at. */

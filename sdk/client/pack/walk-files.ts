@@ -39,10 +39,10 @@ export function fileAt(location: string, name: string): FoundFile | null {
   const stats = statSync(location);
   if (!stats.isFile()) return null;
   checkReadable(location, stats);
-  const { size, mtimeMs: modifiedMs, ctimeMs: changedMs, ino: inode, nlink: links } = stats;
+  const { size, mtimeMs: modifiedMs, ctimeMs: changedMs, ino: inode } = stats;
   const executable = isExecutable(location, stats.mode);
   const isUsual = system === 'win32' || system === 'browser' || (stats.mode & 0o777) === modeOf({ executable });
-  return { path: name, location, size, modifiedMs, changedMs, inode, links, executable, mode: isUsual ? undefined : stats.mode & 0o777 };
+  return { path: name, location, size, modifiedMs, changedMs, inode, executable, mode: isUsual ? undefined : stats.mode & 0o777 };
 }
 
 /** The entry of an input folder with this `Stats.mode`. Its owner has all permissions in a shard. */

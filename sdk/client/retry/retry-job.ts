@@ -64,8 +64,10 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   // The grid explains why it refuses any other job. It accepts one that is done only if it is a session, or an output is lost.
   if (job.state !== 'failed' && job.state !== 'cancelled' && !(job.state === 'done' && (order.update || job.session)))
     return { job: await retry(), notes: [] };
-  rememberOrigin(order.id, origin && order.update ? { ...origin, packedAt: Date.now() } : origin);
-  if (!order.update) return { notes: await staleFilesNotes(client, job, order), job: await retry() };
+  if (!order.update) {
+    rememberOrigin(order.id, origin);
+    return { notes: await staleFilesNotes(client, job, order), job: await retry() };
+  }
 
   if (applied !== undefined && !order.failed) {
     throw new GridError('BAD_REQUEST', `the changes of job ${id} were applied, so its shards would run on their own output`, {
@@ -82,6 +84,9 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   const { changes, differences, kept, times: ownTimes, packing } = await packPresentFiles(client, job, files, order);
   try {
     const isSameFolder = origin?.root === path.resolve(packing.folder, order.workdir ?? '.');
+    // The shards report the paths of the job's first folder, which say nothing about another one.
+    const presentOrigin = origin && isSameFolder ? { ...origin, packedAt: packing.startedAt } : undefined;
+    rememberOrigin(order.id, presentOrigin);
     const present = await presentCaptured(captured, isSameFolder ? origin : undefined);
     const last = (present?.bundles ?? captured).map(({ entries: _entries, ...bundle }) => bundle);
     const times = ownTimes && (present?.times ?? ownTimes);

@@ -55,10 +55,11 @@ function plainWords(words: readonly string[]): string[] {
   const end = words.findIndex((word) => FILLS_BRACES.test(word));
   const own = end < 0 ? words : words.slice(0, end);
   const program = own.findIndex((word) => TAKES_CODE.test(word));
+  if (program < 0) return [...own];
   let code = program + 1;
-  while (program >= 0 && own[code]?.startsWith('-') === true) code += OPTION_VALUES.find(([form]) => form.test(own[code] ?? ''))?.[1] ?? 1;
+  while (own[code]?.startsWith('-') === true) code += OPTION_VALUES.find(([form]) => form.test(own[code] ?? ''))?.[1] ?? 1;
   const isValue = (n: number): boolean => own[n - 1] === '-e' || own[n - 2]?.startsWith('--arg') === true;
-  return own.filter((_, n) => program < 0 || n < program || (n > code && !isValue(n)));
+  return own.filter((_, n) => n < program || (n > code && !isValue(n)));
 }
 
 /** One letter added or dropped, or two swapped. One that is replaced often gives another real name, such as `step` for `stem`. */

@@ -75,7 +75,7 @@ async function walkIfSmall(packing: Packing, root: string, rules: TreeRules, may
     return await walkTree(packing, root, rules);
   } catch (error) {
     if (!mayGiveUp || !(error instanceof GridError) || error.code !== 'TOO_LARGE') throw error;
-    packing.leftOut.length = length;
+    packing.leftOut.splice(length, Infinity, { path: './', reason: REASONS.large });
     packing.times.clear();
     for (const [name, time] of times) packing.times.set(name, time);
     return null;

@@ -1,14 +1,18 @@
 import { groupBy } from '#contract/group-by.ts';
-import { JobFile, JobsFile } from '#contract/jobs/job-file.ts';
+import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { MIB } from '#contract/primitives.ts';
-import { ifPossible } from '#runtime/errors.ts';
-import { readText, sha256Of } from '#runtime/files/file-platform.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { path, readText, sha256Of } from '#runtime/files/file-platform.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { PATTERNS } from '../../file-rules/patterns.ts';
 import { isPackageSource, isSecretFile, startOf } from '../../file-rules/secrets.ts';
+import { listed } from '../amounts.ts';
+import { placeOf } from '../find-inputs.ts';
 import type { LeftOut, Packing } from '../packing.ts';
 import { readBounded } from '../read-bounded.ts';
 import { ScanGroup } from '../scan/scan-group.ts';
+import type { ShardItem } from '../shard-folders.ts';
 import { type FoundFile, REASONS } from '../walk-files.ts';
 
 /** The findings are cached for batches of about this many neighbouring files, so that an edit costs only its batch. */
@@ -40,6 +44,25 @@ export async function withholdSecrets(packing: Packing, files: readonly FoundFil
   group.save();
   for (const entry of found) packing.leftOut.push(entry);
   return new Set(found.map(({ path }) => path));
+}
+
+/** A shard cannot do without its own files, so a pattern must not match a secret that the job does not name. @throws GridError BAD_SPEC */
+export async function refuseSecrets(packing: Packing, { inputs = [], shards }: FileWork, items: readonly ShardItem[]): Promise<void> {
+  const names = [...inputs, ...(('each' in shards && shards.each) || [])];
+  const named = new Set(names.map((name) => placeOf(packing, path.resolve(packing.folder, name))));
+  const files = items.flatMap((item) => item.tree?.files ?? item);
+  const unnamed = files.filter((file) => !parentsOf(`${file.path}/`).some((step) => named.has(step)));
+  const secrets = unnamed.length === 0 ? [] : [...(await withholdSecrets(packing, unnamed))];
+  if (secrets.length === 0) return;
+  const [input, exclude] = packing.options.fromFlags === true ? ['--input', '--exclude'] : ['`inputs`', '`exclude`'];
+  throw new GridError(
+    'BAD_SPEC',
+    `the files of the shards include ${listed(secrets)}, which ${secrets.length > 1 ? 'look' : 'looks'} secret`,
+    {
+      path: 'shards',
+      fix: `leave such a file out with ${exclude}, or name it or its folder with ${input} to send it`,
+    },
+  );
 }
 
 async function secretsAmong(packing: Packing, files: readonly FoundFile[]): Promise<LeftOut[]> {

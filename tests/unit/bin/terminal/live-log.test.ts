@@ -12,12 +12,12 @@ function watched() {
   return {
     log,
     shown: () => text,
-    async write(part: string, isUnchecked = false) {
+    write: async (part: string, isUnchecked = false) => {
       log.add({ shard: 0, attempt: 1, device: 'a', stream: 'stderr', offset, base64: btoa(part) });
       offset += part.length;
       await log.advance(isUnchecked);
     },
-    restart() {
+    restart: () => {
       offset = 0;
       log.restart();
     },

@@ -60,8 +60,9 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
   });
 
   it('has its own folder /work if its project is below it', async () => {
-    const env = { ...envOf({ workdir: '/work/p' }), PYTHONPATH: '/work/src:/work/p/lib' };
-    expect(await twice('echo $(pwd -P; ls /work) $PYTHONPATH', { env })).toBe('/work/p p /work/p/src:/work/p/lib\n');
+    const env = { ...envOf({ workdir: '/work/p' }), PYTHONPATH: '/work/src:/work/p/lib:/work/team' };
+    const layers = [writeLayer(folder, { 'src/a.py': '' })];
+    expect(await twice('echo $(pwd -P; ls /work) $PYTHONPATH', { env, layers })).toBe('/work/p p /work/p/src:/work/p/lib:/work/team\n');
   });
 
   it('counts its home folder as scratch space', async () => {
@@ -122,6 +123,7 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
       expect.stringContaining(`wrote ${HOME}/result.txt outside the working directory: write below it, or add --capture`),
     ],
     ['mkdir ../out; : >../out/x.csv', expect.stringContaining(`--output '${HOME}/code/out/*.csv'`)],
+    ['mkdir -p ../out/l2_cache; : >../out/l2_cache/x.csv', expect.stringContaining('out/l2_cache/x.csv outside')],
   ])('returns its files, or fails: %s', async (script, expected) => {
     expect(await resultOf(script)).toEqual(expected);
   });

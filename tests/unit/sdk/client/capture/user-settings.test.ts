@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync } from 'node:fs';
+import { hostname } from 'node:os';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
@@ -45,6 +46,39 @@ describe('the variables of a plain job', () => {
     expect([inImage['PATH'], kept(inImage)]).toEqual(['/app', ['DATA', 'DRIVE', 'URL', 'MODEL']]);
   });
 
+  it('bring values that only resemble a path, and paths in the project, to another system', () => {
+    const shell = { SEPARATOR: '\\t', ROUTE: '/api/v1', DATA: `${PROJECT}/data` };
+    expect(inShard(shell, { view: { platform: 'aix' } })).toMatchObject(shell);
+  });
+
+  it('keep their URLs if the home folder is the root', () => {
+    expect(inShard({ HOME: '/', URL: 'https://a.b/c' })).toMatchObject({ URL: 'https://a.b/c' });
+  });
+
+  it('include settings that have the name of a variable of the login', () => {
+    const own = {
+      TEMP: '0.7',
+      WINDOW: '50',
+      LINES: '100',
+      WARP_SIZE: '32',
+      OS: 'linux',
+      MAIL: 'a@b.test',
+      TERM: 'apple',
+      HOSTNAME: 'db-7',
+    };
+    expect(inShard(own)).toMatchObject(own);
+    const ofLogin = {
+      TEMP: '/tmp/a',
+      STY: '1.a',
+      WINDOW: '0',
+      MAIL: '/var/mail/a',
+      TERM: 'xterm-kitty',
+      DISPLAY: ':0',
+      HOSTNAME: hostname(),
+    };
+    expect(Object.keys(inShard(ofLogin)).filter((name) => name in ofLogin)).toEqual([]);
+  });
+
   it('follow the project and the home folder in a sandbox without mounts', () => {
     const tree = { PWD: '/s/work', HOME: '/s/tmp', TMPDIR: '/s/tmp' };
     expect(inShard({ PYTHONPATH: `${PROJECT}/src:/home/ana/lib`, PATH: `/tmp:${PROJECT}/bin` }, { tree })).toMatchObject({
@@ -60,7 +94,7 @@ describe('the variables of a plain job', () => {
       return settingsOf({ ...shell, PATH: `/sbin:/gone/${id}:`.repeat(Number(id)) + '/bin' }, { cache: true });
     });
     expect(second).toEqual(first);
-    expect(first.withheld).toEqual(['GITHUB_RUN_ID']);
+    expect(first.withheld).toEqual(['COLUMNS', 'GITHUB_RUN_ID']);
     expect(inShard({ GITHUB_RUN_ID: '1' })).toHaveProperty('GITHUB_RUN_ID');
   });
 

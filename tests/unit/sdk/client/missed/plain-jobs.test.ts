@@ -19,6 +19,10 @@ const FILES = {
   'p/mixed/id_rsa': '-----BEGIN OPENSSH PRIVATE KEY-----\nmadeUpMadeUpMadeUpMadeUpMadeUpMadeUpMadeUpMadeUpMadeUp\n',
   'p/__pycache__/a.pyc': '',
   'p/node_modules/x/index.js': '',
+  'p/conf/a.json': '',
+  'p/conf/app.yaml': 'password: Made-up-4711\n',
+  'Downloads/a.csv': '',
+  'notes/id_rsa': '',
   'rates/a': '',
   '.gitconfig': '',
   '.cache/tool/a': '',
@@ -45,6 +49,8 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['missing data/a.csv', {}, '--input data'],
     ['listing data 0', { scope: 'project' }, '--input data'],
     ['missing mixed/a.csv', {}, '--input mixed/a.csv'],
+    ['missing conf/a.json', {}, '--input conf/a.json'],
+    ['missing ~/Downloads/a.csv', {}, expect.stringMatching(/Downloads\/a\.csv$/)],
     ['unsent mixed/id_rsa', {}, '--input mixed/id_rsa'],
     ['missing node_modules/x/index.js', {}, '--capture'],
     ['missing ~/.gitconfig', {}, '--capture'],
@@ -53,7 +59,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['connection db.example:5432', {}, '--allow-host db.example:5432'],
     ['input', {}, '--stdin'],
   ])('that reports "%s" with %j is told to add %s', async (line, settings, options) => {
-    expect((await judge([[line]], settings)).split('. Add ')[1]).toBe(options);
+    expect((await judge([[line]], settings)).split('. Add ')[1]).toEqual(options);
   });
 
   it.each([
@@ -66,6 +72,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['missing /usr/bin/env', {}],
     ['missing ~/.cache/tool/a', {}],
     ['missing ~/.aws', {}],
+    ['unsent ~/notes/id_rsa', {}],
     ['missing ~/.aws/credentials', {}],
     ['missing ~/.gitconfig', { declares: 'other' }],
     ['missing ~/rates/a', { scope: 'project' }],

@@ -199,3 +199,20 @@ describe('`exclude`', () => {
     expect(jobOfFlags(['true'], flags).job.exclude).toEqual(['*.raw', '/a', '/b', '/c']);
   });
 });
+
+describe('a secret among the files of the shards', () => {
+  const files = { 'in/a.txt': '', 'in/id_rsa': KEY };
+
+  it.each(['in/*', '*/'])('is refused if only the pattern %s matches it', async (each) => {
+    await expect(pack(await folderWith(files), { shards: { each } })).rejects.toThrow('in/id_rsa, which looks secret');
+  });
+
+  it.each<[object, boolean]>([
+    [{ shards: { each: 'in/id_rsa' } }, true],
+    [{ shards: { each: 'in/' } }, true],
+    [{ shards: { each: 'in/*' }, inputs: ['in'] }, true],
+    [{ shards: { each: 'in/*' }, exclude: ['id_rsa'] }, false],
+  ])('is sent only if the job names it or its folder: %j', async (job, isSent) => {
+    expect((await allBytesOf(await pack(await folderWith(files), job))).includes(CANARY)).toBe(isSent);
+  });
+});

@@ -1,0 +1,15 @@
+import { expect, it } from 'vitest';
+
+import { packTimes } from '#sdk/client/pack/pack-times.ts';
+import { Packing } from '#sdk/client/pack/packing.ts';
+
+it.each([
+  [250_000, 6, true],
+  [250_001, 6, false],
+  [8_000, 2_000, true],
+  [8_400, 2_000, false],
+])('keeps the times of %i files with paths of %i bytes, or warns', (count, length, isKept) => {
+  const packing = new Packing('/');
+  for (let n = 0; n < count; n++) packing.times.set(String(n).padStart(6, '0').padEnd(length, 'x'), 1);
+  expect([packTimes(packing) !== undefined, packing.warnings.length]).toEqual([isKept, isKept ? 0 : 1]);
+});
