@@ -145,7 +145,7 @@ it('continues from its applied files that git ignores, and gives them one time t
     corpgrid('run', '--apply', '--', 'sh', '-c', `mkdir -p out/empty; printf ${step} >> out/log; touch stamp; ls`);
   await apply('1');
   const second = await apply('2');
-  expect(second, second.stderr).toMatchObject({ code: 0, stdout: 'out\nstamp\n' });
+  expect(second, second.stderr).toMatchObject({ code: 0, stdout: 'out\nown.env\nstamp\n' });
   expect((await readFiles(folder))['out/log']).toBe('12');
   expect(await timeOf('stamp')).toBe(await timeOf('out/log'));
   await writeFiles(folder, { 'out/log': 'edited' });

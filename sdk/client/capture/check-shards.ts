@@ -140,11 +140,12 @@ export class ShardChecker {
   }
 
   #compare([kind, subject, detail]: Observation): Found {
-    const { scope, needsOwnFile } = this.#origin;
+    const { scope, software, needsOwnFile } = this.#origin;
     if (kind === 'input') return this.#origin.hasEmptyInput ? undefined : differenceAt(kind, '');
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
-    if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
+    // An image takes the place of the user's software.
+    if (kind === 'unfound') return scope === 'user' && software !== 'image' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
     if (named === undefined || belongsToMachine(named) || this.disk.isExcluded(named)) return undefined;
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
@@ -159,14 +160,12 @@ export class ShardChecker {
   #softwareAt(subject: string): Found {
     const location = path.posix.resolve('/', subject);
     if (belongsToMachine(location)) return undefined;
-    // An image has its own libraries, and so has another system.
-    const isComparable = process.platform === 'linux' && (this.#origin.software !== 'image' || isProgramPath(location));
     const program = isProgramPath(location) ? programOnPath(location, this.disk) : undefined;
     // The search of the user's PATH has then reported the program as a missing file.
     if (program !== undefined && process.platform === 'linux' && counts(program, this.#origin, this.#home)) return undefined;
     // Every search of the PATH tries this folder. A program that looks only elsewhere, as gcc does, would not find the user's either.
     const searched = path.posix.dirname(location) === '/usr/bin' ? program : undefined;
-    const found = searched ?? (isComparable && this.disk.find(location) !== undefined ? location : undefined);
+    const found = searched ?? (process.platform === 'linux' && this.disk.find(location) !== undefined ? location : undefined);
     return found === undefined ? undefined : differenceAt('software', found);
   }
 

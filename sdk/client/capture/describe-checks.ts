@@ -37,6 +37,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string) => string
 
 /** What else the user can do than to add the options that send it. */
 const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
+  software: '--clean accepts a machine without it',
   input: 'If the command needs no input, run it with < /dev/null',
   secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
   unreadable: '--exclude hides it from the command',

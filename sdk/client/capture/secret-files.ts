@@ -3,8 +3,7 @@ import { lstatSync } from 'node:fs';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { isPackageSource, isSecretFile, startOf } from '../file-rules/secrets.ts';
-import type { FoundFile } from '../pack/walk-files.ts';
-import { foundFile } from '../installed/system-tree.ts';
+import { type FoundFile, foundFile } from '../pack/found-file.ts';
 
 /** What the distribution has installed. */
 const DISTRIBUTED = /^\/(usr\/(s?bin|lib\w*|share|include)|s?bin|lib\w*)\//;

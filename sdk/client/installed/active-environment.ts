@@ -21,11 +21,10 @@ import { startedPrograms } from '../pack/command-review.ts';
 import { commandFiles, generatedBundle, projectVariables } from '../pack/environment/link-projects.ts';
 import { parsed } from '../pack/environment/package-files.ts';
 import { DEFAULT_CUDA, NoBuilder, type PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import { type FoundFile, foundFile } from '../pack/found-file.ts';
 import { packTree } from '../pack/pack-tree.ts';
 import type { Packing, PackOptions } from '../pack/packing.ts';
-import type { FoundFile } from '../pack/walk-files.ts';
 import { locateProgram, SHELL_WORD, type Variables } from './locate-program.ts';
-import { foundFile } from './system-tree.ts';
 
 /**
  * Gives a command the packages of the user's active virtual or conda environment. The Python client's `_describe.py` decides which packages

@@ -4,7 +4,8 @@ import path from 'node:path';
 import { ifPossible } from '#runtime/errors.ts';
 import { type DebianPackage, settingsOf } from '#runtime/os/debian-packages.ts';
 
-import { type Packing, unreadableReason } from '../pack/packing.ts';
+import { unreadableReason } from '../pack/left-out.ts';
+import type { Packing } from '../pack/packing.ts';
 import { inspectFiles } from './inspect-files.ts';
 import { installationOf, softwareIn, virtualEnvironmentOf } from './installation-folder.ts';
 import { behindShim, locateProgram, type Variables } from './locate-program.ts';

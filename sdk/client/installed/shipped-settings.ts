@@ -10,7 +10,8 @@ import { clientCache } from '#runtime/programs/locations.js';
 
 import type { Packing } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
-import { foundFile, type SystemTree } from './system-tree.ts';
+import { foundFile } from '../pack/found-file.ts';
+import type { SystemTree } from './system-tree.ts';
 
 const TIMEOUT_MS = 120_000;
 const RETRY_AFTER_MS = 3_600_000;

@@ -6,8 +6,8 @@ import { checkTotals } from '#runtime/environments/manifest.ts';
 import { checkReadable } from '#runtime/files/file-platform.ts';
 import { type PackagedSetting, readUnchanged } from '#runtime/os/packaged-settings.ts';
 
-import { unreadableReason } from '../pack/packing.ts';
-import type { FoundFile } from '../pack/walk-files.ts';
+import { type FoundFile, foundFile } from '../pack/found-file.ts';
+import { unreadableReason } from '../pack/left-out.ts';
 
 /** A sandbox has its own folders at these paths. */
 const SANDBOX_FOLDERS = /^\/(tmp|run|work|data)(\/|$)/;
@@ -18,10 +18,6 @@ const MAX_LINKS = 40;
 /** The path at which a shard sees a file that `--bring` sends: its own path, or that path below /brought if the sandbox uses it. */
 export function placeOf(location: string): string {
   return SANDBOX_FOLDERS.test(location) ? `/brought${location}` : location;
-}
-
-export function foundFile(name: string, location: string, { size, mtimeMs, ctimeMs, ino, mode }: Stats): FoundFile {
-  return { path: name, location, size, modifiedMs: mtimeMs, changedMs: ctimeMs, inode: ino, executable: (mode & 0o111) !== 0 };
 }
 
 /** A selection of this machine's files, links and folders, by absolute paths that lead through no link. */

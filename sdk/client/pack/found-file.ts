@@ -1,3 +1,5 @@
+import type { Stats } from 'node:fs';
+
 /** An input file of a shard. */
 export interface FoundFile {
   /** The file's name in the job, with `/` between the parts. */
@@ -14,4 +16,8 @@ export interface FoundFile {
   readonly mode?: number | undefined;
   /** The entry is a folder, whose contents are not listed yet. */
   readonly isFolder?: true;
+}
+
+export function foundFile(name: string, location: string, { size, mtimeMs, ctimeMs, ino, mode }: Stats): FoundFile {
+  return { path: name, location, size, modifiedMs: mtimeMs, changedMs: ctimeMs, inode: ino, executable: (mode & 0o111) !== 0 };
 }

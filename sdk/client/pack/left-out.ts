@@ -36,3 +36,12 @@ export function reportedLeftOut(leftOut: readonly LeftOut[], isChecked: boolean)
   const reported = leftOut.filter((each) => !isChecked || !isLeftToCheck(each));
   return [...new Map(reported.map((entry) => [entry.path, entry])).values()].sort((a, b) => comparePaths(a.path, b.path));
 }
+
+/** Why a call of the file system failed, as the rest of a sentence that starts with the path. */
+export function unreadableReason(error: unknown): string {
+  const { code, path = '' } = error as NodeJS.ErrnoException;
+  if (code === 'EACCES' || code === 'EPERM') return 'may not be read';
+  if (code === 'EISDIR') return 'is a folder, not a file';
+  if (code === 'ENOENT' && path.includes('\ufffd')) return 'has a name that is not UTF-8';
+  return code === 'ENOENT' ? 'does not exist' : `cannot be read (${code ?? String(error)})`;
+}

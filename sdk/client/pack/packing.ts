@@ -10,6 +10,7 @@ import { Spool } from '#runtime/files/spool.ts';
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
 import { excludedBy } from './excluded.ts';
+import { unreadableReason } from './left-out.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
 import type { FoundFile } from './found-file.ts';
 
@@ -249,15 +250,6 @@ export class Packing {
   close(): void {
     for (const spool of this.#spools) spool.close();
   }
-}
-
-/** Why a call of the file system failed, as the rest of a sentence that starts with the path. */
-export function unreadableReason(error: unknown): string {
-  const { code, path = '' } = error as NodeJS.ErrnoException;
-  if (code === 'EACCES' || code === 'EPERM') return 'may not be read';
-  if (code === 'EISDIR') return 'is a folder, not a file';
-  if (code === 'ENOENT' && path.includes('\ufffd')) return 'has a name that is not UTF-8';
-  return code === 'ENOENT' ? 'does not exist' : `cannot be read (${code ?? String(error)})`;
 }
 
 /** Awaits `work`, and adds `field` to a GridError that names no field. */

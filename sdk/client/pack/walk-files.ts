@@ -7,8 +7,8 @@ import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
 import type { FoundFile } from './found-file.ts';
-import { REASONS } from './left-out.ts';
-import { type Packing, unreadableReason } from './packing.ts';
+import { REASONS, unreadableReason } from './left-out.ts';
+import type { Packing } from './packing.ts';
 
 export { type FoundFile, REASONS };
 

@@ -9,7 +9,8 @@ import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 import { counted, sizeText } from './amounts.ts';
 import { pathBelow } from './find-inputs.ts';
 import { GitIgnore } from './git-ignore.ts';
-import { type Packing, unreadableReason } from './packing.ts';
+import { unreadableReason } from './left-out.ts';
+import type { Packing } from './packing.ts';
 import { fileAt, folderEntry, type FoundFile, REASONS } from './walk-files.ts';
 
 /** Hidden files that programs load by themselves. Other hidden files may hold a bare password, which nothing would recognize. */

@@ -33,7 +33,8 @@ export async function findApplied(client: GridClient, job: JobSummary, folder: s
       await local.read(entries.map(({ path }) => path));
       for (const path of deleted) if (local.versionAt(path) === ABSENT) applied.add(path);
       for (const entry of entries.filter(({ type }) => type !== 'folder')) {
-        const [before, present] = [versionOf(inputAt(entry.path)), local.versionAt(entry.path)];
+        const before = versionOf(inputAt(entry.path));
+        const present = local.versionAt(entry.path);
         if (present === versionOf(entry)) applied.add(entry.path);
         else if (![before, present].includes(ABSENT) && present !== before) edited.add(entry.path);
         // A download may have put a new declared output there.

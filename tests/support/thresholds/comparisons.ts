@@ -101,7 +101,7 @@ export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean):
     return same(
       { rows },
       `corpgrid run --no-workdir --jsonl rows --env V={v} -- cat | cksum; IN=rows corpgrid run --no-workdir --stdin -- cksum`,
-      'tr -d "\\n" < rows | cksum; cksum < rows',
+      'cksum < rows; cksum < rows',
     );
   });
 

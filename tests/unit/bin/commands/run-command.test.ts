@@ -19,7 +19,9 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
   });
   await downloadFiles(`${folder}/out`, { old: '' });
   const { env, specs } = await uploadSink();
-  const flags = ['--each', 'in/*.txt', '--input', 'ref.bin', '--out', 'out', '--no-wait'];
+  const flags = ['--each', 'in/*.txt', '--input', 'ref.bin', '--out', 'out', '--no-wait', '--clean'];
+  // The name of the printed job file is among those that shards see.
+  writeFileSync(path.join(folder, '.job.yaml'), '');
   const command = ['--', 'python3', 'main.py', '--name', '{file}', '007', '{typo}', '--'];
   const first = await runCorpgrid(['run', ...flags, '--json', ...command], env, folder);
   expect([first.code, JSON.parse(first.stdout)]).toMatchObject([0, { name: 'python3', shards: 1 }]);

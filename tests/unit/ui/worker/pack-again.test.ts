@@ -18,6 +18,8 @@ type Files = Record<string, string>;
 
 const packed = async (files: Files, job: object) => packIn(await folderWith(files), { run: 'true', ...job });
 const inputsOf = async (job: PackedJob) => (await rowsOf(job)).map(({ data: _data, ...row }) => row);
+/** The last bundle of a job from a job file has the names of its unsent files. */
+const userBundles = ({ spec }: PackedJob) => spec.bundles?.slice(0, -1);
 const withoutRoles = (job: PackedJob): PackedJob => ({ ...job, spec: { ...job.spec, fileRoles: undefined } });
 
 async function again(first: PackedJob, files: Files, edits: Partial<JobForm> = {}, choices: Partial<Earlier> = {}) {
@@ -37,6 +39,7 @@ async function again(first: PackedJob, files: Files, edits: Partial<JobForm> = {
     return new Response(bytes.subarray(start, last + 1), { status: 206 });
   }
   const job = await packJob(jobOfFlags(command, flags).job, await folderWith(files), randomUUID(), {
+    isUnfollowed: true,
     async withEarlier(fields, packing) {
       const repeated = await packAgain(packing, fields, { earlier, dropped, named: [], fetchInput });
       comparison = repeated.comparison;
@@ -66,7 +69,7 @@ it.each(SOURCES.slice(0, 4))('a job with %j is repeated as the CLI packs the mer
       const expected = await packed({ ...PROJECT, ...CHANGES }, { shards, inputs });
       const job = await again(first, CHANGES, { source: Object.keys(shards)[0], ...shards } as Partial<JobForm>);
       expect(await bundlesOf(job), JSON.stringify(shards)).toEqual(await bundlesOf(expected));
-      expect([job.spec.bundles, job.spec.fileRoles]).toEqual([expected.spec.bundles, expected.spec.fileRoles]);
+      expect([userBundles(job), job.spec.fileRoles]).toEqual([userBundles(expected), expected.spec.fileRoles]);
       if ('array' in shards) expect(job.spec.shards).toEqual(shards);
       else expect(await inputsOf(job)).toEqual(await inputsOf(expected));
     }
@@ -122,7 +125,7 @@ it('counts and selects shards, and may drop the earlier files', async () => {
   expect((await again(first, CHANGES, {}, { selection: 'changed' })).warnings.join()).toMatch(/run.sh.*does not count as changed/);
   await expect(again(first, PROJECT, {}, { selection: 'new' })).rejects.toThrow('no shard is new');
   const alone = await again(first, { 'in/b/x.txt': '3' }, {}, { keepsFiles: false });
-  expect([alone.spec.bundles, alone.shards?.removed]).toEqual([undefined, ['in/a/x.txt', 'in/a/y.txt']]);
+  expect([userBundles(alone), alone.shards?.removed]).toEqual([[], ['in/a/x.txt', 'in/a/y.txt']]);
   await expect(again(first, { 'run.sh/x': '' })).rejects.toThrow('do not fit the earlier ones');
 });
 

@@ -165,7 +165,7 @@ function warnOfUnused({ packing, earlier, files }: Work, isPerFile: boolean, tab
   const differing = [...fresh, ...files.changes.changed];
   const warn = (names: readonly string[], text: string): void =>
     void (names.length > 0 && packing.warnings.push(`${listed(names)}: ${text}`));
-  const baseNames = new Set(earlier.bundles.flatMap(({ entries }) => entries.map(({ path }) => paths.basename(path))));
+  const baseNames = new Set(Array.from(files.shared.before.keys(), (name) => paths.basename(name)));
   warn(
     fresh.filter((name) => baseNames.has(paths.basename(name)) && !files.shared.isInInput(name)),
     'a file of that name in another folder is not replaced. To replace it, add the folder that has it',

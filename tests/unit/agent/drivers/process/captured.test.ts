@@ -62,7 +62,7 @@ describe.runIf(hasFullSandbox).each([true, false])('a captured command, with ove
       const record = ({ observations }: { observations: string[][] }) =>
         void seen.push(
           ...observations
-            .filter(([kind, subject]) => subject.startsWith(H) || kind === 'incomplete')
+            .filter(([kind, subject]) => (subject.startsWith(H) && kind !== 'checked') || kind === 'incomplete')
             .map((each) => each.join(' ').replace(H, '~').trim()),
         );
       const output = await outputOf({ run: `${run}; true`, process: { env: envOf(`${H}/p`), layers, ...(isWatched && { record }) } });

@@ -64,7 +64,7 @@ it('sends no secret, no home folder and no changed setting, even through a link'
   const secret = {
     'pip.conf': 'index-url = https://ana:example@index.example',
     'settings.xml': '<password>example</password>',
-    '.env': 'A=1',
+    '.env': 'DB_PASSWORD=example1',
     'credentials.json': '{}',
     'site.conf': 'db_password = example1',
     'server.pem': String(generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })),

@@ -63,7 +63,7 @@ it('equal trees in two folders give equal bundles, whose parts join to one file 
   const files = { 'a.txt': 'one', 'a/large': 'x'.repeat(2 * MIB), 'a/none': '', b: 'two' };
   const [job, other] = [await packIn(await folderWith(files), { run: 'ls' }), await packIn(await folderWith(files), { run: 'ls' })];
   const [bundle = expect.unreachable()] = job.spec.bundles ?? [];
-  expect([bundle.parts?.length, other.spec.bundles]).toEqual([4, [bundle]]);
+  expect([bundle.parts?.length, other.spec.bundles]).toEqual([4, job.spec.bundles]);
   const whole = await wholeFileSetOf(bundle, job.objects);
   expect(Buffer.concat(await Array.fromAsync(whole.open())).equals(fileSetOf(files))).toBe(true);
 });

@@ -19,7 +19,8 @@ describe('values in a job file', () => {
     const { spec } = await pack(`${HEAD}module: a.wasm\nargs: ${list}\nmerge: { args: ${list} }`);
     expect([spec.args, spec.merge?.args]).toEqual([TYPED, TYPED]);
     const env = TYPED.map((value, n) => `  V${n}: ${value}\n`).join('');
-    expect(Object.values((await pack(`${HEAD}run: env\nenv:\n${env}`)).spec.env ?? {})).toEqual(TYPED);
+    const packed = (await pack(`${HEAD}run: env\nenv:\n${env}`)).spec.env ?? {};
+    expect(TYPED.map((_, n) => packed[`V${n}`])).toEqual(TYPED);
     const grid = (await pack(`version: 1\njobs:\n  a: { run: [echo, '{v}'], shards: { grid: { v: ${list} } } }`)).spec;
     expect(TYPED.map((_, shard) => shardCommandOf(grid, shard, null).argv[1])).toEqual(TYPED);
   });

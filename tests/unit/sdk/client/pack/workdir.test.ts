@@ -117,7 +117,7 @@ describe('a file that looks secret', () => {
     expect(await sentBy(folder, { run, ...job })).toEqual([...Object.keys(harmless), 'conf/'].sort());
   });
 
-  it.each([{ inputs: 'id_rsa' }, { inputs: 'conf' }, { shards: { each: 'id_*' } }, { shards: { each: 'conf/' } }])(
+  it.each([{ inputs: 'id_rsa' }, { inputs: 'conf' }, { shards: { each: 'id_rsa' } }, { shards: { each: 'conf/' } }])(
     'is sent without a warning by %j',
     async (job) => {
       const packed = await pack(await folderWith(secrets), job);
