@@ -55,25 +55,20 @@ it('a file that only a shard asks for is not sent', async () => {
   const { shell } = await home({ 'notes/diary': canary });
   // Only the trial has the user's /etc/hostname.
   const run = await shell("corpgrid run --capture -- sh -c 'test -e /etc/hostname || cat ~/notes/diary; true'");
-  expect(run.warnings).toEqual([expect.stringMatching(/~\/notes\/diary.* did not use what they lacked\..* Add .*--input \S+\/notes$/)]);
-  expect([run.code, run.jobs.length, isStored(canary)]).toEqual([0, 1, false]);
+  expect(run.miss).toMatch(/~\/notes\/diary.* did not use what they lacked\..* Add .*--input \S+\/notes$/);
+  expect([run.code, run.jobs.length, isStored(canary)]).toEqual([1, 1, false]);
 });
 
 it.for([
   ['--allow-host localhost', 'the job has a network', (n: number) => `.cache/reads/s${n}`, '~/.cache/reads/s{index}'],
   ['', 'would each need a trial', (n: number) => `reads/s${n}/r`, '~/reads/s{index}/r'],
-] as const)('with "%s" it repeats nothing, because %s, and the printed options repair all shards', async ([flags, why, name, word]) => {
-  const { shell } = await home(numbered(14, name));
+] as const)('with "%s" it gives up, because %s, and the printed options repair all shards', async ([flags, why, name, word]) => {
+  const { shell } = await home(numbered(60, name));
   await shell('corpgrid tenants set default --allow-host localhost:443');
-  const run = (more: string) => shell(`corpgrid run --capture ${flags} ${more} --array 0-13 -- sh -c 'cat ${word}; true'`);
+  const run = (more: string) => shell(`corpgrid run --capture ${flags} ${more} --array 0-59 -- sh -c 'cat ${word}; true'`);
   const first = await run('');
-  expect(first, first.stderr).toMatchObject({
-    code: 0,
-    stdout: '0\n',
-    jobs: [expect.any(String)],
-    warnings: [expect.stringContaining(why)],
-  });
-  expect(await run(first.warnings[0].split('. Add ')[1])).toMatchObject({ stdout: lines(14), warnings: [] });
+  expect(first, first.stderr).toMatchObject({ code: 1, miss: expect.stringContaining(why) });
+  expect(await run(first.miss.split('. Add ')[1])).toMatchObject({ code: 0, stdout: lines(60), warnings: [] });
 });
 
 async function unfollowed() {
@@ -84,49 +79,45 @@ async function unfollowed() {
   return { shell, run, id };
 }
 
-it('a job that nobody follows is compared later, and no colleague can repair it', async () => {
+it('a job that nobody follows is repaired later, but not by a colleague', async () => {
   const { shell, id } = await unfollowed();
-  const warnings = [expect.stringContaining('shard 1 looked for ~/lib/1')];
-  expect(await shell(`corpgrid results ${id}`)).toMatchObject({ code: 0, stdout: '0\n', warnings });
   const { key } = JSON.parse((await shell('corpgrid keys create colleague --role submitter --json')).stdout);
   await expect(createGridClient({ url: grid.url, key }).repair(id, { shards: [1] })).rejects.toMatchObject({ code: 'FORBIDDEN' });
+  expect(await shell(`corpgrid results ${id}`)).toMatchObject({ code: 0, stdout: lines(2), warnings: [] });
 });
 
-it('a job that uses marked results has their warning', async () => {
+it('a job that uses marked results fails too', async () => {
   const { shell } = await home(numbered(2, (n) => `lib/${n}`));
   const first = await shell(
     "corpgrid run --capture --no-wait --json --array 0-1 --output 'o{index}' -- sh -c 'cat ~/lib/{index} > o{index}; true'",
   );
-  const { warnings } = await shell(`corpgrid run --from ${JSON.parse(first.stdout).id} -- cat o0 o1`);
-  expect(warnings).toEqual([expect.stringMatching(/whose results this job uses, shard 1 looked for ~\/lib\/1/)]);
+  const { miss } = await shell(`corpgrid run --from ${JSON.parse(first.stdout).id} -- cat o0 o1`);
+  expect(miss).toMatch(/whose results this job uses, .*shard 1 lacked ~\/lib\/1/);
 });
 
-it('sends the user’s own file in the results folder, and names a folder of downloads that a shard creates again', async () => {
+it('sends the user’s own file in the results folder, and lets a shard create a folder of downloads again', async () => {
   const { shell } = await home({});
   const run = (script: string) =>
     shell(`corpgrid run --capture --output out -- sh -c 'mkdir -p results; (${script}) > out; true'; cat results/out`);
   await run('echo 1');
-  expect((await run('echo 2')).stderr).toContain('note: shard 0 created results as a new folder');
+  expect(await run('echo 2')).toMatchObject({ code: 0, stdout: '2\n' });
   await shell('echo 41 > results/baseline');
   expect(await run('cat results/baseline')).toMatchObject({ stdout: expect.stringMatching(/41\n$/), warnings: [] });
 });
 
-it.for(['../store/*.txt', 'data/*.txt'])('warns if a shard of --each %s lacks what is beside the original of its file', async (pattern) => {
+it.for(['../store/*.txt', 'data/*.txt'])('fails if a shard of --each %s lacks what is beside the original of its file', async (pattern) => {
   const { shell } = await home({ 'store/a.txt': '', 'store/a.txt.idx': '', 'project/data/b.txt': '-> ../../store/a.txt' });
   const run = (suffix: string) => shell(`corpgrid run --capture --each '${pattern}' -- sh -c 'cat $(realpath {file}).${suffix}; true'`);
-  expect((await run('idx')).warnings).toEqual([expect.stringContaining('lacked ~/store/a.txt.idx beside')]);
-  expect((await run('other')).warnings).toEqual([]);
+  expect((await run('idx')).miss).toContain('lacked ~/store/a.txt.idx beside');
+  expect(await run('other')).toMatchObject({ code: 0, warnings: [] });
 });
 
 it.for([
   ["'../store/*/x'", 'ls $(dirname {file})', 'lacked ~/store/a beside'],
   ["'../store/*/x'", 'cat $(dirname {file})/../meta', 'lacked ~/store/meta beside'],
-  ["'s/*/'", 'realpath {file}/ref', 'no link that leads out of their folders (s/a/ref)'],
-])('--each %s with `%s` warns that the shard %s', async ([pattern, script, text]) => {
-  const { shell } = await home({ 'store/a/x': '', 'store/a/y': '', 'store/meta': '', 'project/s/a/ref': '-> ../../../store/meta' });
-  expect((await shell(`corpgrid run --capture --each ${pattern} -- sh -c '${script}; true'`)).warnings).toEqual([
-    expect.stringContaining(text),
-  ]);
+])('--each %s with `%s` fails, because the shard %s', async ([pattern, script, text]) => {
+  const { shell } = await home({ 'store/a/x': '', 'store/a/y': '', 'store/meta': '' });
+  expect((await shell(`corpgrid run --capture --each ${pattern} -- sh -c '${script}; true'`)).miss).toContain(text);
 });
 
 it('--cache warns of a script outside the project that reads the times of files', async () => {
@@ -180,7 +171,7 @@ it('no later run sends a folder that the user has declined', async () => {
   const { shell } = await home(numbered(4, (n) => `reads/${n}`));
   const answers = '(for word in "y these" "n all"; do until grep -qs "Send ${word#* }" ~/log; do sleep 0.1; done; echo ${word% *}; done)';
   const run = await shell(`${answers} | script -qefc "corpgrid run --capture --array 0-3 -- sh -c 'cat ~/reads/{index}; true'" ~/log`);
-  expect(run.stdout).toMatch(/Send all files in ~\/reads\/[^]*warning: .*nothing was sent/);
+  expect(run.stdout).toMatch(/Send all files in ~\/reads\/[^]*error: .*nothing was sent/);
   expect((await shell("corpgrid run --capture --no-wait --array 0-3 -- sh -c 'cat ~/reads/{index}; true'")).stderr).not.toContain(
     'captured folders',
   );
@@ -244,19 +235,15 @@ it('sends exported functions, writes below a folder of another user, and says th
   const run = await shell(
     `${foreign}; rate() { echo 21; }; export -f rate; corpgrid run --capture --watch off -- bash -ec 'date > ~/.tool/last; rate; cat ~/table'`,
   );
-  expect(run, run.stderr).toMatchObject({ stdout: '21\n42\n', warnings: [], stderr: expect.stringContaining('the job was not checked') });
+  expect(run, run.stderr).toMatchObject({
+    stdout: '21\n42\n',
+    warnings: [],
+    stderr: expect.stringContaining('not checked: the job has --watch off'),
+  });
 });
 
 it('keeps the time of the working directory', async () => {
   const { shell } = await home({ 'project/own': '4' });
   const run = await shell("touch -d @1500000000 .; corpgrid run --capture -- sh -c 'cat own >&2; stat -c %Y .'");
   expect(run, run.stderr).toMatchObject({ stdout: '1500000000\n' });
-});
-
-it('offers --capture on a terminal, also for a program that make has not found', async () => {
-  const { shell } = await home({ 'bin/housecalc': '#!/bin/sh\necho 42', 'project/Makefile': 'all:\n\t@housecalc\n' });
-  const answers =
-    '(until grep -qs "again with" ~/log; do sleep 0.1; done; echo y; until grep -q "Send " ~/log; do sleep 0.1; done; echo y)';
-  const run = await shell(`${answers} | PATH=$PATH:~/bin script -qefc 'corpgrid run -- make' ~/log`);
-  expect(run).toMatchObject({ code: 0, stdout: expect.stringMatching(/Add --capture[^]*again with --capture[^]*42\r\n/) });
 });

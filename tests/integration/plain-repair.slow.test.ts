@@ -51,6 +51,19 @@ it('repairs a long job once, although only one shard has run and each reads anot
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '0\n1\n2\n3\n', trials: 2, jobs: { length: 2 } });
 });
 
+it('needs two trials for an ignored folder of each sample', async () => {
+  const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`project/data/s${n}/${n}.fq`, `${n}\n`]));
+  const { shell } = await home({ ...files, 'project/.gitignore': 'data' });
+  const run = await shell('corpgrid run --array 0-11 -- cat data/s{index}/{index}.fq');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: Object.values(files).join(''), trials: 2 });
+});
+
+it('sends a program of the home folder that make has not found', async () => {
+  const { shell } = await home({ 'bin/housecalc': '#!/bin/sh\necho 42', 'project/Makefile': 'all:\n\t@housecalc\n' });
+  const run = await shell('PATH=$PATH:~/bin corpgrid run -- make');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '42\n', warnings: [] });
+});
+
 it('sends no cache, secret or excluded file that the trial has read', async () => {
   const canary = `CANARY${'q5'.repeat(20)}`;
   const { shell } = await home({

@@ -27,6 +27,8 @@ export async function capturedHome(files: TreeFiles, grid: Grid) {
       stderr,
       // The summary repeats, with an indent, what was printed while the job ran.
       warnings: warnings.filter((line) => !line.startsWith(' ') || !warnings.includes(line.trimStart())),
+      /** Why the result is not the local one. */
+      miss: stderr.match(/(?<=^error: ).*/gm)?.at(-1) ?? '',
       trials,
       hasTried: trials > 0,
       /** The submitted job, and then its repairs. */

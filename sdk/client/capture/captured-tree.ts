@@ -38,7 +38,7 @@ export async function selectFiles({ packing, inputs, capture, secrets, maySend }
   for (const location of list.system) tree.add(location);
   for (const folder of list.packages) await walk(folder, NESTED);
   if (list.hasBytecode) addBytecode(tree);
-  for (const location of [...list.used, ...list.widened.flatMap(visibleFilesIn)]) tree.add(location);
+  for (const location of [...list.used, ...list.widened.flatMap((folder) => visibleFilesIn(folder))]) tree.add(location);
   for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir].flat()) tree.follow(location);
   for (const input of inputs) await walk(tree.follow(input) ?? input);
   const realHome = capture.scope === undefined ? tree.follow(capture.home) : ifPossible(() => realpathSync(capture.home));

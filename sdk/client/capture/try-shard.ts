@@ -117,7 +117,7 @@ export async function tryToRepair(base: CaptureBase, earlier: CaptureList, given
   const isData = (location: string): boolean => !isBytecode(location) && !sent.has(location);
   const files = trial.files.filter(isData);
   const hasUnseenShards = spec.onFailure === 'stop' || (isEarly && mapShardCount(spec) > 2);
-  const widened = foldersToWiden(earlier.used.filter(isData), files, missed.filter(isData), hasUnseenShards);
+  const widened = foldersToWiden(earlier.used.filter(isData), files, missed.filter(isData), hasUnseenShards, base.workdir);
   // A trial that was stopped has read only the first files of a folder that it has listed.
   const begun = new Set(files.flatMap((file) => (isSystemPath(file) || /\.(py|so)$/.test(file) ? [] : path.dirname(file))));
   const unfinished = trial.wasCut ? trial.listed.filter((folder) => begun.has(folder)) : [];

@@ -47,6 +47,8 @@ interface Round {
   plan?: Repair | string;
   /** The shards that the plan has considered. */
   tried?: ReadonlySet<number>;
+  /** The plan was made while the job ran, even if it has ended since. */
+  isEarly?: boolean;
   isErrorShown?: boolean;
   known?: KnownChecks;
 }
@@ -129,7 +131,7 @@ export class Repairer {
     // The job has ended meanwhile, or the grid does not answer. Whoever follows the job handles both.
     if (!isStopped) return;
     const ended = await followJob(this.#client, round.job.id);
-    await this.#submit(round.plan, await this.#checkEnded(ended), 'early');
+    await this.#submit(round.plan, await this.#checkEnded(ended));
   }
 
   /** Submits the repair of the job after its end, if it has marked shards and can be repaired. Those before `firstUnprinted` stay marked. */
@@ -143,7 +145,7 @@ export class Repairer {
     if (job.state === 'cancelled') return undefined;
     round.plan ??= await this.#prepare(marked, signal);
     signal.throwIfAborted();
-    if (typeof round.plan === 'object') await this.#submit(round.plan, marked, 'late');
+    if (typeof round.plan === 'object') await this.#submit(round.plan, marked);
     return this.#round === round ? undefined : this.job;
   }
 
@@ -196,6 +198,7 @@ export class Repairer {
     const client = this.#client;
     const { id, shards } = this.job;
     this.#round.tried = new Set(marked.map(({ shard }) => shard));
+    this.#round.isEarly = isEarly;
     const obstacle = this.#obstacle();
     if (obstacle !== undefined) return obstacle;
     if (marked.length > MAX_REPAIRED_SHARDS) return `they are more than ${MAX_REPAIRED_SHARDS}`;
@@ -219,13 +222,13 @@ export class Repairer {
   }
 
   /** `checked` may have marked shards that were not known when the repair was prepared. They probably lack the same. */
-  async #submit({ request, origin }: Repair, checked: readonly CheckedShard[], kind: 'early' | 'late'): Promise<void> {
+  async #submit({ request, origin }: Repair, checked: readonly CheckedShard[]): Promise<void> {
     const round = this.#round;
     const unseen = checked.filter((each) => isMarked(each) && !round.tried?.has(each.shard)).map(({ shard }) => shard);
     const shards = [...new Set([...request.shards, ...unseen])].slice(0, MAX_REPAIRED_SHARDS);
     try {
       const submitted = await this.#client.repair(round.job.id, { ...request, shards });
-      this.#rounds[kind] += 1;
+      this.#rounds[round.isEarly === true ? 'early' : 'late'] += 1;
       this.#origin = { ...this.#origin, ...origin };
       this.#round = this.#start(submitted);
       rememberOrigin(submitted.id, this.#origin);
