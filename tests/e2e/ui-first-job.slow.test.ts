@@ -205,7 +205,7 @@ describeRealGridUi('a user without a terminal', (ui) => {
     await page.getByText('The command looked for factor.dat and did not get').waitFor();
     await checkView(page, 'results-other-shard');
     const shares = await run({ run: 'cat data/*.csv | wc -c', shards: { each: 'data/*.csv' } }, { 'data/a.csv': '1', 'data/b.csv': '2' });
-    await (await ui.open(`/jobs/${shares}`)).getByText('The command looked for data/* and did not get').waitFor();
+    await (await ui.open(`/jobs/${shares}`)).getByText(/The command looked for data\/[ab]\.csv, data\/[ab]\.csv and did not get/).waitFor();
   });
 
   it('gets the earlier key back after opening an invitation', async () => {

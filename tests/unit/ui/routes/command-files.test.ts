@@ -33,6 +33,7 @@ describe('the suggested patterns', () => {
 it.each([
   ['missing', 'stop/a.txt', ['stop/a.txt']],
   ['missing', 'stop/', ['stop']],
+  ['unsent', 'texts/b.txt', ['texts/b.txt']],
   ['listed', 'texts', ['texts/*']],
   ['listed', '.', []],
   ['listed', 'frames', []],

@@ -34,13 +34,12 @@
   /** Correct programs also look for files that they do not need. A pipe can hide that a file is missing which the command names, or which looks like data. */
   const named = $derived(new Set(namedInputs(commandText(command))));
   const inputs = loaded(
-    () => (description.shards.per === 'file' && record.value?.observations.some(({ kind }) => kind === 'missing' || kind === 'listed') ? job : null),
+    () => (description.shards.per === 'file' && record.value?.observations.some(({ kind }) => ['missing', 'unsent', 'listed'].includes(kind)) ? job : null),
     async (): Promise<ShardInputs> => {
       const files = (await http.shardReports(job, 0)).flatMap(({ input }) => input.file ?? []);
       return { files, patterns: files.length < (description.shards.count ?? 0) ? (description.inputPatterns ?? []) : [] };
     },
   );
-  const ofOtherShards = $derived(record.value && inputs.value ? usesOfOtherShards(record.value.observations, inputs.value) : []);
   /** ImageMagick, for one, looks for its output, and for its input without the folder. */
   const inputNames = $derived(new Set(inputs.value?.files.map((file) => file.slice(file.lastIndexOf('/') + 1))));
   const isOutput = $derived(declaredBy(description.outputs ?? []));
@@ -49,10 +48,11 @@
   /** A checked record may have absolute paths for the working directory. */
   const workdir = $derived(isCaptured ? undefined : subjectsOf('checked')[0]);
   const relative = (path: string): string => (workdir && path.startsWith(`${workdir}/`) ? path.slice(workdir.length + 1) : path);
+  const observations = $derived((record.value?.observations ?? []).map((each) => ({ ...each, subject: relative(each.subject) })));
+  const ofOtherShards = $derived(inputs.value ? usesOfOtherShards(observations, inputs.value) : []);
   const connections = $derived(subjectsOf('connection'));
   const missing = $derived(
-    (record.value?.observations ?? [])
-      .map((each) => ({ ...each, subject: relative(each.subject) }))
+    observations
       .filter(({ kind, subject }) => kind === 'unsent' || (kind === 'missing' && (isCaptured || !/^([/~]|\.\.\/)/.test(subject)) && !WORKER_FILE.test(subject)))
       .filter(({ kind, subject, failed }) => failed || kind === 'unsent' || named.has(subject) || isData(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),

@@ -18,7 +18,7 @@ export function usesOfOtherShards(observations: readonly JobObservation[], { fil
   const used = observations.flatMap(({ kind, subject }) => {
     const path = subject.replace(/^(\.\/)+(?=.)|(?<=.)\/\.?$/g, '');
     if (kind === 'listed') return folders.has(path) ? (path === '.' ? '*' : `${path}/*`) : [];
-    return kind === 'missing' && !path.startsWith('/') && (known.has(path) || fits(path)) ? path : [];
+    return (kind === 'missing' || kind === 'unsent') && !path.startsWith('/') && (known.has(path) || fits(path)) ? path : [];
   });
   return [...new Set(used)];
 }
