@@ -45,12 +45,13 @@ async function attemptsOf({ owner, id, shards }: Submitted): Promise<AttemptDeta
 }
 
 /** The program is installed only in its user's folder. */
-export async function bringProgram({ design }: Week): Promise<void> {
+export async function bringProgram({ design, compare }: Week): Promise<void> {
   const [, person] = design.people;
   const program = path.join(person.folder, '../opt/sqlite/bin/sqlite3');
   await person.sh(`install -D "$(command -v sqlite3)" '${program}'`);
   const command = `'${program}' :memory: 'select {shard}, sum(value * value % (7 + {shard})) from generate_series(1, 9999)'`;
-  await assert.rejects(person.sh(`corpgrid run -- ${command}`), /sqlite3, which is outside the working directory\. Add --capture/);
+  compare('the repaired run', await person.sh(`corpgrid run -- ${command}`), await person.sh(command.replaceAll('{shard}', '0')));
+  person.shardsReceived += 1;
   await person.run('brought', 3, command, `--bring '${program}'`);
 }
 

@@ -21,7 +21,7 @@ afterAll(() => grid.end());
 
 const home = (files: TreeFiles, on = grid) => capturedHome(files, on);
 
-it('the printed option gives a built program its paths, settings and library, and an edit needs no trial', LONG, async () => {
+it('a repair and a capture give a built program its paths, settings and library, and an edit needs no trial', LONG, async () => {
   const { shell } = await home({
     'lib/area.c': 'int area(int a) { return a * a; }',
     'project/.gitignore': 'build/',
@@ -32,12 +32,13 @@ it('the printed option gives a built program its paths, settings and library, an
   const profile = 'ulimit -s unlimited; export SCALE=2.5 TZ=Asia/Tokyo;';
   const captured = () => shell(`${profile} SSH_AUTH_SOCK=/x https_proxy=http://127.0.0.1:9 corpgrid run --capture -- sh -e go.sh`);
   const local = await shell(`mkdir build; ${build}; ${profile} sh go.sh`);
-  expect((await shell('corpgrid run -- sh -e go.sh')).warnings).toEqual([expect.stringMatching(/build\/check.* Add --capture$/)]);
+  const plain = await shell(`${profile} corpgrid run -- sh -e go.sh`);
+  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: local.stdout, warnings: [], hasTried: true });
   const first = await captured();
   expect(first, first.stderr).toMatchObject({ code: 0, stdout: local.stdout, warnings: [], hasTried: true });
   expect(first.stderr).toMatch(/captured files: system software .*~\/lib\/ .*\ncaptured variables: HOME, LANG, PATH, SCALE, TZ\n/);
   const edited = await shell(`sed -i s/3/4/ check.c; ${build}; ${profile} sh go.sh`);
-  expect(await captured()).toMatchObject({ stdout: edited.stdout, warnings: [], hasTried: false });
+  expect(await captured()).toMatchObject({ code: 0, stdout: edited.stdout, warnings: [], hasTried: false });
   expect((await shell(`${profile} corpgrid run --capture --local -- sh -e go.sh`)).stdout).toBe(edited.stdout);
 });
 
@@ -54,7 +55,7 @@ it('sends a used package whole, and repairs only the shard that has missed a fil
   const first = await run();
   expect(first, first.stderr).toMatchObject({ code: 0, stdout: '0\n1\n2\n', warnings: [], trials: 2 });
   expect(await grid.client.job(first.jobs[1])).toMatchObject({ repairOf: first.jobs[0], inherited: { shards: 2 } });
-  expect(await run()).toMatchObject({ stdout: '0\n1\n2\n', warnings: [], trials: 0 });
+  expect(await run()).toMatchObject({ code: 0, stdout: '0\n1\n2\n', warnings: [], trials: 0 });
   const files = await grid.client.jobFiles((await grid.client.jobs())[0]?.id ?? '');
   expect(JSON.stringify(files)).not.toContain('tables/unused');
 });
@@ -62,9 +63,9 @@ it('sends a used package whole, and repairs only the shard that has missed a fil
 it('sends a module that an edit imports, although the program can do without it', LONG, async () => {
   const { shell } = await home({ 'py/old.py': '', 'py/fast/__init__.py': 'name = "fast"', 'project/main.py': 'import old' });
   const run = () => shell('PYTHONPATH=~/py corpgrid run --capture -- python3 main.py');
-  expect((await run()).warnings).toEqual([]);
+  expect(await run()).toMatchObject({ code: 0, warnings: [] });
   await shell(`printf 'import old\\ntry: from fast import name\\nexcept ImportError: name = "slow"\\nprint(name)' > main.py`);
-  expect(await run()).toMatchObject({ stdout: 'fast\n', warnings: [] });
+  expect(await run()).toMatchObject({ code: 0, stdout: 'fast\n', warnings: [] });
 });
 
 it(
@@ -74,8 +75,8 @@ it(
     const { shell } = await home({ 'project/.gitignore': 'logs/\nstate', 'project/logs/old': '', 'project/state': 'kept\n', cache: null });
     const create = `perl -MFcntl -e "sysopen F, q(state), O_CREAT | O_EXCL | O_RDWR"`;
     const script = `: > logs/new; mkdir ~/cache/new; ${create}; cat state; echo $GRID_SIZE $HISTOGRAM_BINS $TERMS`;
-    const { stdout, stderr } = await shell(`GRID_SIZE=1 HISTOGRAM_BINS=2 TERMS=3 corpgrid run --capture -- sh -ec '${script}'`);
-    expect(stdout, stderr).toBe('kept\n1 2 3\n');
+    const { code, stdout, stderr } = await shell(`GRID_SIZE=1 HISTOGRAM_BINS=2 TERMS=3 corpgrid run --capture -- sh -ec '${script}'`);
+    expect([code, stdout], stderr).toEqual([0, 'kept\n1 2 3\n']);
   },
 );
 
@@ -101,8 +102,11 @@ it('keys and tokens reach neither the store nor the spec, although the program r
     shell(
       `${variables} corpgrid run --capture -- sh -c 'cat ${names} 2>/dev/null; wc -l < ~/sdk/go1.24/src/crypto/tls/example_test.go; echo $API_KEY$DATABASE'`,
     );
-  const { stdout, stderr, warnings } = await run();
-  expect(warnings).toEqual([expect.stringMatching(/tried to read credentials.json, which was withheld/)]);
+  const { code, stdout, stderr, miss } = await run();
+  expect([code, miss]).toEqual([
+    1,
+    expect.stringMatching(/tried to read credentials.json, which was withheld.*variable API_KEY, DATABASE/),
+  ]);
   expect(stdout, stderr).toBe('size = 1\n-----BEGIN CERTIFICATE-----\npublic\nsource\n1\n\n');
   expect(stderr).toMatch(/left out: API_KEY, DATABASE[^]*left out: .*credentials\.json.*looks secret/);
   await shell(`echo 'password = ${canary}' >> ~/later.ini`);
@@ -173,14 +177,14 @@ it('finds an old entry of a crowded folder with a mount, and lists all of them',
   const many = Object.fromEntries(Array.from({ length: 420 }, (_, n) => [`crowded/${n}`, '']));
   const { shell } = await home({ ...many, 'crowded/old/table': '42', alias: '-> crowded/old' });
   const run = 'touch -d 2001-01-01 ~/crowded/old; TMPDIR=~/crowded corpgrid run --capture --';
-  expect(await shell(`${run} cat ~/alias/table`)).toMatchObject({ stdout: expect.stringMatching(/^42/), warnings: [] });
-  expect(await shell(`${run} ls ~/crowded | grep -cx '[0-9]*'`)).toMatchObject({ stdout: '420\n', warnings: [] });
+  expect(await shell(`${run} cat ~/alias/table`)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^42/), warnings: [] });
+  expect(await shell(`${run} ls ~/crowded | grep -cx '[0-9]*'`)).toMatchObject({ stdout: '420\n', warnings: [], miss: '' });
 });
 
 it('does not ask for endless trials because a tool examines the system only on a new machine', LONG, async () => {
   const { shell } = await home({ 'project/go.sh': 'ls ~ | grep -q unused || test -e /usr/include/linux; echo 42', unused: '' });
   for (const hasTried of [true, false])
-    expect(await shell('corpgrid run --capture -- sh go.sh')).toMatchObject({ stdout: '42\n', warnings: [], hasTried });
+    expect(await shell('corpgrid run --capture -- sh go.sh')).toMatchObject({ code: 0, stdout: '42\n', warnings: [], hasTried });
 });
 
 it('sends what a tool needs if it builds again because of a new ctime', LONG, async () => {

@@ -179,11 +179,11 @@ describe('exec on a grid', () => {
   });
 
   it('gives a local run a terminal: at once for a shell, and after a failure with --shell', async () => {
-    const { type, shows } = await openTerminal(environmentOf(grid.url, key));
+    const { folder, type, shows } = await openTerminal(environmentOf(grid.url, key));
     type(`echo sent > input; ${CLI} run --local -- bash -i; echo "code $?"`);
     await shows(/bash-[\d.]+\$ *\n*$/);
     type('cat input; pwd; exit');
-    await shows(/sent\n\/work\n[^]*code 0/);
+    await shows(new RegExp(`sent\n${folder}\n[^]*code 0`));
     type(`clear; ${CLI} run --local --shell --array 5-6 --shard 1 -- sh -c 'echo half {index} > part; exit 3'; echo "code $?"`);
     await shows(/the shard has failed.*\nbash-[\d.]+\$/);
     type('cat part; exit');

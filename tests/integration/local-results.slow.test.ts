@@ -6,7 +6,7 @@ import { REAL_PROGRAMS, WITH_SEVERAL_FILES } from '#tests/support/real-programs/
 import { type GridRun, openProject } from '#tests/support/real-programs/project.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-/** Real programs run locally and through `corpgrid run`. The output shows each run that was wrong, or had a warning or a note. */
+/** Real programs run locally and through `corpgrid run`. The output shows each run that had a note. */
 
 let grid: Grid;
 beforeAll(async () => {
@@ -20,39 +20,30 @@ function printedOptions({ stderr }: GridRun): string {
   return [...new Set(stderr.match(/(?<=\bAdd )--.*/g))].join(' ');
 }
 
-describe('gives the local result, at the latest with the printed option', () => {
-  const needlessWarnings: string[] = [];
-  afterAll(() => expect(needlessWarnings.length, needlessWarnings.join('\n')).toBeLessThanOrEqual(1));
-
+describe('gives the local result without a warning', () => {
   it.each(Object.entries(REAL_PROGRAMS))('%s', async (_, program) => {
     const project = await openProject(grid, program);
     let run = await project.runOnGrid();
-    if (!run.isCorrect) {
-      console.info(run.transcript);
-      const hasFailed = run.code !== 0 && run.code !== program.exitCode;
-      expect(hasFailed || run.warnings.length > 0, 'a wrong result must not be silent').toBe(true);
-      expect(printedOptions(run), 'the printed options').not.toBe('');
+    if (program.needsOptions) {
+      expect([run.code === 0, printedOptions(run)], run.transcript).toEqual([false, expect.stringMatching(/^--/)]);
       run = await project.runOnGrid(printedOptions(run));
     }
-    expect(run.isCorrect, run.transcript).toBe(true);
-    if (/^ *(warning|note): /m.test(run.stderr)) console.info(run.transcript);
-    if (run.warnings.length > 0) needlessWarnings.push(run.transcript);
+    expect(run, run.transcript).toMatchObject({ isCorrect: true, warnings: [] });
+    if (/^ *note: /m.test(run.stderr)) console.info(run.transcript);
   });
 });
 
-describe('names each withheld file that changes the result', () => {
+describe('gives the local result although git ignores a file that it reads', () => {
   it.each(Object.entries(WITH_SEVERAL_FILES))('%s', async (_, program) => {
     const project = await openProject(grid, program, true);
     expect(project.filesRead).toEqual(expect.arrayContaining(Object.keys(program.files ?? {})));
-    const changed: string[] = [];
+    const repaired: string[] = [];
     for (const file of project.filesRead) {
       await project.withhold(file);
-      const { isCorrect, warnings, transcript } = await project.runOnGrid();
-      if (isCorrect) continue;
-      changed.push(file);
-      expect.soft(warnings.join('\n'), transcript).toContain(file);
+      const run = await project.runOnGrid();
+      expect.soft(run, run.transcript).toMatchObject({ isCorrect: true, warnings: [] });
+      if (run.stderr.includes('repairing job')) repaired.push(file);
     }
-    console.info(`${changed.length} of ${project.filesRead.length} files changed the result`);
-    expect(changed).not.toEqual([]);
+    expect(repaired).not.toEqual([]);
   });
 });

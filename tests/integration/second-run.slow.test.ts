@@ -77,7 +77,7 @@ it.for([
   const { root, run, compare } = await project(11 + flags.join().length);
   const storedBytes = () => globSync(`${grid.folder}/data/objects/**`).reduce((sum, file) => sum + statSync(file).size, 0);
   for (const name of ['d1', 'd2', 'd3']) renameSync(path.join(root, name), path.join(root, 'd0/e0', name));
-  const check = () => (flags.includes('--each') ? run('true', ...flags) : compare('', ...flags));
+  const check = () => (flags.includes('--each') ? run('test -f ../{file}', ...flags) : compare('', ...flags));
   await check();
   const before = storedBytes();
   renameSync(path.join(root, 'd0'), path.join(root, 'renamed'));

@@ -114,10 +114,11 @@ describe.each(SYSTEMS)('Debian $release on $arch', ({ release, architecture, arc
   });
 
   it('reports a missed file and a refused system call', async () => {
-    writeFileSync(path.join(createFolder('project'), 'settings.txt'), 'fast');
-    const { code, stderr } = await run('--', 'sh', '-c', 'test -f settings.txt; unshare --user true');
+    const folder = createFolder('withheld');
+    writeFileSync(path.join(folder, 'db.ini'), 'password = hunter22\n');
+    const { code, stderr } = await runCorpgrid(['run', '--', 'sh', '-c', 'cat db.ini; unshare --user true'], login, folder);
     expect(code).toBe(1);
-    expect(stderr).toContain('looked for settings.txt');
+    expect(stderr).toContain('tried to read db.ini, which was withheld');
     expect(stderr).toMatch(/refused.*unshare/);
   });
 

@@ -244,6 +244,7 @@ const WITH_TRAPS: Readonly<Record<string, RealProgram>> = {
     files: { 'array.sbatch': SLURM_SCRIPT, 'samples.txt': 'a\nb\nc\nd\n' },
     launcher: 'seq 3 | xargs -I% env SLURM_SUBMIT_DIR=$PWD SLURM_ARRAY_TASK_COUNT=3 SLURM_ARRAY_TASK_ID=%',
     flags: '--array 1-3',
+    needsOptions: true,
     command: 'bash array.sbatch',
     output: 'out',
     result: 'cat out/*',

@@ -34,12 +34,15 @@ export interface RealProgram {
   readonly result?: string;
   /** Shows that the local run has used its inputs. */
   readonly expected: RegExp;
+  /** The first run fails, and prints the options with which it works. */
+  readonly needsOptions?: true;
   /** Default: 0. */
   readonly exitCode?: number;
 }
 
 export interface GridRun extends Ended {
   readonly isCorrect: boolean;
+  /** Also the error of a result that is not the local one. */
   readonly warnings: readonly string[];
   readonly transcript: string;
 }
@@ -109,7 +112,7 @@ export async function openProject(grid: Grid, program: RealProgram, isTraced = f
       return {
         ...ended,
         isCorrect: ended.code === exitCode && gridResult === localResult,
-        warnings: ended.stderr.match(/^ *(corpgrid: )?warning: .*/gm) ?? [],
+        warnings: ended.stderr.match(/^ *(corpgrid: )?(warning: |error: the result is not).*/gm) ?? [],
         transcript: `$ corpgrid ${line}\n${ended.stderr}exit code ${ended.code}; ${JSON.stringify({ localResult, gridResult })}\n`,
       };
     },

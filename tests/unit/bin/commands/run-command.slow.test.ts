@@ -21,8 +21,9 @@ const REPORT_PEAK = "data:text/javascript,process.on('exit',()=>console.error('p
 async function submit(folder: string, ...flags: string[]): Promise<UploadSink> {
   const sink = await uploadSink();
   const env = { ...sink.env, NODE_OPTIONS: `--max-old-space-size=128 --import=${REPORT_PEAK}` };
-  const ended = await runCorpgrid(['run', '--no-wait', '--json', ...flags, '--', 'echo', '{id}'], env, folder, LAUNCHER);
-  expect(ended).toMatchObject({ code: 0 });
+  const value = flags.includes('--each') ? '{file}' : flags.includes('--array') ? '{index}' : '{id}';
+  const ended = await runCorpgrid(['run', '--no-wait', '--json', ...flags, '--', 'echo', value], env, folder, LAUNCHER);
+  expect(ended, ended.stderr).toMatchObject({ code: 0 });
   // `fetch` once kept each upload in memory, outside the heap.
   expect(1024 * Number(/^peak=(\d+)$/m.exec(ended.stderr)?.[1])).toBeLessThan(GIB / 2);
   const { shards, bundles = [] } = sink.specs[0] ?? {};
@@ -73,7 +74,7 @@ describe('large input', { timeout: 300_000 }, () => {
     const lines = NUMBERS.slice(0, 1000).map((id) => JSON.stringify({ id, text: 'x'.repeat(5526) }));
     for (let n = 0; n < 100; n++) appendFileSync(path.join(folder, 'a.jsonl'), `${lines.join('\n')}\n`);
     const table = tableIn(await submit(folder, '--no-workdir', '--jsonl', 'a.jsonl'));
-    expect([table?.count, table?.packs.reduce((sum, { size }) => sum + size, 0)]).toEqual([ROWS, 100 * lines.join('').length]);
+    expect([table?.count, table?.packs.reduce((sum, { size }) => sum + size, 0)]).toEqual([ROWS, 100 * `${lines.join('\n')}\n`.length]);
   });
 
   it('more than a million rows are refused', async () => {
