@@ -43,7 +43,9 @@ function symbolOf(name: ts.Identifier): ts.Symbol | undefined {
 function visit(node: ts.Node): void {
   if (ts.isTypeNode(node)) return;
   if (!ts.isIdentifier(node)) return ts.forEachChild(node, visit);
-  const declarations = symbolOf(node)?.declarations ?? [];
+  const all = symbolOf(node)?.declarations ?? [];
+  // Only the first overload of a function has its comment.
+  const declarations = all.every(ts.isFunctionDeclaration) ? all.slice(0, 1) : all;
   if (declarations.length === 0 || !declarations.every(isTooNew) || BACKPORTED.test(node.parent.getText())) return;
   const file = node.getSourceFile();
   const { line } = file.getLineAndCharacterOfPosition(node.getStart());

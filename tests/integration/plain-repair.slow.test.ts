@@ -64,6 +64,15 @@ it('sends a program of the home folder that make has not found', async () => {
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '42\n', warnings: [] });
 });
 
+it('needs no repair for a program that creates its empty folder of settings, but for one that finds something there', async () => {
+  const { shell } = await home({ '.config/plotter': null, '.config/other/rc': '', '.local/share/tool/rc': '1\n' });
+  const run = (folder: string) => shell(`corpgrid run -- sh -c 'mkdir -p ~/${folder}; cat ~/${folder}/rc; true'`);
+  for (const folder of ['.config/plotter', '.config/new', '.local/share/new'])
+    expect(await run(folder)).toMatchObject({ code: 0, trials: 0, warnings: [] });
+  expect(await run('.local/share/tool')).toMatchObject({ code: 1, miss: expect.stringContaining('needs your consent') });
+  expect(await shell("corpgrid run -- sh -c 'mkdir -p ~/.config; ls ~/.config'")).toMatchObject({ code: 1 });
+});
+
 it('sends no cache, secret or excluded file that the trial has read', async () => {
   const canary = `CANARY${'q5'.repeat(20)}`;
   const { shell } = await home({

@@ -26,6 +26,8 @@ const LOOKUPS = ['missing', 'replaced', 'created'];
 const PATH_KINDS = [...LOOKUPS, 'unsent', 'listed', 'imported'];
 /** Python compares each of these files with its source. */
 const BYTECODE = /\/__pycache__(\/|$)/;
+/** Programs create these in a home folder before they look for their own settings. Only what is in them counts. */
+const BASE_FOLDER = /^\/\.(config|local(\/share)?)$/;
 /** One is enough to mark the shard. */
 const MAX_STAND_INS = 500;
 /** The observations that a record has in any case must fit too. */
@@ -169,7 +171,13 @@ export function checkedObservations(
       .slice(1, 2)
       .some((top) => !given.has(top) && existsSync(image + top));
   const counts = (location: string): boolean => namesOf(location, places, view).length > 0 && !isOfImage(location);
-  const observed = everything.filter(({ kind, subject }) => !PATH_KINDS.includes(kind) || counts(subject));
+  const observed = everything.flatMap((each): Observed[] => {
+    const { kind, subject } = each;
+    if (!PATH_KINDS.includes(kind)) return [each];
+    const isBase = view.scope === 'user' && BASE_FOLDER.test(restIn(places.home, subject) ?? '') && !given.has(subject);
+    if (!counts(subject) || (isBase && kind !== 'listed')) return [];
+    return [isBase ? { ...each, kind: 'missing' } : each];
+  });
   const subjectsOf = (...kinds: string[]): string[] => [
     ...new Set(observed.flatMap(({ kind, subject }) => (kinds.includes(kind) ? subject : []))),
   ];

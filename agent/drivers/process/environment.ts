@@ -12,6 +12,15 @@ import { runtimeSettings, withSettings } from './runtime-settings.ts';
 /** Docker's default. */
 const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
+/** A prevented connection fails a run. These tools would open one that no result depends on. */
+const WITHOUT_UPDATE_CHECKS = {
+  npm_config_update_notifier: 'false',
+  NO_UPDATE_NOTIFIER: '1',
+  PIP_DISABLE_PIP_VERSION_CHECK: '1',
+  DOTNET_CLI_TELEMETRY_OPTOUT: '1',
+  DO_NOT_TRACK: '1',
+};
+
 /** The GPU's variables. The driver's libraries come before those of `variables`, because images ship stubs of them. */
 function withDriverLibraries(variables: Environment['variables'], gpus: GpuAccess | undefined): Record<string, string> {
   const libraries = [gpus?.environment['LD_LIBRARY_PATH'], variables['LD_LIBRARY_PATH']].filter(Boolean).join(':');
@@ -98,6 +107,7 @@ export function environmentOf(
   let settings = withSettings(start, {
     // Python would otherwise hold back its output until it exits, and the live log would stay empty.
     PYTHONUNBUFFERED: '1',
+    ...(view !== undefined && view.scope !== 'project' && WITHOUT_UPDATE_CHECKS),
     ...(process !== undefined && runtimeSettings(process.cores, (process.session ?? process.server)?.growth?.maxMiB ?? limits.memoryMiB)),
   });
   let own = process?.environment === undefined ? withDriverLibraries(user, gpus) : variablesOf(process.environment, start, gpus);

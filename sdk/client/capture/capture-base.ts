@@ -1,14 +1,10 @@
-import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
-import { ifPossible } from '#runtime/errors.ts';
-
-import { sharedReason } from '../installed/installation-folder.ts';
 import { counts } from '../missed/counted-paths.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { originOf } from '../pack/job-origin.ts';
 import { REASONS } from '../pack/left-out.ts';
-import { type FirstUpload, isOuterInput } from './first-upload.ts';
+import { builtPrefixes, type FirstUpload, isOuterInput } from './first-upload.ts';
 import type { SecretFiles } from './secret-files.ts';
 import { type UserSettings, userSettings } from './user-settings.ts';
 
@@ -24,15 +20,6 @@ export interface CaptureBase extends FirstUpload {
   readonly maySend: (location: string) => boolean;
 }
 
-/** The active environment that the grid has built, and the Python from which it was made. */
-function builtPrefixes({ packing, environment }: FirstUpload): string[] {
-  const { VIRTUAL_ENV, CONDA_PREFIX } = packing.options.variables ?? {};
-  const prefixes = environment?.changes === undefined ? [] : [VIRTUAL_ENV, CONDA_PREFIX].flatMap((prefix) => prefix || []);
-  const real = (location: string): string[] => ifPossible(() => [realpathSync(location)]) ?? [];
-  const bases = prefixes.flatMap((prefix) => real(`${prefix}/bin/python`)).map((python) => path.resolve(python, '../..'));
-  return [...prefixes.flatMap(real), ...bases].filter((folder) => sharedReason(folder) === undefined);
-}
-
 export function baseOf(first: FirstUpload, secrets: SecretFiles, isWhole: boolean): CaptureBase {
   const { packing, job, workdir, home, disk, sent, environment } = first;
   const scope = isWhole ? undefined : first.view.scope;
@@ -43,15 +30,20 @@ export function baseOf(first: FirstUpload, secrets: SecretFiles, isWhole: boolea
   const bundles = first.spec.bundles?.slice(0, first.spec.bundles.length - (environment?.bundles?.length ?? 0));
   // The captured programs replace the active environment.
   const spec = becomesWhole ? { ...first.spec, run: job.run, env: job.env, bundles } : first.spec;
-  const origin = { ...originOf(packing, job, [], spec), root: workdir, scope };
+  const origin = {
+    ...originOf(packing, job, [], spec),
+    root: workdir,
+    scope: first.view.scope,
+    hasSystem: isWhole,
+    replaced: builtPrefixes(first),
+  };
   const webhooks = packing.leftOut.flatMap((entry) => (entry.reason === REASONS.webhook ? path.join(workdir, entry.path) : []));
-  const built = isWhole ? [] : builtPrefixes(first);
   function maySend(location: string): boolean {
     if (pathBelow(location, workdir) !== null) return true;
     if (disk.isWrittenByCli(location) || disk.isExcluded(location) || webhooks.includes(location)) return false;
     // No shard misses the compiled modules of a package, but they save it time.
     const source = location.replace(/\/__pycache__(\/.*)?$/s, '');
-    return counts(sent.has(source) ? location : source, origin, home) && built.every((prefix) => pathBelow(prefix, location) === null);
+    return counts(sent.has(source) ? location : source, origin, home);
   }
   const inputs = (isWhole ? (job.inputs ?? []).filter((name) => isOuterInput(packing, workdir, name)) : []).map((name) =>
     path.resolve(packing.folder, name),

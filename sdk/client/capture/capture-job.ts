@@ -62,7 +62,7 @@ export class JobCapture {
 
   get origin(): Captured['origin'] {
     const { view, disk } = this.#base;
-    const ofWhole = view.scope === undefined && { scope: undefined, software: 'machine' as const };
+    const ofWhole = view.scope === undefined && { scope: this.#first.view.scope, hasSystem: true, software: 'machine' as const };
     return { captureList: this.#listName, outFolders: [...disk.written], ...ofWhole };
   }
 

@@ -13,11 +13,11 @@ import type { CheckedShard, Difference } from './checked-shard.ts';
 
 /** Asks before a repair sends what may be private, or what only a machine has named. */
 
-/** The hidden folders of a home folder that hold programs and libraries, and their caches. */
+/** The hidden folders of a home folder that hold programs and libraries. */
 const INSTALLED = new RegExp(
   [
     /local\/(bin|lib\w*|include|share\/(uv|pipx|pnpm|fnm|mise|gem|virtualenvs|mamba))|(conda|mamba)\/envs|(virtual|v)envs?|pixi/,
-    /\w*cache|fontconfig|nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
+    /cache\/pypoetry|nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
   ]
     .map(({ source }) => `^\\.(${source})(/|$)`)
     .join('|'),
@@ -47,7 +47,8 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
     return !secrets.isNamed(location) && !parentsOf(`${location}/`).some((step) => packages.has(step));
   }
   const hidden = [...tree.files.keys(), ...tree.links.keys(), ...list.listed.map((folder) => `${folder}/`)].filter(isPrivate);
-  const names = [...new Set(hidden.map((location) => groupOf(location, { ...capture, home })))];
+  // The names start at the home folder, also if that is the project.
+  const names = [...new Set(hidden.map((location) => groupOf(location, { ...capture, workdir: '/', home })))];
   const answer = await agrees(base, names, 'The command reads hidden files of your home folder');
   if (answer === true) return files;
   const open = (locations: readonly string[]): string[] => locations.filter((each) => !isPrivate(each));

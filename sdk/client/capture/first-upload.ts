@@ -6,6 +6,7 @@ import type { FileWork } from '#contract/jobs/job-file.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
+import { sharedReason } from '../installed/installation-folder.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
@@ -66,6 +67,15 @@ export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others
   const written = [...packing.written].flatMap(([each, { destination }]) => (isCapturedInAdvance(job) && each !== destination ? [] : each));
   const disk = new UserDisk(workdir, home, written, undefined, job.exclude);
   return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
+}
+
+/** The active environment that the grid has built, and the Python from which it was made. */
+export function builtPrefixes({ packing, environment }: FirstUpload): string[] {
+  const { VIRTUAL_ENV, CONDA_PREFIX } = packing.options.variables ?? {};
+  const prefixes = environment?.changes === undefined ? [] : [VIRTUAL_ENV, CONDA_PREFIX].flatMap((prefix) => prefix || []);
+  const real = (location: string): string[] => ifPossible(() => [realpathSync(location)]) ?? [];
+  const bases = prefixes.flatMap((prefix) => real(`${prefix}/bin/python`)).map((python) => path.resolve(python, '../..'));
+  return [...prefixes.flatMap(real), ...bases].filter((folder) => sharedReason(folder) === undefined);
 }
 
 /** The URL of a notice is a credential, and a step has no meaning without its pipeline. */

@@ -15,7 +15,7 @@ import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import type { JobCapture } from './capture-job.ts';
 import { cacheName } from './capture-list.ts';
-import { type FirstUpload, firstUploadOf, recipeOf } from './first-upload.ts';
+import { builtPrefixes, type FirstUpload, firstUploadOf, recipeOf } from './first-upload.ts';
 import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
 import { deactivated, userSettings } from './user-settings.ts';
 
@@ -39,7 +39,12 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
     async complete(spec, shardFiles): Promise<Captured> {
       const first = firstUploadOf({ packing, job, spec, workdir, home: local['HOME'] ?? homedir(), view, shardFiles, environment });
       const open = async (): Promise<JobCapture> => new (await import('./capture-job.ts')).JobCapture(first, listName);
-      const origin = { captureList: listName, withheldVariables: [...settings.withheld], recipe: recipeOf(first, settings) };
+      const origin = {
+        captureList: listName,
+        withheldVariables: [...settings.withheld],
+        replaced: builtPrefixes(first),
+        recipe: recipeOf(first, settings),
+      };
       const isRemembered =
         (options.usesList ?? options.captureHost !== undefined) &&
         packing.isChecked({ ...job, watch: undefined }) &&

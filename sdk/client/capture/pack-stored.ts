@@ -11,12 +11,12 @@ import type { PackOptions } from '../pack/packing.ts';
 /** Packs a job that an earlier process has submitted from this machine again, from the files as they are now. */
 
 /** Undefined if the origin does not say how. @throws what packing a job throws */
-export async function packStored({ recipe, folder, scope }: JobOrigin, options: PackOptions): Promise<PackedJob | undefined> {
+export async function packStored({ recipe, folder, hasSystem }: JobOrigin, options: PackOptions): Promise<PackedJob | undefined> {
   if (recipe === undefined) return undefined;
   const { packJob } = await import('../pack-job.ts');
   // The packer has written the recipe from a job that it had validated.
   const job = recipe.job as JobFile;
-  const work = scope === undefined ? { ...job, environment: job.environment ?? false } : job;
+  const work = hasSystem === true ? { ...job, environment: job.environment ?? false } : job;
   return packJob(work, folder, randomUUID(), { ...options, ...recipe.options });
 }
 
@@ -33,8 +33,8 @@ export function repairOfStored(
   options: PackOptions,
 ): Captured['repair'] {
   async function open(): Promise<Captured['repair'] | string> {
-    const { recipe, captureList: listName = '', scope } = origin;
-    const again = { packedAt: recipe?.packedAt ?? 0, isWhole: scope === undefined, listName };
+    const { recipe, captureList: listName = '', hasSystem = false } = origin;
+    const again = { packedAt: recipe?.packedAt ?? 0, isWhole: hasSystem, listName };
     const packed = await packStored(origin, { ...options, again });
     if (packed?.repair === undefined) return 'the command that submitted it has ended';
     const { bundles = [], shards, stdin, network, secrets, buckets } = packed.spec;

@@ -13,16 +13,17 @@ const BYTECODE = /(^|[/\\])__pycache__([/\\]|$)/;
 
 /** Whether a plain job must get the user's answer for this path. docs/jobs/local-result.md has the list of what does not count. */
 export function counts(location: string, origin: JobOrigin, home: string): boolean {
-  const { scope, root, isBare, declares } = origin;
+  const { scope, root, isBare, declares, hasSystem = false, replaced = [] } = origin;
   if (scope === undefined) return true;
   if (BYTECODE.test(location) || OF_PROCESSES.test(location)) return false;
+  if (replaced.some((prefix) => pathBelow(prefix, location) !== null)) return hasSystem;
   if (declares === 'npm' && location.split(path.sep).includes('node_modules')) return false;
   const inHome = pathBelow(home, location);
   const isHidden = inHome !== null && /(^|\/)\./.test(inHome);
   // If the project is the home folder, its hidden paths are still the user's settings.
   if (pathBelow(root, location) !== null && !(isHidden && pathBelow(root, home) !== null)) return !isBare;
   if (scope === 'project') return false;
-  if (inHome === null) return !isSystemPath(location);
+  if (inHome === null) return hasSystem || !isSystemPath(location);
   if (isHomeCache(inHome) || (isHidden && isSecretPath(`${inHome}/`))) return false;
   return !isHidden || (declares === undefined && process.platform === 'linux');
 }

@@ -1,4 +1,4 @@
-import { globSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { ifPossible } from '#runtime/errors.ts';
@@ -8,7 +8,7 @@ import type { LocalDisk } from './local-disk.ts';
 
 /** Finds on this machine the software and the servers that a shard has lacked. It starts nothing and connects to nothing. */
 
-const PACKAGE_FOLDERS = '/usr/{local/,}lib{,64}/python3*/{site,dist}-packages';
+const LIBRARY_FOLDERS = ['/usr/lib', '/usr/lib64', '/usr/local/lib', '/usr/local/lib64'];
 const LOOPBACK = /^(127\.[\d.]+|0\.0\.0\.0|\[?::1?\]?|\[?::ffff:127\.[\d.]+\]?):(\d+)$/;
 const LISTENING = '0A';
 
@@ -26,7 +26,10 @@ export function programOnPath(location: string, disk: LocalDisk): string | undef
 /** The files and folders of the modules in the system's folders of Python packages, by the modules' names. */
 export function systemModules(disk: LocalDisk): Map<string, string> {
   const modules = new Map<string, string>();
-  for (const folder of globSync(PACKAGE_FOLDERS))
+  const pythons = LIBRARY_FOLDERS.flatMap((lib) =>
+    disk.namesIn(lib).flatMap((name) => (name.startsWith('python3') ? `${lib}/${name}` : [])),
+  );
+  for (const folder of pythons.flatMap((python) => [`${python}/site-packages`, `${python}/dist-packages`]))
     for (const entry of disk.namesIn(folder)) {
       const [, name] = /^(\w+)(\.py|(\.[\w-]+)?\.so)?$/.exec(entry) ?? [];
       if (name !== undefined) modules.set(name, `${folder}/${entry}`);

@@ -41,6 +41,10 @@ export const JobOrigin = z.object({
   needsOwnFile: z.boolean().optional(),
   /** As in `Capture`. Absent for a captured job. */
   scope: Capture.shape.scope,
+  /** A repair has sent system software, so the system folders count too. */
+  hasSystem: z.boolean().optional(),
+  /** The folders of the active environment, in whose place the shards have a built one. */
+  replaced: z.array(z.string()).optional(),
   /** The job's `exclude`. */
   exclude: z.array(z.string()).optional(),
   /** The names of the user's variables that a command may need, but that its shards do not get. */

@@ -41,7 +41,7 @@ export async function presentCaptured(earlier: Bundles, origin: JobOrigin | unde
   packed.close();
   const bundles = capturedBundlesOf(all);
   if (
-    packed.origin?.scope !== origin?.scope ||
+    packed.origin?.hasSystem !== origin?.hasSystem ||
     hasOuterFiles(bundles) !== hasOuterFiles(earlier) ||
     (earlier.length > 1 && bundles.length < 2)
   )

@@ -40,7 +40,7 @@ export interface Repair {
   readonly request: RepairRequest;
   /** To be uploaded first. */
   readonly objects: readonly PackedObject[];
-  /** These replace the fields of the job's origin. A repair that sends system software ends its `scope`. */
+  /** These replace the fields of the job's origin. */
   readonly origin?: Partial<JobOrigin>;
 }
 

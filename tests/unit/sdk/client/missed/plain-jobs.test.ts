@@ -54,6 +54,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['unsent mixed/id_rsa', {}, '--input mixed/id_rsa'],
     ['missing node_modules/x/index.js', {}, '--capture'],
     ['missing ~/.gitconfig', {}, '--capture'],
+    ['missing /usr/bin/env', { hasSystem: true }, '--capture'],
     ['unfound /usr/bin/env', {}, '--capture'],
     ['unfound /usr/bin/env', { mayCapture: false }, '--bring /usr/bin/env'],
     ['connection db.example:5432', {}, '--allow-host db.example:5432'],
@@ -71,6 +72,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['missing node_modules/x/index.js', { declares: 'npm' }],
     ['missing /usr/bin/env', {}],
     ['missing ~/.cache/tool/a', {}],
+    ['missing ~/.cache/tool/a', { hasSystem: true }],
     ['missing ~/.aws', {}],
     ['unsent ~/notes/keys.yaml', {}],
     ['missing ~/.aws/credentials', {}],
@@ -83,6 +85,10 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['untouched', {}],
   ])('that reports "%s" with %j is right', async (line, settings) => {
     expect(await judge([[line]], settings)).toBe('');
+  });
+
+  it('has not lacked the environment that was built in place of the active one', async () => {
+    expect(await judge([['missing /opt']], { replaced: ['/opt'] })).toBe('');
   });
 
   it('has lacked a server on loopback only while the user has one', async () => {
