@@ -99,9 +99,6 @@ const scenario = fc.record({
 });
 type Scenario = typeof scenario extends fc.Arbitrary<infer Value> ? Value : never;
 
-/** Files that a shard has written are not returned, which needs a warning. */
-const OF_WRITES = /the command (wrote|deleted)/;
-
 /** The dot of a hidden name outside the project. */
 const HIDDEN_IN_HOME = /(?<!project\/[\w./]*)\.(?=cache|config|hidden|link)/g;
 
@@ -120,8 +117,9 @@ async function* runsOf({ start, shards, changes }: Scenario, grid: Grid, flags: 
     const each = 'cd ~/project; sh $n.sh; cd /; rm -rf ~; cp -a $HOME.kept ~';
     const local = await shell(`cp -a ~ $HOME.kept; for n in $(seq 0 ${SHARDS - 1}); do ${each}; done; rm -rf $HOME.kept`);
     expect(local.code, local.stderr).toBe(0);
-    const run = await shell(`corpgrid run ${flags} --array 0-${SHARDS - 1} -- sh {index}.sh`);
-    yield { ...run, local: local.stdout, warnings: run.warnings.filter((text) => !OF_WRITES.test(text)) };
+    // The programs write files outside the project, and links that lead there, which no result can hold.
+    const run = await shell(`corpgrid run ${flags} --output none --array 0-${SHARDS - 1} -- sh {index}.sh`);
+    yield { ...run, local: local.stdout };
   }
 }
 

@@ -126,7 +126,7 @@ it('the secrets of a plain job’s project do not reach the grid, and fail it on
   expect(await shell('corpgrid run -- cat data.txt; echo $?')).toMatchObject({ stdout: 'data\n0\n', warnings: [] });
   for (const flags of ['', '--workdir .', '--clean']) {
     const { stdout, stderr } = await shell(
-      `corpgrid run ${flags} -- sh -c 'cat id_rsa .env local.ini data.txt 2>/dev/null; true'; echo $?`,
+      `corpgrid run ${flags} -- sh -c 'cat id_rsa .env local.ini data.txt 2>/dev/null; true' || echo $?`,
     );
     expect(stdout, stderr).toBe('data\n1\n');
     expect(stderr).toMatch(/--input[^]*--exclude/);
