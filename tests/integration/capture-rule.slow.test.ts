@@ -138,6 +138,12 @@ it('every captured run prints what the local run prints, without a warning', LON
   await fc.assert(property, { numRuns: HOMES, endOnFailure: true });
 });
 
+it('a plain run that walks its project does not enter a link to another folder', async () => {
+  const { shell } = await capturedHome({ 'data/a.csv': '', 'project/b.csv': '', 'project/data': '-> ../data' }, grid);
+  const run = await shell("corpgrid run -- find . -name '*.csv'");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: './b.csv\n' });
+});
+
 it('every plain run prints what the local run prints or fails, and few fail', LONG, async () => {
   const failures: string[] = [];
   let runs = 0;

@@ -79,8 +79,8 @@ export function selectStandIns(
     if (unsent.length > (tried.has(folder) ? room : Math.min(room, MAX_UNLISTED_NAMES))) continue;
     if (!unsent.every(({ location }) => isValid(location))) continue;
     room -= unsent.length;
-    // An unused link of the project is no reason to send files from outside it.
-    const hasLinks = tried.has(folder) && (view.scope === undefined || pathBelow(workdir, folder) === null);
+    // If only the project counts, nothing but a stand-in shows that a shard has followed a link out of it.
+    const hasLinks = tried.has(folder) && view.scope !== 'project';
     for (const { entry, location } of unsent) {
       if (entry.isSymbolicLink() && hasLinks) tree?.add(location);
       else found.entries.set(location, (entry.isSymbolicLink() ? disk.find(location)?.stats : entry)?.isDirectory() ? 'folder' : 'file');
