@@ -86,6 +86,7 @@ export async function unusableBecause(earlierJob: JobRow, job: JobRow, objects: 
   const { spec } = job;
   const earlier = earlierJob.spec;
   if (!isDeepStrictEqual(earlier.secretVersions, spec.secretVersions)) return 'it ran with other secrets, or before they were set again';
+  if (earlier.watch === false && spec.watch !== false) return 'it was not watched, so it may have missed files';
   const isVerified =
     isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);
   if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return 'it has a lower quorum or other trust settings';

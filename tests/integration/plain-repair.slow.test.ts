@@ -73,6 +73,19 @@ it('needs no repair for a program that creates its empty folder of settings, but
   expect(await shell("corpgrid run -- sh -c 'mkdir -p ~/.config; ls ~/.config'")).toMatchObject({ code: 1 });
 });
 
+it('fails for a withheld variable that a script beside the project reads', async () => {
+  const { shell } = await home({ 'lib/common.sh': 'echo ${#API_KEY}', 'project/go.sh': '. ../lib/common.sh' });
+  expect(await shell('API_KEY=example corpgrid run -- sh go.sh')).toMatchObject({
+    code: 1,
+    miss: expect.stringContaining('--env API_KEY'),
+  });
+});
+
+it('reuses no result of a job that was not watched', async () => {
+  const { shell } = await home({ 'project/.rate': '5\n', 'project/go.sh': 'cat .ra?e || echo 1' });
+  expect(await shell('corpgrid run --watch off --cache -- sh go.sh; corpgrid run --cache -- sh go.sh')).toMatchObject({ stdout: '1\n5\n' });
+});
+
 it('sends no cache, secret or excluded file that the trial has read', async () => {
   const canary = `CANARY${'q5'.repeat(20)}`;
   const { shell } = await home({

@@ -6,8 +6,8 @@ my $STAND_IN_TIME = 31_622_399;
 my ($MAX_CHECK_BYTES, $CHECK_BATCH, $MAX_FOUND, $MAX_TRIES, $SEARCH_SECONDS) = (16_000_000, 256, 50_000, 20, 1);
 my ($SEALABLE_CLOEXEC, $F_ADD_SEALS, $ALL_SEALS) = (3, 1033, 15);
 # The client searches these files for variables and imports. Packages and hidden folders are not the project's own code.
-my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba)?sh|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml)|[Mm]akefile|Snakefile)\z};
-my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|\.\w)};
+my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba|z)?sh|slurm|sbatch|pbs|awk|jq|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml)|[Mm]akefile|Snakefile)\z};
+my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|lib/python\d|\.\w)};
 # The path and the name of a package of Node or R.
 my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|json|node))?)(?:/|\z)|(.*/([^/]+))/(?:DESCRIPTION|Meta/package\.rds)\z)};
 # A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
@@ -59,12 +59,12 @@ sub check_end {
     tell_use('missing', $path =~ s{/\.?(?=/|\z)}{}gr) if $path =~ m{^/work/(?!(?:.*/)?\.\.)} && -l '/work';
   } elsif (!$how) {
     return;
-  } elsif (!in_work($real)) {
-    tell_use('missing', $real) if %allowed && !is_allowed($real);
-  } elsif ($type eq 'file' && !is_own($real)) {
+  } elsif (%allowed && !in_work($real)) {
+    tell_use('missing', $real) if !is_allowed($real);
+  } elsif ($type eq 'file' && !is_own($real) && (in_work($real) || $system && $home ne '/tmp' && index($real, "$home/") == 0)) {
     # Python does not open a source whose bytecode is current.
     my $source = $real =~ s{/__pycache__(/[^./]+)\.[^/]*\.pyc\z}{$1.py}r;
-    return if $how != $STARTS && $source !~ $SOURCE || substr($source, length $work) =~ $FOREIGN_CODE;
+    return if $how != $STARTS && $source !~ $SOURCE || substr($source, length(in_work($real) ? $work : $home)) =~ $FOREIGN_CODE;
     # Further sources do not make the record incomplete, because no missing file is lost.
     $sources{$source} = 1 if keys %sources < $MAX_NAMES && length $source < 256;
   }

@@ -51,6 +51,8 @@ const OF_THIS_RUN = anyOf(
   /COLUMNS|LINES/,
   /(GITHUB|RUNNER|ACTIONS|CI|GITLAB|BUILDKITE|JENKINS|HUDSON|CIRCLE|TRAVIS)_\w+|RUN_\w+_URL|BUILD_(ID|NUMBER|TAG|URL|DISPLAY_NAME)|EXECUTOR_NUMBER|GIT_\w*COMMIT/,
 );
+/** Like all variables of schedulers, the index of an array is not sent. But a script that reads it cannot do without it. */
+const ARRAY_INDEX = anyOf(/SLURM_ARRAY_TASK_ID|PBS_ARRAY(ID|_INDEX)|SGE_TASK_ID|LSB_JOBINDEX/);
 /** Programs load these files at their start, but need them only with a network. */
 const AUTHORITIES = anyOf(/\w*SSL_CERT_(FILE|DIR)|\w+_CA_(BUNDLE|CERTS)/);
 const ACTIVATION = anyOf(/VIRTUAL_ENV_PROMPT|_?CONDA_(DEFAULT_ENV|SHLVL|PROMPT_MODIFIER|BACKUP_\w+|PYTHON_SYSCONFIGDATA_NAME)/);
@@ -162,6 +164,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   // Only Linux machines check a shard, and they drop the paths of another system.
   const foreign =
     process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
+  const indexes = Object.keys(local).filter((name) => ARRAY_INDEX.test(name) && !(name in env));
   const { PWD = workdir, TMPDIR = '/tmp' } = local;
   const reasons = [
     ['looks secret; --secret gives a job one', secret],
@@ -178,7 +181,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
       ...(shared.length > 0 && { variables: shared }),
     },
     variables: Object.fromEntries(sent.filter(isInEnv)),
-    withheld: [...new Set([...secret, ...changing, ...tooLarge, ...foreign.map(([name]) => name)])],
+    withheld: [...new Set([...secret, ...changing, ...tooLarge, ...indexes, ...foreign.map(([name]) => name)])],
     leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),
   };
 }

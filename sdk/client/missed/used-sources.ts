@@ -15,7 +15,9 @@ const MAX_SOURCE_BYTES = 8_000_000;
 const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
-const EXPANDS_VARIABLES = /(\.(sh|bash|mk|ya?ml)|[Mm]akefile)$|^#!.*sh\b/;
+const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile)$|^#!.*sh\b/;
+/** A script that a shell reads, whatever its name. */
+const SHELL_SCRIPT = /(?<=\b(?:(?:ba|da|z)?sh|source) +(?:-\w+ +)*)[\w.][\w./-]*/g;
 const IMPORT =
   /(?:^|[;:"'])[ \t]*(?:from +(\w+)[\w.]* +import|import +([\w., ]+))|(?:import_module|find_spec|__import__)\(["'](\w+)| -m +(\w+)/gm;
 
@@ -29,17 +31,21 @@ export interface Needs {
 export class UsedSources {
   readonly #origin: JobOrigin;
   readonly #disk: LocalDisk;
+  readonly #scripts: readonly string[];
   readonly #known = new Map<string, Needs>();
 
   constructor(origin: JobOrigin, disk: LocalDisk) {
     this.#origin = origin;
     this.#disk = disk;
+    this.#scripts = origin.command?.match(SHELL_SCRIPT) ?? [];
   }
 
-  /** What the command and these files of the project name. */
+  /** What the command and these files name. Their paths start at the project. */
   needsOf(sources: readonly string[]): Needs {
-    const own = sources.filter((name) => pathProblem(name) === null && !/[\\:]/.test(name) && !isPackageFile(name));
-    const all = ['', ...own].map((name) => this.#needsOfFile(name));
+    const own = sources.filter(
+      (name) => pathProblem(name.replace(/^(\.\.\/)+/, '')) === null && !/[\\:]/.test(name) && !isPackageFile(name),
+    );
+    const all = ['', ...this.#scripts, ...own].map((name) => this.#needsOfFile(name));
     const ownModules = new Set(own.flatMap((name) => name.replace(/\.py$/, '').split('/')));
     return {
       variables: [...new Set(all.flatMap(({ variables }) => variables))],
@@ -56,15 +62,18 @@ export class UsedSources {
     const mentioned = withheldVariables.filter((variable) => /^\w+$/.test(variable) && text.includes(variable));
     // A command may set a variable for the script that it starts.
     const unset = mentioned.filter((variable) => !new RegExp(String.raw`\b${variable}=(?!["']?\$\{?${variable}\b)`).test(command));
+    const firstLine = text.slice(0, 200).split('\n', 1).join('');
+    const expands = this.#scripts.includes(name) || [name, firstLine].some((each) => EXPANDS_VARIABLES.test(each));
     const variables =
-      name === '' ? unset.filter((variable) => new RegExp(String.raw`\b${variable}\b`).test(text)) : variablesReadBy(name, text, unset);
-    const needs = { variables, modules: name === '' || name.endsWith('.py') ? modulesImportedBy(text) : [] };
+      name === '' ? unset.filter((variable) => new RegExp(String.raw`\b${variable}\b`).test(text)) : variablesReadBy(text, unset, expands);
+    const isPython = name === '' || name.endsWith('.py') || /^#!.*python/.test(firstLine);
+    const needs = { variables, modules: isPython ? modulesImportedBy(text) : [] };
     this.#known.set(name, needs);
     return needs;
   }
 
   #textOf(name: string): string {
-    const file = this.#disk.find(path.join(this.#origin.root, name));
+    const file = this.#disk.find(path.resolve(this.#origin.root, name));
     return (file && file.stats.size <= MAX_SOURCE_BYTES ? ifPossible(() => readFileSync(file.real, 'latin1')) : undefined) ?? '';
   }
 }
@@ -76,17 +85,16 @@ function modulesImportedBy(text: string): string[] {
   return lists.flatMap((list) => list.split(',')).flatMap((each) => /\w+/.exec(each)?.[0] ?? []);
 }
 
-function variablesReadBy(name: string, text: string, mentioned: readonly string[]): string[] {
+function variablesReadBy(text: string, mentioned: readonly string[], expands: boolean): string[] {
   if (mentioned.length === 0) return [];
   if (text.startsWith('\x7fELF')) return text.includes('getenv\0') ? mentioned.filter((variable) => text.includes(`\0${variable}\0`)) : [];
   const code = withoutComments(text);
   const read = new Set(USES_ENVIRONMENT.test(code) ? code.match(VARIABLE_READ) : []);
-  const expands = EXPANDS_VARIABLES.test(name) || EXPANDS_VARIABLES.test(text.split('\n', 1)[0] ?? '');
   return mentioned.filter((variable) => read.has(variable) || (expands && isExpanded(variable, code)));
 }
 
 /** A script that assigns the variable without using its old value does not depend on the environment. */
 function isExpanded(variable: string, script: string): boolean {
-  const use = String.raw`\$[{(]?${variable}\b`;
+  const use = String.raw`(\$[{(]?#?|printenv +)${variable}\b`;
   return new RegExp(use).test(script) && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(script);
 }

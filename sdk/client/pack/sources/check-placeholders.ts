@@ -33,6 +33,9 @@ const OPTION_VALUES: readonly [RegExp, number][] = [
   [/^(-[FvABCILm]|--indent)$/, 2],
 ];
 
+/** What bash and zsh put in place of `<(…)`. */
+const SHELL_PIPE = /(?<=^|^--?[\w-]+=)\/(dev|proc\/self)\/fd\/\d\d+$/;
+
 /** Any two shorter names resemble each other. */
 const MIN_LENGTH = 3;
 
@@ -100,6 +103,11 @@ export function checkPlaceholders(packing: Packing, job: FileWork, shards: JobSp
   if (hasOneShard && argv.slice(1, -1).includes(':::') && !argv.some((word) => word.includes('parallel'))) {
     const fix = `put the files after ${flagName('--each', labels)} and write {file}, or the values after --grid x=A,B and write {x}`;
     throw new GridError('BAD_SPEC', '::: belongs to GNU parallel, and would reach the program as typed', { path: 'run', fix });
+  }
+  const pipe = argv.map((word) => SHELL_PIPE.exec(word)?.[0]).find(Boolean);
+  if (pipe !== undefined) {
+    const fix = "save its data to a file first, or move <(…) into the command, as in bash -c 'diff <(sort a) b'";
+    throw new GridError('BAD_SPEC', `${pipe} is a pipe of your shell, which no shard can read`, { path: 'run', fix });
   }
   if (hasOneShard && !isScheduled) return;
 

@@ -98,6 +98,10 @@ describe('the variables of a plain job', () => {
     expect(inShard({ GITHUB_RUN_ID: '1' })).toHaveProperty('GITHUB_RUN_ID');
   });
 
+  it('lack the index of a scheduler’s array, which a script must not need', () => {
+    expect(settingsOf({ SLURM_ARRAY_TASK_ID: '7', SLURM_JOB_ID: '1' }).withheld).toEqual(['SLURM_ARRAY_TASK_ID']);
+  });
+
   it('may be more than `env` allows, and lose the largest if they do not fit', () => {
     const many = Object.fromEntries(Array.from({ length: 400 }, (_, n) => [`V${n}`, 'a']));
     const shell = { ...many, LARGE: '{'.repeat(15_000), MEDIUM: 'a '.repeat(20_000) };
@@ -134,6 +138,11 @@ describe('values under an innocent name', () => {
     ['one letter case', 96, () => pick(LOWER, 40)],
   ])('are withheld for %s', (_, percent, make) => {
     expect(many(make).filter(isWithheld).length).toBeGreaterThanOrEqual(percent);
+  });
+
+  it('are withheld if they are the passwords of tools', () => {
+    const shell = { SSHPASS: 'example', SMTP_PW: 'example', CURL_ARGS: '-u ana:example', RUN_ARGS: '-u 1000:1000' };
+    expect(settingsOf(shell).withheld).toEqual(['CURL_ARGS', 'SMTP_PW', 'SSHPASS']);
   });
 
   it('are sent if they are hashes, UUIDs, paths or settings', () => {

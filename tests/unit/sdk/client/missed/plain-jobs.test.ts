@@ -122,6 +122,11 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['Makefile', 'all:\n\techo $(API_KEY)'],
     ['solver', '\x7fELF\0getenv\0API_KEY\0'],
     ['empty.sh', '', 'echo $API_KEY'],
+    ['job.slurm', 'echo ${#API_KEY}'],
+    ['job', 'printenv API_KEY', 'bash -e job'],
+    ['a.awk', 'BEGIN { print ENVIRON["API_KEY"] }'],
+    ['a.jq', '$ENV.API_KEY'],
+    ['../common.js', 'process.env.API_KEY'],
   ])('fails for a withheld variable that %s reads', async (name, text, command) => {
     expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*Add --env API_KEY$/);
   });
@@ -132,7 +137,6 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['a.sh', 'API_KEY=3\necho $API_KEY'],
     ['b.sh', 'echo $API_KEY', 'API_KEY=test sh b.sh'],
     ['node_modules/a/index.js', 'process.env.API_KEY'],
-    ['../outside.js', 'process.env.API_KEY'],
   ])('finds no such variable in %s', async (name, text, command) => {
     expect(await reading(name, text, command)).toBe('');
   });

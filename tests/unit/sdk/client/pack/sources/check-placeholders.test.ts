@@ -59,6 +59,11 @@ describe('a command', () => {
   });
 });
 
+it('refuses a pipe of the user’s shell as an argument', async () => {
+  await expect(pack(['diff', '/dev/fd/63', 'ids.txt'])).rejects.toThrow('/dev/fd/63 is a pipe of your shell');
+  await expect(pack(['cat', '/dev/fd/0'])).resolves.toBeDefined();
+});
+
 describe('a script for another scheduler', () => {
   const ARRAY = '#!/bin/bash\n#SBATCH --array=1-8:3%2 -c 2\n';
   const INDEX = "--env 'SLURM_ARRAY_TASK_ID={index}'";
