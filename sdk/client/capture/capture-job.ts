@@ -6,7 +6,7 @@ import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
+import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 
 import { listed } from '../pack/amounts.ts';
@@ -28,6 +28,8 @@ import { TRIAL_SECONDS, trialObstacle, tryShard, tryToRepair } from './try-shard
 
 /** Adds what trials on this machine have used to a job, in advance or as a repair (decision 0113). */
 
+/** A pipe may never end, as that of `yes`. */
+const MAX_UNASKED_INPUT_BYTES = 1024 * MIB;
 const SECRET = 'looks secret; --input FILE sends it';
 
 export class JobCapture {
@@ -92,7 +94,7 @@ export class JobCapture {
     const isInput = ({ kind }: Difference): boolean => kind === 'input';
     const lacking = marked.map((shard) => ({ ...shard, misses: shard.misses.filter((miss) => !isInput(miss)) }));
     const readsInput = marked.some(({ misses }) => misses.some(isInput)) && this.#stdin === undefined;
-    if (readsInput) this.#stdin = await packStdin(packing, { ...job, stdin: OWN_STDIN });
+    if (readsInput) this.#stdin = await packStdin(packing, { ...job, stdin: OWN_STDIN }, MAX_UNASKED_INPUT_BYTES);
     const files = await this.#provide(lacking, signal, isEarly);
     if (typeof files === 'string') return files;
     const gains = ({ misses }: CheckedShard): boolean =>

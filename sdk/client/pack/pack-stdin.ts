@@ -10,14 +10,14 @@ import type { Packing } from './packing.ts';
 export const OWN_STDIN = '-';
 
 /** Packs the standard input that all shards share. It passes through temporary storage, because a pipe can be read only once. */
-export async function packStdin(packing: Packing, { stdin }: FileWork): Promise<ObjectRef | undefined> {
+export async function packStdin(packing: Packing, { stdin }: FileWork, limit = OBJECT_LIMIT): Promise<ObjectRef | undefined> {
   if (stdin === undefined) return undefined;
   const spool = packing.spool();
   try {
     for await (const chunk of open(packing, stdin)) {
-      if (spool.size + chunk.length > OBJECT_LIMIT) {
+      if (spool.size + chunk.length > limit) {
         const fix = 'split the data into files, with one shard for each';
-        throw new GridError('TOO_LARGE', `the standard input exceeds the limit of ${sizeText(OBJECT_LIMIT)}`, { path: 'stdin', fix });
+        throw new GridError('TOO_LARGE', `the standard input exceeds the limit of ${sizeText(limit)}`, { path: 'stdin', fix });
       }
       spool.write(chunk);
       packing.step = `reading the standard input: ${sizeText(spool.size)}`;
