@@ -37,7 +37,7 @@ export async function projectFolder(client: GridClient, id: string): Promise<str
   const { session } = await client.job(id);
   for (let folder = here; folder !== path.dirname(folder); folder = path.dirname(folder)) {
     // With --workdir, the job's paths start in that folder.
-    if (folder === origin?.folder) return origin.isBare ? folder : origin.root;
+    if (folder === origin?.folder) return origin.root;
     if (projectIdOf(folder) === session?.project) return folder;
   }
   const entries = (await client.jobFiles(id)).bundles.find(({ readOnly }) => readOnly !== true)?.entries ?? [];

@@ -76,8 +76,8 @@ export const JobOrigin = z.object({
 export type JobOrigin = z.infer<typeof JobOrigin>;
 
 /** The paths in a shard of the inputs that are elsewhere than at that path in the project. `--apply` cannot change them. */
-export function outerInputsOf({ root, folder, isBare, moved }: JobOrigin): Set<string> {
-  return new Set(moved.flatMap(([name, location]) => (location === path.join(isBare ? folder : root, name) ? [] : name)));
+export function outerInputsOf({ moved }: JobOrigin): Set<string> {
+  return new Set(moved.map(([name]) => name));
 }
 
 /** The placeholders and variables that tell a shard which file is its own. */
@@ -91,10 +91,11 @@ function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['soft
 export function originOf(packing: Packing, job: FileWork, shardFiles: readonly FoundFile[], spec: JobSpec): JobOrigin {
   const { workdir, inputs = [], environment } = job;
   const { folder, written, startedAt } = packing;
-  const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
+  const given = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
+  const root = isFolder(given) ? given : folder;
   const command = [job.run].flat().join(' ');
   const own = shardFiles.slice(0, MAX_FILES);
-  const shared = inputs.map((given) => path.resolve(folder, given)).map((location) => ({ path: placeOf(packing, location), location }));
+  const shared = inputs.map((name) => path.resolve(folder, name)).map((location) => ({ path: placeOf(packing, location), location }));
   return {
     root,
     folder,
@@ -105,7 +106,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
       .map((file) => [file.path, file.location]),
     outFolders: [...written.keys()],
     leftOut: leftOutLines(packing.leftOut.filter((each) => isLeftToCheck(each) && !TOOL_FILE.test(each.path))),
-    isBare: workdir === false || !isFolder(root),
+    isBare: workdir === false || root !== given,
     software: softwareOf(spec),
     scope: localViewIn(spec.env)?.scope,
     exclude: job.exclude,

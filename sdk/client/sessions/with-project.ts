@@ -16,7 +16,7 @@ export async function withProject(
 ): Promise<PackedJob> {
   const { continue: wanted, ...spec } = job.spec;
   if (spec.publish === undefined || job.origin === undefined) return job;
-  const folder = job.origin.isBare ? job.origin.folder : job.origin.root;
+  const folder = job.origin.root;
   const id = projectIdOf(folder);
   const found = await client.lastSession(id);
   if (((await decide?.(found.job)) ?? wanted) !== true) return { ...job, spec: { ...spec, project: { id } } };
