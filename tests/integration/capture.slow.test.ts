@@ -129,7 +129,7 @@ it('the secrets of a plain job’s project do not reach the grid, and fail it on
       `corpgrid run ${flags} -- sh -c 'cat id_rsa .env local.ini data.txt 2>/dev/null; true' || echo $?`,
     );
     expect(stdout, stderr).toBe('data\n1\n');
-    expect(stderr).toMatch(/--input[^]*--exclude/);
+    expect(stderr).toMatch(/--exclude hides it.* Add --input id_rsa --input \.env --input local\.ini$/m);
   }
   expect(spawnSync('grep', ['-rlF', canary, grid.folder], { encoding: 'utf8' }).stdout).toBe('');
 });

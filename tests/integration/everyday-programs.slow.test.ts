@@ -18,7 +18,4 @@ beforeAll(async () => {
 });
 afterAll(() => endWithoutLeak(grid));
 
-it.for(Object.entries(PROGRAMS))('%s', ([name, program], { skip }) => {
-  skip(['the user’s name', 'tar, which records owners'].includes(name) && isOwnGrade, 'the grade own keeps the user, so nothing differs');
-  return compareWithLocalRun(grid, program);
-});
+it.for(Object.entries(PROGRAMS))('%s', ([, program]) => compareWithLocalRun(grid, program));

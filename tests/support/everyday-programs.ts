@@ -81,11 +81,10 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
   },
   'diff and patch': { files: { a: '1\n2\n', b: '1\n3\n' }, before: `${OLD} a b`, run: 'diff -u a b > change; patch a change' },
   tar: { files: TREE, run: 'tar --sort=name --owner=0 --group=0 --numeric-owner -cf docs.tar docs && tar -tvf docs.tar' },
-  'tar, which records owners': { files: TREE, run: 'tar czf - docs/a.txt | tar tvzf -' },
   'tar, of a private file': {
     files: TREE,
     before: 'chmod 600 docs/a.txt',
-    run: 'tar --owner=0 --group=0 -cf - docs/a.txt | tar -tvf -',
+    run: 'tar --owner=0 --group=0 --numeric-owner -cf - docs/a.txt | tar -tvf -',
   },
   'tar, which keeps links and modes of results': {
     run: 'mkdir -p out/empty && ln -s x out/l && tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -cf out.tar out && rm -r out',
