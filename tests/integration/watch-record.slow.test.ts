@@ -48,10 +48,12 @@ it('stores a record for its tenant alone, erases it with its job, and repeats it
   expect(await jobOf(run)).toMatchObject({ reused: 2, record: repeated });
 });
 
-it('does not watch on request, which changes no cache key, and counts the reused result as unwatched', async () => {
+it('does not watch on request, and reuses such a result only for another unwatched job', async () => {
   const command = ['--cache', '--', 'sh', '-c', 'test -e absent; echo unwatched'];
   expect((await jobOf(['run', '--watch', 'off', ...command])).record).toEqual(NO_RECORD);
-  expect(await jobOf(['run', ...command])).toMatchObject({ reused: 1, record: { ...NO_RECORD, unwatched: 1 } });
+  expect(await jobOf(['run', '--watch', 'off', ...command])).toMatchObject({ reused: 1 });
+  const watched = await jobOf(['run', ...command]);
+  expect([watched.reused, missingIn(watched.record)]).toEqual([0, ['absent']]);
   const files = { 'job.yaml': 'version: 1\nname: quiet\nrun: test -e absent; echo\nwatch: off\n' };
   const { id } = await jobOf(['submit', 'job.yaml'], { files });
   expect(JSON.stringify(await grid.client.jobSpec(id))).toContain('"watch":false');
