@@ -2,6 +2,7 @@ import path from 'node:path';
 
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
+import { INSTALLED } from '../missed/counted-paths.ts';
 import { listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -12,16 +13,6 @@ import { CapturedFiles } from './captured-files.ts';
 import type { CheckedShard, Difference } from './checked-shard.ts';
 
 /** Asks before a repair sends what may be private, or what only a machine has named. */
-
-/** The hidden folders of a home folder that hold programs and libraries. */
-const INSTALLED = new RegExp(
-  [
-    /local\/(bin|lib\w*|include|share\/(uv|pipx|pnpm|fnm|mise|gem|virtualenvs|mamba))|(conda|mamba)\/envs|(virtual|v)envs?|pixi/,
-    /cache\/pypoetry|nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
-  ]
-    .map(({ source }) => `^\\.(${source})(/|$)`)
-    .join('|'),
-);
 
 /** True if the user agrees now, or has done so for any command of this project. Undefined without a terminal. */
 async function agrees({ packing, job, workdir }: CaptureBase, names: readonly string[], reason: string): Promise<boolean | undefined> {

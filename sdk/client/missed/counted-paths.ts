@@ -11,6 +11,16 @@ const OF_PROCESSES = /^\/tmp\/(hsperfdata_[^/]+|\.X11-unix|\.X\d+-lock|pytest-of
 /** Python compares each of these files with its source. */
 const BYTECODE = /(^|[/\\])__pycache__([/\\]|$)/;
 
+/** The hidden folders of a home folder that hold programs and libraries. */
+export const INSTALLED = new RegExp(
+  [
+    /local\/(bin|lib\w*|include|share\/(uv|pipx|pnpm|fnm|mise|gem|virtualenvs|mamba))|(conda|mamba)\/envs|(virtual|v)envs?|pixi/,
+    /cache\/pypoetry|nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
+  ]
+    .map(({ source }) => `^\\.(${source})(/|$)`)
+    .join('|'),
+);
+
 /** Whether a plain job must get the user's answer for this path. docs/jobs/local-result.md has the list of what does not count. */
 export function counts(location: string, origin: JobOrigin, home: string): boolean {
   const { scope, root, isBare, declares, hasSystem = false, replaced = [] } = origin;
@@ -24,6 +34,7 @@ export function counts(location: string, origin: JobOrigin, home: string): boole
   if (pathBelow(root, location) !== null && !(isHidden && pathBelow(root, home) !== null)) return !isBare;
   if (scope === 'project') return false;
   if (inHome === null) return hasSystem || !isSystemPath(location);
-  if (isHomeCache(inHome) || (isHidden && isSecretPath(`${inHome}/`))) return false;
+  // Software has modules such as token.py, so there only `SecretFiles` decides.
+  if (isHomeCache(inHome) || (isHidden && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`))) return false;
   return !isHidden || (declares === undefined && process.platform === 'linux');
 }
