@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
 import { ownerOf } from '#contract/api/person.ts';
+import { STAND_INS } from '#contract/environments/capture.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { environmentsOf } from '#contract/jobs/job-systems.ts';
@@ -63,9 +64,11 @@ async function obstacle(earlier: JobRow, job: JobRow, objects: Source['objects']
 async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['objects']): Promise<string[]> {
   const old = await entriesOf(before, objects);
   const now = await entriesOf(after, objects);
-  const paths =
+  const differing =
     old === null || now === null ? [] : [...new Set([...now.keys(), ...old.keys()])].filter((path) => old.get(path) !== now.get(path));
-  if (paths.length === 0) return ['the working directory or the shared inputs changed'];
+  if (differing.length === 0) return ['the working directory or the shared inputs changed'];
+  const paths = differing.filter((path) => !path.startsWith(STAND_INS));
+  if (paths.length === 0) return ['the names of the unsent files changed'];
   const verb = (path: string): string => (old?.has(path) !== true ? 'was added' : now?.has(path) === true ? 'changed' : 'was removed');
   const named = paths.slice(0, MAX_NAMED_FILES).map((path) => `${path} ${verb(path)}`);
   return paths.length > named.length ? [...named, `and ${paths.length - named.length} more of the uploaded files differ`] : named;

@@ -6,7 +6,7 @@ import { captureVariable } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { readScan, removeScan } from '#runtime/files/scan-cache.ts';
+import { readScan, removeScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { Captured, Capturing, PackedEnvironment } from '../pack/environment/packed-environment.ts';
@@ -61,7 +61,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         packing.parts.length = length;
         removeScan(listName);
       }
-      const objects = options.again === undefined ? namesOf(first) : [];
+      const objects = options.again === undefined ? chooseNames(first) : [];
       const bundles = objects[0] && [...(spec.bundles ?? []), { object: objects[0].ref, readOnly: true }];
       let capture: JobCapture | undefined;
       return {
@@ -79,6 +79,20 @@ function programOf({ run = [], cache }: FileWork, workdir: string): unknown {
   const words = typeof run === 'string' ? run.split(/\s+/) : run;
   const script = words.slice(0, 4).findIndex((word) => ifPossible(() => statSync(path.join(workdir, word)).isFile()));
   return script < 0 || cache === true ? run : words.slice(0, script + 1);
+}
+
+/** A job with `cache` has fewer names, except while all are those of the last run without it, whose results it can then reuse. */
+function chooseNames(first: FirstUpload): PackedObject[] {
+  const { job, spec, workdir } = first;
+  const scan = cacheName('names', workdir, job.run);
+  const earlier = readScan(scan);
+  if (spec.cache === true && earlier === null) return namesOf(first);
+  const all = namesOf({ ...first, spec: { ...spec, cache: undefined } });
+  const digest = all[0]?.ref.sha256 ?? '';
+  if (digest === earlier) return all;
+  if (spec.cache === true) return namesOf(first);
+  writeScan(scan, digest);
+  return all;
 }
 
 /** The bundle of stand-ins, unless every folder lists in a shard as it does here. */
