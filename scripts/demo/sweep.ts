@@ -32,7 +32,7 @@ export async function runSweep(grid: Grid): Promise<SweepReport> {
   await cp(EXAMPLE, cwd, { recursive: true, filter: (source) => path.basename(source) !== 'results' });
   const corpgrid = (...args: string[]): ReturnType<typeof runCorpgrid> =>
     runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey }, cwd);
-  const run = await corpgrid('run', '--csv', 'scenarios.csv', '--output', 'curves/*', '--memory', '256M', '--', 'python3', ...COMMAND);
+  const run = await corpgrid('run', '--csv', 'scenarios.csv', '--output', 'curves/*', '--memory', '256M', '--', PYTHON, ...COMMAND);
   if (run.code !== 0) return { check: 'failed', detail: run.stderr };
   const verified = await corpgrid('verify', 'results', '--grid-key', grid.gridKey);
   if (verified.code !== 0) return { check: 'failed', detail: verified.stdout };

@@ -135,7 +135,7 @@ it('accepts the exit codes that it is told to', async () => {
 it.each([
   [/"out\/x" is a symbolic link/, ['--output', 'out/x'], 'mkdir out; ln -s /etc/passwd out/x'],
   [/"out\/x" is a FIFO/, ['--output', 'out/x'], 'mkdir out; mkfifo out/x'],
-  [/memory limit of 64 MiB.*--memory/, ['--memory', '64M'], 'python3 -c "b = bytearray(400 << 20); import time; time.sleep(60)"'],
+  [/memory limit of 64 MiB.*--memory/, ['--memory', '64M'], '/usr/bin/python3 -c "b = bytearray(400 << 20); import time; time.sleep(60)"'],
   [/1 s.*--time/, ['--time', '1s'], 'sleep 600'],
 ])('ends an attempt with a clear reason, and keeps its log: %s', async (reason, flags, script) => {
   const { folder, corpgrid } = await userFolder(grid);

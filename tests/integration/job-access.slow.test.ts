@@ -194,7 +194,8 @@ describe('the grid’s models', () => {
   it('label the example’s documents at the tenant’s expense', async () => {
     const example = path.join(import.meta.dirname, '../../examples/labels');
     const args = ['run', '--grid-models', '--memory', '256M', '--each', 'documents/*.txt', '--', 'python3', 'label.py', '{file}'];
-    const lines = stdoutOf(await runCorpgrid(args, environment(), example))
+    // A job with a network is not repaired, so it would fail for lack of a Python in the home folder.
+    const lines = stdoutOf(await runCorpgrid(args, { ...environment(), PATH: '/usr/bin:/bin' }, example))
       .trim()
       .split('\n');
     const label = expect.stringMatching(/^(invoice|complaint|meeting notes|other)$/);

@@ -107,7 +107,7 @@ describe.each([
       $kept = "x"; $kept x= 240 << 20; $0 = "neighbour"; sleep'`).catch(String);
     const pid = await host.waitFor('pgrep -x neighbour');
     for (const [name, HOG] of Object.entries(MEMORY_HOGS)) {
-      const output = await run('corpgrid run --no-workdir --memory 2304M -- python3 -c "$HOG" 2>&1 || true', { HOG });
+      const output = await run('corpgrid run --clean --no-workdir --memory 2304M -- python3 -c "$HOG" 2>&1 || true', { HOG });
       expect.soft(output, name).toContain('exceeded its memory limit');
       expect.soft(await inAgent('cd /sys/fs/cgroup; cat memory.events || cat memory/memory.oom_control'), name).toMatch(/^oom_kill 0$/m);
     }

@@ -123,7 +123,7 @@ describe.each(SYSTEMS)('Debian $release on $arch', ({ release, architecture, arc
   });
 
   it('lets no signal fail a watched call', async () => {
-    expect(await run('--', 'python3', '-c', LOOK_UP_UNDER_SIGNALS)).toMatchObject({ code: 0, stdout: '0\n' });
+    expect(await run('--', '/usr/bin/python3', '-c', LOOK_UP_UNDER_SIGNALS)).toMatchObject({ code: 0, stdout: '0\n' });
   });
 
   it('links and renames large inputs in an overlay', async () => {
