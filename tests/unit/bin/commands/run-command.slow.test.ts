@@ -51,7 +51,8 @@ describe('large input', { timeout: 300_000 }, () => {
     // A pack ends at a file that is chosen by the hash of its name and size.
     const packs = [NUMBERS.slice(0, 86_633), NUMBERS.slice(86_633)].map((files) => ({ sha256: sha256Of(files.join('')) }));
     expect(tableIn(sink)).toMatchObject({ count: ROWS, packs });
-    expect(sink.specs[0]?.bundles).toBeUndefined();
+    // The only bundle is that of the stand-ins, and so many files get none.
+    expect(sink.specs[0]?.bundles?.map(({ object }) => object.size < 1000)).toEqual([true]);
     expect(await runCorpgrid(['run', '--watch', 'off', '--', 'ls'], sink.env, folder)).toMatchObject({
       code: 2,
       stderr: expect.stringMatching(
