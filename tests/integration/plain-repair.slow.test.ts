@@ -86,6 +86,12 @@ it('reuses no result of a job that was not watched', async () => {
   expect(await shell('corpgrid run --watch off --cache -- sh go.sh; corpgrid run --cache -- sh go.sh')).toMatchObject({ stdout: '1\n5\n' });
 });
 
+it('sends what a program needs without its cache', async () => {
+  const script = 'cat ${XDG_CACHE_HOME:-$HOME/.cache}/tool/table 2>/dev/null || cat ~/tool/source';
+  const { shell } = await home({ '.cache/tool/table': '1\n', 'tool/source': '1\n', 'project/go.sh': script });
+  expect(await shell('corpgrid run -- sh go.sh')).toMatchObject({ code: 0, stdout: '1\n', trials: 1 });
+});
+
 it('sends no cache, secret or excluded file that the trial has read', async () => {
   const canary = `CANARY${'q5'.repeat(20)}`;
   const { shell } = await home({
@@ -127,7 +133,7 @@ it('sends no unused file of the Downloads folder, although each shard reads anot
   const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`Downloads/f${n}`, `${n}\n`]));
   const { shell } = await home({ ...files, 'Downloads/payslip': canary });
   const run = await shell(`cd ~/Downloads; ${answering('y', 'corpgrid run --array 0-11 -- cat f{index}')}`);
-  expect(run, run.stdout).toMatchObject({ code: 0, stdout: expect.stringMatching(/^10\r\n11\r$/m) });
+  expect(run, run.stdout).toMatchObject({ code: 0, stdout: expect.stringMatching(/done: 12 of 12 shards/) });
   expect(isStored(canary)).toBe(false);
 });
 

@@ -30,6 +30,7 @@ import { TRIAL_SECONDS, trialObstacle, tryShard, tryToRepair } from './try-shard
 
 /** A pipe may never end, as that of `yes`. */
 const MAX_UNASKED_INPUT_BYTES = 1024 * MIB;
+const UNUSED = 'their trials here did not use what they lacked';
 const SECRET = 'looks secret; --input FILE sends it';
 
 export class JobCapture {
@@ -95,12 +96,16 @@ export class JobCapture {
     const lacking = marked.map((shard) => ({ ...shard, misses: shard.misses.filter((miss) => !isInput(miss)) }));
     const readsInput = marked.some(({ misses }) => misses.some(isInput)) && this.#stdin === undefined;
     if (readsInput) this.#stdin = await packStdin(packing, { ...job, stdin: OWN_STDIN }, MAX_UNASKED_INPUT_BYTES);
-    const files = await this.#provide(lacking, signal, isEarly);
+    const gaining = (given: CapturedFiles): CheckedShard[] =>
+      marked.filter(({ misses }) =>
+        misses.some((miss) => (isInput(miss) ? readsInput : given.provides(miss) && before?.provides(miss) !== true)),
+      );
+    let files = await this.#provide(lacking, signal, isEarly);
+    if (typeof files !== 'string' && gaining(files).length === 0 && !isCapturedInAdvance(job))
+      files = await withMissed(files, lacking, UNUSED);
     if (typeof files === 'string') return files;
-    const gains = ({ misses }: CheckedShard): boolean =>
-      misses.some((miss) => (isInput(miss) ? readsInput : files.provides(miss) && before?.provides(miss) !== true));
-    const shards = marked.filter(gains).map(({ shard }) => shard);
-    if (shards.length === 0) return 'their trials here did not use what they lacked';
+    const shards = gaining(files).map(({ shard }) => shard);
+    if (shards.length === 0) return UNUSED;
     if (lacking.some(({ misses }) => misses.length > 0)) {
       await this.#announce(files, 'what shards need');
       // Only now, so that no later run sends what the user has declined.

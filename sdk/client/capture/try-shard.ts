@@ -37,10 +37,12 @@ export function trialObstacle({ packing, job, view, workdir, environment }: Firs
 /** A trial is a whole capture in any scope. Of the job's bundles it needs only inputs that have another path in a shard. */
 function trialSpec({ packing, job, spec, view, workdir, shardFiles, ownFiles }: CaptureBase): JobSpec {
   const { capture, variables } = userSettings(workdir, job, packing.options.variables ?? process.env);
+  // A plain job's shards get no caches, so they need what a program uses to fill them.
+  const coldCache = isCapturedInAdvance(job) ? {} : { XDG_CACHE_HOME: `${capture.home}/.cache/corpgrid-trial` };
   const env =
     view.scope === 'project'
       ? { PATH: variables['PATH'] ?? '', ...job.env, ...captureVariable({ ...capture, variables: undefined }) }
-      : { ...variables, ...job.env, ...captureVariable(capture) };
+      : { ...coldCache, ...variables, ...job.env, ...captureVariable(capture) };
   const shared = ownFiles.slice(0, ownFiles.length - shardFiles.length).filter((file) => !file.path.startsWith('.corpgrid-'));
   const hasMoved = shared.some((file) => file.location !== path.join(workdir, file.path));
   return {
