@@ -1,6 +1,8 @@
+import { statSync } from 'node:fs';
 import path from 'node:path';
 
 import { isHomeCache, isSystemPath } from '#contract/environments/machine-paths.ts';
+import { ifPossible } from '#runtime/errors.ts';
 
 import { isSecretPath } from '../file-rules/secrets.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
@@ -21,6 +23,8 @@ export const INSTALLED = new RegExp(
     .join('|'),
 );
 
+const isEmpty = (location: string): boolean => ifPossible(() => statSync(location).size) === 0;
+
 /** Whether a plain job must get the user's answer for this path. docs/jobs/local-result.md has the list of what does not count. */
 export function counts(location: string, origin: JobOrigin, home: string): boolean {
   const { scope, root, isBare, declares, hasSystem = false, replaced = [] } = origin;
@@ -35,6 +39,6 @@ export function counts(location: string, origin: JobOrigin, home: string): boole
   if (scope === 'project') return false;
   if (inHome === null) return hasSystem || !isSystemPath(location);
   // Software has modules such as token.py, so there only `SecretFiles` decides.
-  if (isHomeCache(inHome) || (isHidden && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`))) return false;
+  if (isHomeCache(inHome) || (isHidden && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`) && !isEmpty(location))) return false;
   return !isHidden || (declares === undefined && process.platform === 'linux');
 }

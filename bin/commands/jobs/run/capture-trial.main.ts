@@ -45,11 +45,13 @@ async function runTrial(request: TrialRequest, wanted: readonly string[] = []): 
   const { workdir = process.cwd(), home = homedir() } = captureIn(command.env) ?? {};
   const observer = new TrialObserver(new SecretFiles([], named), new UserDisk(workdir, home, [], undefined, exclude), wanted);
   const quiet = new AbortController();
-  let counts: (number | undefined)[] = [];
+  const counts: (number | undefined)[] = [];
   const timer = setInterval(() => {
     const count = awaited && observer.countWith(awaited);
-    counts = [count, ...counts.slice(0, QUIET_SECONDS)];
-    if (count && counts[QUIET_SECONDS] === count) quiet.abort();
+    counts.push(count);
+    // A program that took long to reach its last path may as well work in long steps.
+    const since = counts.indexOf(count);
+    if (count && counts.length - since > Math.max(QUIET_SECONDS, 2 * since)) quiet.abort();
   }, 1000);
   const driver = createProcessDriver({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder });
   const result = await driver.run({

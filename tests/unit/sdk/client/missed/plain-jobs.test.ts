@@ -28,7 +28,8 @@ const FILES = {
   '.cargo/credentials.toml': '',
   '.gitconfig': '',
   '.cache/tool/a': '',
-  '.aws/credentials': '',
+  '.aws/credentials': 'made up',
+  '.config/tool/upload.token': '',
 };
 
 /** The home folder has the project `p`. Each shard is a list of observations, as a kind and a subject. */
@@ -56,6 +57,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['unsent mixed/id_rsa', {}, '--input mixed/id_rsa'],
     ['missing node_modules/x/index.js', {}, '--capture'],
     ['missing ~/.gitconfig', {}, '--capture'],
+    ['missing ~/.config/tool/upload.token', {}, '--capture'],
     ['missing ~/.pyenv/lib/token.py', {}, '--capture'],
     ['missing /usr/bin/env', { hasSystem: true }, '--capture'],
     ['unfound /usr/bin/env', {}, '--capture'],
