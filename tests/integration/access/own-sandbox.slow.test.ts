@@ -49,6 +49,8 @@ describe('the local agent', () => {
     grid = await startGrid({ withAgent: true, wrapper: WITHOUT_NAMESPACES });
     ({ key } = (await grid.client.post('/api/keys', { name: 'colleague', tenant: 'default', role: 'submitter' })) as { key: string });
     submitter = createGridClient({ url: grid.url, key });
+    // Otherwise the submitter could not touch an admin's work in any grade.
+    await grid.client.setTenant('default', { shareWork: true });
   });
   afterAll(() => grid.end());
 
@@ -142,6 +144,7 @@ describe('the local agent', () => {
     await grid.client.put('/api/secrets/TOKEN', { value: 'hunter2hunter2' });
     const ran = await grid.corpgrid(
       'run',
+      '--clean',
       '--no-workdir',
       '--secret',
       'TOKEN',
