@@ -45,7 +45,7 @@ export class Attempts {
       return this.#end.succeed({ finish: 'stop', device: found.device, promptTokens: 0, completionTokens: 0, cachedTokens: 0 });
     const isWanted = !log.lacksTokens && (attempt === undefined ? generation.phase.name === 'waiting' : attempt.leaving !== false);
     // Another file of the same name can neither continue the output nor audit a completion of this one.
-    const isBoundToFile = log.tokens.length > 0 || log.values > 0 || generation.isAudit;
+    const isBoundToFile = log.tokens.length > 0 || log.values > 0 || generation.isAudit || args.piece !== undefined;
     if (!isWanted || (found.file !== generation.modelFile && isBoundToFile)) {
       found.pool.release({ device: found.device, owner: generation.context.self, tokens: 0, unused: true });
       if (!isWanted) return;

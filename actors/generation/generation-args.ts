@@ -1,6 +1,6 @@
 import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { ModelPoolRef, PiecePlace } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 
@@ -8,6 +8,15 @@ import type { GenerationNote } from './generation-note.ts';
 import type { GenerationSink } from './generation-sink.ts';
 import type { GenerationLimits, ModelWork } from './generation-work.ts';
 import type { UsageRef } from './usage.protocol.ts';
+
+/** Requests of a batch that share a prompt prefix, and run in turn in one slot. */
+export interface Lane {
+  readonly id: string;
+  /** Another request follows the running one. */
+  readonly hasNext: () => boolean;
+  /** The pool that has the lane's slot. A generation sets it for the next one. */
+  pool?: ModelPoolRef;
+}
 
 export interface GenerationArgs {
   readonly services: Pick<Services, 'key' | 'log'>;
@@ -39,6 +48,9 @@ export interface GenerationArgs {
   readonly isProbe?: boolean;
   /** Another choice of the same reply accounts for the prompt. */
   readonly sharesPrompt?: boolean;
+  readonly lane?: Lane | undefined;
+  /** The work is a part of a request. All pieces need the same `modelFile`, and only the first counts as a request. */
+  readonly piece?: PiecePlace | undefined;
   readonly sink: GenerationSink;
   /** Returns a new UUID. Each attempt has its own id, so that reports of an abandoned attempt are not mistaken for the current one's. */
   readonly attemptId: () => string;

@@ -107,7 +107,8 @@ export class GenerationEnd {
     if (args.isProbe === true) return true;
     const tokens = { promptTokens: args.sharesPrompt === true ? 0 : promptTokens, completionTokens };
     const request = { id: args.generation, ...args.usage, model: args.model, device: attempt?.device ?? null };
-    const used = { ...request, ...tokens, outcome, at: context.clock.wall(), outlives: args.shown !== undefined };
+    const counting = { outlives: args.shown !== undefined, ...(args.piece?.isFirst === false && { requests: 0 }) };
+    const used = { ...request, ...tokens, outcome, at: context.clock.wall(), ...counting };
     if (args.usageLog.record(used) !== 'accepted') args.services.log.error({ used }, 'usage not recorded');
     return true;
   }

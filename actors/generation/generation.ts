@@ -80,7 +80,10 @@ export class Generation {
     this.phase = { name: 'waiting' };
     attempt.unwatch();
     if (state === 'cancel') attempt.ref.cancelGeneration(attempt.id);
+    const { lane } = this.args;
+    if (lane !== undefined) lane.pool = attempt.pool;
     attempt.pool.release({
+      keepFor: state === 'stopped' && lane?.hasNext() === true ? lane.id : undefined,
       device: attempt.device,
       owner: context.self,
       tokens: log.takeUncharged(this.work),

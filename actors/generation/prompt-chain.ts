@@ -9,8 +9,10 @@ const BLOCK_CHARACTERS = 128;
  */
 export type PromptChain = readonly number[];
 
+type Prompt = Pick<GenerationRequest, 'messages' | 'prompt' | 'toolUse'>;
+
 /** The texts that determine a prompt's tokens, with the last message at the end, so that a chat's next prompt has this one as its prefix. */
-function textsOf({ messages = [], prompt, toolUse }: GenerationRequest): readonly string[] {
+function textsOf({ messages = [], prompt, toolUse }: Prompt): readonly string[] {
   const texts = toolUse === undefined ? [] : [JSON.stringify(toolUse.tools)];
   for (const { role, content, toolCalls, toolCallId } of messages) {
     texts.push(role, content);
@@ -21,7 +23,7 @@ function textsOf({ messages = [], prompt, toolUse }: GenerationRequest): readonl
 }
 
 /** The chains of two tenants never share a prefix, because no replica reuses one tenant's cache for another. */
-export function promptChain(request: GenerationRequest, tenant = ''): PromptChain {
+export function promptChain(request: Prompt, tenant = ''): PromptChain {
   const chain: number[] = [];
   // FNV-1a over UTF-16 units, continued from block to block.
   let hash = 0x811c_9dc5;

@@ -4,6 +4,8 @@ import type { UsageRow } from '#store/usage.ts';
 export interface UsedByAnswer extends Omit<UsageRow, 'requests'> {
   /** Another coordinator may resume the completion and record it again. */
   readonly outlives: boolean;
+  /** 0 for a later piece of a request. Default: 1. */
+  readonly requests?: number;
 }
 
 /** The store's counters have 32 bits. */
@@ -22,13 +24,13 @@ export class UsageEntries {
     return this.#closed.length + this.#open.size;
   }
 
-  add({ outlives, ...answer }: UsedByAnswer): void {
-    if (outlives) return void this.#closed.push({ ...answer, requests: 1 });
+  add({ outlives, requests = 1, ...answer }: UsedByAnswer): void {
+    if (outlives) return void this.#closed.push({ ...answer, requests });
     const { tenant, apiKey, model, device, outcome, at, promptTokens, completionTokens } = answer;
     const groupKey = `${Math.floor(at / 1_000)}\0${tenant}\0${apiKey}\0${device}\0${outcome}\0${model}`;
     const entry = this.#open.get(groupKey);
-    if (entry === undefined) return void this.#open.set(groupKey, { ...answer, requests: 1 });
-    entry.requests += 1;
+    if (entry === undefined) return void this.#open.set(groupKey, { ...answer, requests });
+    entry.requests += requests;
     entry.promptTokens += promptTokens;
     entry.completionTokens += completionTokens;
     if (Math.max(entry.promptTokens, entry.completionTokens) < MAX_TOKENS_PER_ENTRY) return;

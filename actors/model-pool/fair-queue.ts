@@ -5,7 +5,7 @@
  * key that was idle is raised to the counter of the waiting keys, so idle time earns it no advantage.
  */
 export class FairQueue<T> {
-  readonly #waiting = new Map<string, { readonly item: T; readonly priority: number }[]>();
+  readonly #waiting = new Map<string, { readonly item: T; readonly priority: number; readonly at: number }[]>();
   readonly #served = new Map<string, number>();
   /** The key that was served last. */
   #last: string | undefined;
@@ -25,15 +25,17 @@ export class FairQueue<T> {
     return this.#served.get(key) ?? 0;
   }
 
-  push(key: string, item: T, priority = 0): void {
+  /** @param at the time of arrival that decides the item's place */
+  push(key: string, item: T, priority = 0, at = 0): void {
     const queue = this.#waiting.get(key);
     this.#size += 1;
     if (queue !== undefined) {
-      queue.splice(queue.findLastIndex((other) => other.priority >= priority) + 1, 0, { item, priority });
+      const before = queue.findLastIndex((other) => (other.priority - priority || at - other.at) >= 0);
+      queue.splice(before + 1, 0, { item, priority, at });
       return;
     }
     this.#raiseIdleCounter(key);
-    this.#waiting.set(key, [{ item, priority }]);
+    this.#waiting.set(key, [{ item, priority, at }]);
   }
 
   /** A request of this key is served immediately, because none is waiting. */

@@ -156,9 +156,10 @@ export const modelPoolActor = defineActor({
         slots.forget(owner);
         endWhenClosed();
       },
-      release({ device, owner, tokens, unused = false, speed, timing }) {
+      release({ device, owner, tokens, unused = false, keepFor, speed, timing }) {
         if (timing !== undefined) slots.measured(device, owner, timing);
         if (speed !== undefined) speeds.add({ ...speed, device }, context.clock.now());
+        if (keepFor !== undefined) slots.keep(device, keepFor);
         if (slots.release(device, owner, unused ? null : tokens)) serve();
       },
       stays(owner) {
@@ -195,6 +196,7 @@ export const modelPoolActor = defineActor({
       report: () => ({
         ...replicas.report(queues.size, splits.reports),
         queued: queues.size,
+        slots: size.slots,
         server: servers?.report,
         trial: trial.report,
         unserved: waits.report,

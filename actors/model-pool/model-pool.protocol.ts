@@ -156,11 +156,23 @@ export interface Acquirer {
   readonly images?: boolean;
   /** Below 0, all other requests go first. Above 0, it goes before the other requests of its key. Default 0. */
   readonly priority?: number | undefined;
+  /** The request belongs to a lane of a batch. `pool` has served the lane's previous request, and may have kept its slot. */
+  readonly lane?: { readonly id: string; readonly pool: ModelPoolRef | undefined } | undefined;
+  readonly piece?: PiecePlace | undefined;
+}
+
+/** The place of one piece in a divided embedding or rerank request. */
+export interface PiecePlace {
+  readonly isFirst: boolean;
+  /** The estimated number of pieces that have not asked for a slot yet. */
+  readonly following: number;
 }
 
 export interface PoolReport extends HostingReport {
   /** Acquirers in the queues, and the recent measurements. */
   readonly queued: number;
+  /** The requests that the ready replicas can compute at once. */
+  readonly slots: number;
   readonly speeds: readonly DeviceSample[];
   /** The requests that lack a machine, by scope. */
   readonly unserved: readonly Unserved[];
@@ -286,6 +298,8 @@ export const ModelPoolProtocol = protocol('model-pool', {
     owner: GenerationRef;
     tokens: number;
     unused?: boolean;
+    /** The lane whose next request is about to ask for this slot. */
+    keepFor?: string | undefined;
     speed?: SpeedSample | undefined;
     timing?: AttemptTiming | undefined;
   }>(),

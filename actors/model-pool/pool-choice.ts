@@ -65,7 +65,7 @@ const COULD_LOAD = 2e6;
 const CANNOT_SERVE = 3e6;
 
 /** The assumed slots of a replica that accepts any number. */
-const ASSUMED_SLOTS = 16;
+export const ASSUMED_SLOTS = 16;
 
 function rankOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {
   if (report?.room === undefined) return CANNOT_SERVE;
@@ -112,6 +112,7 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     server: mergeServerReports(reports.flatMap(({ server }) => server ?? [])),
     room: undefined,
     queued: reports.reduce((sum, { queued }) => sum + queued, 0),
+    slots: reports.reduce((sum, { slots }) => sum + slots, 0),
     unserved: reports.flatMap(({ unserved }) => unserved),
     overflow: reports.flatMap(({ overflow }) => overflow),
     speeds: reports.flatMap(({ speeds }) => speeds),

@@ -36,7 +36,8 @@ export const poolRouterActor = defineActor({
     }
 
     function forward(acquirer: Acquirer, among: readonly ReportedPool[]): boolean {
-      const order = byAvailability(among, excludedAmong(among, acquirer));
+      const hasLane = ({ pool }: ReportedPool): number => Number(pool === acquirer.lane?.pool);
+      const order = byAvailability(among, excludedAmong(among, acquirer)).sort((a, b) => hasLane(b) - hasLane(a));
       const taker = acquireAny(
         acquirer,
         order.map(({ pool }) => pool),

@@ -1,12 +1,14 @@
 import { checkLoadable } from '#actors/services/models/model-need.ts';
-import { UPSTREAM_SEQUENCES } from '#contract/inference/models.ts';
+import { UPSTREAM_SEQUENCES, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { keyOfScope } from '#contract/pools/pool-rules.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { Autoscale, type PoolLoad } from './autoscale.ts';
+import { ASSUMED_SLOTS } from './pool-choice.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
+import { canWait } from './request-queues.ts';
 
 /** Adds and removes replicas, automatically as the traffic changes and at an operator's request. */
 export class PoolSize {
@@ -15,6 +17,16 @@ export class PoolSize {
 
   constructor(parts: PoolParts) {
     this.#parts = parts;
+  }
+
+  /** An upstream that states no number of slots counts as few, because no other request can overtake those in its own queue. */
+  get slots(): number {
+    const { hosts, replicas, servers } = this.#parts;
+    const isUpstream = servers === undefined && hosts.model.size === UPSTREAM_SIZE;
+    return replicas.assignable.reduce(
+      (sum, { capacity }) => sum + (isUpstream && capacity === UPSTREAM_SEQUENCES ? ASSUMED_SLOTS : capacity),
+      0,
+    );
   }
 
   /** Loads a model that is set to be kept loaded. */
@@ -40,7 +52,9 @@ export class PoolSize {
     const forImages = queues.items.every(({ images }) => images === true);
     const scopes = [...new Map(queues.items.map(({ scope }) => [keyOfScope(scope), scope])).values()];
     const useless = new Set([...hosts.outside(scopes), ...(forImages ? replicas.textOnly : [])]);
-    if (!replicas.grow(scaling.grow, useless) && !forImages && !hosts.fitsWhole) splits.grow(false, scopes[0]);
+    // A load for batches leaves jobs their memory.
+    const claimant = queues.items.every(canWait) ? 'batch' : undefined;
+    if (!replicas.grow(scaling.grow, useless, claimant) && !forImages && !hosts.fitsWhole) splits.grow(false, scopes[0], claimant);
   }
 
   load(device: string | undefined, forTrial = false): void {
@@ -85,7 +99,7 @@ export class PoolSize {
     const counted = queues.items.filter(({ readyOnly }) => readyOnly !== true);
     return {
       now,
-      waiting: counted.length,
+      waiting: counted.reduce((total, { piece }) => total + 1 + (piece?.following ?? 0), 0),
       oldestMs: counted.reduce((oldest, { since }) => Math.max(oldest, now - since), 0),
       ready: ready.length,
       coming: replicas.awaited.length,

@@ -249,13 +249,13 @@ export class Replicas {
   }
 
   /** Loads up to `count` more whole replicas, on devices that are not avoided. Returns whether there was a device for one. */
-  grow(count: number, exclude: ReadonlySet<string> = new Set()): boolean {
+  grow(count: number, exclude: ReadonlySet<string> = new Set(), claimant?: MemoryClaimant): boolean {
     for (const entry of this.all) entry.retiring = false;
     const isAvoided = (device: string): boolean => (this.#whole.get(device) ?? this.#hosts.serving.get(device))?.avoided === true;
     for (let n = 0; n < count; n++) {
       const next = this.#nextToLoad((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.has(device));
       if (next === undefined) return n > 0;
-      this.load(next);
+      this.load(next, { claimant });
     }
     return true;
   }

@@ -8,6 +8,8 @@ import { type SlotHolder, runningByKey } from './model-pool.state.ts';
 
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
 const MAX_WAITING = 4_096;
+/** A later piece of a request lets its key's new requests go first for this long. Without a limit, they could starve it. */
+const LATER_PIECE_DELAY_MS = 10_000;
 
 export type QueuedRequest = Acquirer & { readonly since: number; readonly kind: string };
 
@@ -53,7 +55,8 @@ export class RequestQueues {
   push(request: QueuedRequest): QueuedRequest | undefined {
     const queue = this.queueFor(request);
     const dropped = queue.size < MAX_WAITING ? undefined : (queue.dropFor(request.key) ?? request);
-    if (dropped !== request) queue.push(request.key, request, request.priority);
+    const at = request.since + (request.piece?.isFirst === false ? LATER_PIECE_DELAY_MS : 0);
+    if (dropped !== request) queue.push(request.key, request, request.priority, at);
     return dropped;
   }
 

@@ -44,6 +44,11 @@ export class RequestScheduler {
     if (this.#reloadedAs !== null) return this.#peers.forward(request, [this.#reloadedAs, ...(request.elsewhere ?? [])]);
     this.#peers.learn(request);
     const waiting = { ...request, kind: kindOf(request), since: context.clock.now() - (request.waitedMs ?? 0) };
+    const kept = this.#claimKept(request);
+    if (kept !== undefined) {
+      this.#admit(request, kept);
+      return this.serve();
+    }
     // When no request is waiting, none can be overtaken.
     const free = queues.size > 0 ? undefined : this.#choose(waiting, replicas.excludedFor(request));
     if (typeof free === 'object') {
@@ -67,6 +72,14 @@ export class RequestScheduler {
     for (const next of this.#parts.queues.drain()) this.#peers.forward(next, [successor, ...(next.elsewhere ?? [])]);
   }
 
+  /** The replica that has kept a slot for the request's lane, unless a request of normal priority has taken it. */
+  #claimKept(request: Acquirer): ReplicaEntry | undefined {
+    const { replicas } = this.#parts;
+    const device = request.lane && this.#slots.claimKept(request.lane.id);
+    const entry = device === undefined ? undefined : replicas.at(device);
+    return entry && bestFor([], [entry], replicas.excludedFor(request));
+  }
+
   /** Serves the first key that can be served. False when none can be served now. */
   #serveOne(): boolean {
     const { replicas, queues } = this.#parts;
@@ -76,7 +89,7 @@ export class RequestScheduler {
     for (const next of queues.inOrder(this.#slots.active, hasFree || replicas.assignable.length === 0 || replicas.coolsDown([]))) {
       const exclude = replicas.excludedFor(next);
       const entry = this.#choose(next, exclude);
-      if (entry === 'a faster one') continue;
+      if (entry === 'waits') continue;
       if (entry !== undefined) {
         queues.take(next);
         this.#admit(next, entry);
@@ -92,13 +105,16 @@ export class RequestScheduler {
   }
 
   /** The replica on which the request will finish first. That may be one without a free slot, for which it then waits. */
-  #choose(request: QueuedRequest, exclude: readonly string[]): ReplicaEntry | 'a faster one' | undefined {
+  #choose(request: QueuedRequest, exclude: readonly string[]): ReplicaEntry | 'waits' | undefined {
     const { context, replicas, queues } = this.#parts;
     const assignable = replicas.assignable.filter(({ device }) => !exclude.includes(device));
     if (request.isProbe === true) return assignable[0] ?? replicas.lackingMemory(exclude).find(({ hold }) => hold !== 'other');
     if (request.usesVocabulary === true) return forVocabulary(assignable);
     const expectedMs = assignable.length > 1 ? replicas.speeds.forecast(request, assignable) : undefined;
-    const free = bestFor(request.prompt ?? [], assignable, [], expectedMs);
+    const kept = canWait(request) ? this.#slots.keptDevices : [];
+    const free = bestFor(request.prompt ?? [], assignable, kept, expectedMs);
+    // A kept slot must not count as given up, or its key would preempt another.
+    if (free === undefined && assignable.some(({ device }) => kept.includes(device))) return 'waits';
     // A batch uses every slot, and a completion that moves must not pause.
     if (free === undefined || expectedMs === undefined || canWait(request) || request.exclude.length > 0) return free;
     const queued = Math.max(1, queues.of(false).size);
@@ -109,7 +125,7 @@ export class RequestScheduler {
       if (queued > Math.ceil(full.capacity / 2)) continue;
       if (waitedMs + expectedMs(full, full.capacity - 1) * (1 + queued / full.capacity) >= expectedMs(free)) continue;
       this.#slots.preemptBatchOn(full.device);
-      return 'a faster one';
+      return 'waits';
     }
     return free;
   }

@@ -6,6 +6,11 @@ import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
 import { canWait } from './request-queues.ts';
 
+/** A lane's next request usually comes within milliseconds. */
+const KEEP_MS = 1_000;
+/** An audit preempts no slot, so after this wait the lanes give theirs up. */
+const AUDIT_WAIT_MS = 60_000;
+
 type SlotsArgs = Pick<PoolParts, 'context' | 'replicas' | 'queues'>;
 
 interface HeldSlots {
@@ -24,6 +29,8 @@ export class Slots {
   readonly #held = new Map<GenerationRef, HeldSlots>();
   /** For each generation's newest attempt: its uncached prompt blocks, and the number of completions that were running beside it. */
   readonly #starts = new WeakMap<GenerationRef, { readonly entry: ReplicaEntry; readonly blocks: number; readonly others: number }>();
+  /** By lane: the replica on which its last request has ended. */
+  readonly #kept = new Map<string, { readonly device: string; readonly until: number }>();
   /** The pool is closed. It stays alive for its generations, which may still ask for another replica and need a reply. */
   isClosed = false;
 
@@ -90,6 +97,29 @@ export class Slots {
       held.unwatch();
     }
     return true;
+  }
+
+  /**
+   * Keeps a slot for the next request of a lane, which reuses the prompt in its sequence. Until then the replica takes no other low-priority
+   * request, because the agent might give that one the lane's sequence.
+   */
+  keep(device: string, lane: string): void {
+    const { context, queues } = this.#args;
+    const now = context.clock.now();
+    if (!queues.of(true).items.some(({ readyOnly, since }) => readyOnly === true && now - since >= AUDIT_WAIT_MS))
+      this.#kept.set(lane, { device, until: now + KEEP_MS });
+  }
+
+  get keptDevices(): string[] {
+    for (const [lane, { until }] of this.#kept) if (until <= this.#args.context.clock.now()) this.#kept.delete(lane);
+    return Array.from(this.#kept.values(), ({ device }) => device);
+  }
+
+  /** Ends the wait for a lane, and returns the device that has waited. */
+  claimKept(lane: string): string | undefined {
+    const kept = this.#kept.get(lane);
+    this.#kept.delete(lane);
+    return kept?.device;
   }
 
   forget(owner: GenerationRef): void {

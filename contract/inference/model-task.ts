@@ -39,10 +39,18 @@ export const Truncation = z.strictObject({
 });
 export type Truncation = z.infer<typeof Truncation>;
 
+/** In a piece of a request: the index of its first input in that request, by which errors name an input. */
+const FirstIndex = Count.optional();
+
 /** Work on a model that returns values instead of a completion. The values arrive in input order, followed by the end message. */
 export const ModelTask = z.discriminatedUnion('kind', [
   /** One vector for each input, of unit length unless the model file says otherwise. */
-  z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048), truncation: Truncation.optional() }),
+  z.strictObject({
+    kind: z.literal('embedding'),
+    inputs: z.array(Input).min(1).max(2048),
+    firstIndex: FirstIndex,
+    truncation: Truncation.optional(),
+  }),
   ...TokenizerTask.options,
   /** The tokens of the prompt that the request would get, even if they exceed the context. */
   z.strictObject({ kind: z.literal('tokenize-prompt'), request: GenerationRequest.omit({ resume: true }) }),
@@ -53,6 +61,7 @@ export const ModelTask = z.discriminatedUnion('kind', [
     instruction: Text.optional(),
     query: Text,
     documents: z.array(Text).min(1).max(2048),
+    firstIndex: FirstIndex,
     truncation: Truncation.optional(),
   }),
   /** The likelihood of each token of a prompt, with this many alternatives. The first token has no likelihood, and is reported with 0. */

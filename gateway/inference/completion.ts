@@ -151,7 +151,7 @@ async function accept<Parsed extends WholeCompletion>(
     headers,
     formatError: (error) => ({ ...dialect.formatError(error, call.requestId), cause: error }),
     start(sink, resumeState) {
-      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState };
+      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, lane: call.lane, sink, resumeState };
       const startPlain = completion.dropsOldMessages === true && givenFields ? startShortenedReply : startReply;
       const started = scoring === undefined ? startPlain(args, options) : startScoredReply(args, options, scoring);
       void started.over.then(({ usage }) => admitted.settle(usage.promptTokens + usage.completionTokens));

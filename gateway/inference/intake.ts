@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
+import type { Lane } from '#actors/generation/generation-args.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
@@ -32,6 +33,7 @@ export interface EndpointCall {
   /** A UUID. It also names the first choice, so the id that the client sees finds the receipt and the log lines. */
   readonly requestId: string;
   readonly isOfBatch?: boolean;
+  readonly lane?: Lane;
 }
 
 /** A request that was admitted to an existing model. */

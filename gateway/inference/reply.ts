@@ -1,3 +1,4 @@
+import type { Lane } from '#actors/generation/generation-args.ts';
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
 import type { WorkFailure } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
@@ -78,6 +79,7 @@ export interface ReplyOptions {
   /** The number of devices that must agree on each choice. */
   readonly quorum: number;
   readonly tier: Tier;
+  readonly lane?: Lane | undefined;
   readonly sink: ReplySink;
   /** Earlier work for this reply has read the prompts, and the key was charged for them. */
   readonly isPromptCharged?: boolean;
@@ -193,6 +195,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         modelScopes: by.models,
         deviceLimits: by.deviceLimits,
         sharesPrompt: choice > 0 || options.isPromptCharged === true,
+        lane: options.lane,
         quorum: options.quorum,
         drafts: found.settings?.drafts !== false,
         ...waitingAs(options.tier),

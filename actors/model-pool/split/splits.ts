@@ -125,9 +125,9 @@ export class Splits {
   }
 
   /** Adds a replica that no request is waiting for, if there are machines for one. With `isFirst`, only if no coordinator has one. */
-  grow(isFirst: boolean, scope?: WorkScope): void {
+  grow(isFirst: boolean, scope?: WorkScope, claimant?: MemoryClaimant): void {
     if (this.#runningAttempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_INTERVAL_MS) return;
-    this.#tryStart({ exclude: this.#args.replicas.avoided, scope, isFirst });
+    this.#tryStart({ exclude: this.#args.replicas.avoided, scope, claimant, isFirst });
   }
 
   /** An administrator's request for a replica. The reply comes when the machines are chosen. */

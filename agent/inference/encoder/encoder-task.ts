@@ -32,13 +32,14 @@ export function checkPurpose({ kind }: EncoderTask, purpose: ModelPurpose): void
 
 /** @throws Failure */
 export async function runEncoderTask(task: EncoderTask, model: EncoderText, architecture: string, run: EncoderRun): Promise<void> {
-  const options = { model, truncation: task.truncation };
+  const { truncation, firstIndex = 0 } = task;
+  const options = { model, truncation };
   if (task.kind === 'embedding') {
-    const read = await readAll(task.inputs, run, (input, i) => embeddingInput(input, `input ${i}`, options));
+    const read = await readAll(task.inputs, run, (input, i) => embeddingInput(input, `input ${firstIndex + i}`, options));
     return computeAll(read, run, (outputs) => ({ vectors: outputs.map(model.settings.normalize ? unitVector : vectorBytes) }));
   }
   const pairOf = await pairInputs(task.query, options);
-  const read = await readAll(task.documents, run, (document, i) => pairOf(document, `document ${i}`));
+  const read = await readAll(task.documents, run, (document, i) => pairOf(document, `document ${firstIndex + i}`));
   return computeAll(read, run, (outputs) => ({ scores: outputs.map(([output = 0]) => relevanceOf(output, architecture)) }));
 }
 

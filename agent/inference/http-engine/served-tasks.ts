@@ -63,7 +63,8 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
   }
   if (task.kind === 'embedding') {
     for (const { from, items } of portions(task.inputs)) {
-      const prepared = tokenizer && (await embeddingInputs({ from, items }, truncation, tokenizer).catch(undefinedIfUnsupported));
+      const inRequest = { from: from + (task.firstIndex ?? 0), items };
+      const prepared = tokenizer && (await embeddingInputs(inRequest, truncation, tokenizer).catch(undefinedIfUnsupported));
       const input = prepared ?? items;
       const { data } = await ask('/embeddings', { input, encoding_format: 'float' }, input.length, Embeddings);
       values({ from, vectors: inOrder(data, input.length).map(({ embedding }) => unitVector(embedding)) });

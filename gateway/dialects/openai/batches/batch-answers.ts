@@ -5,6 +5,7 @@ import type { InferenceContext } from '#gateway/inference/intake.ts';
 import type { BatchResultRow, BatchRow } from '#store/rows.ts';
 
 import { openFile, saveFile } from '../files.ts';
+import type { BatchInput } from './batch-input.ts';
 import type { BatchUsage } from './batch-object.ts';
 
 const PAGE = { results: 256, bytes: 1024 * 1024 };
@@ -51,6 +52,11 @@ function add(usage: BatchUsage, answer: string): void {
   usage.total_tokens += input + output;
 }
 
+export function outputTokensOf(body: object): number {
+  const usage = Answered.safeParse({ response: { body } }).data?.response.body.usage;
+  return usage?.output_tokens ?? usage?.completion_tokens ?? 0;
+}
+
 /** The JSON of a value in pieces, because an answer may have hundreds of megabytes. */
 function* jsonPieces(value: unknown, levels = SPLIT_LEVELS): Generator<string> {
   const isArray = Array.isArray(value);
@@ -78,6 +84,31 @@ export async function keepAnswer(
   if (body.length <= MAX_ROW_CHARACTERS) return { body };
   const { sha256 } = await keepStream(args.services, read, args.host.clock.wall());
   return { body: JSON.stringify(Answered.safeParse(answer).data ?? {}), object: sha256 };
+}
+
+const UNANSWERED = {
+  batch_cancelled: 'The batch was cancelled before this request was answered.',
+  batch_expired: 'The batch expired before this request was answered.',
+};
+
+/** Stores an error for each line that has no result. */
+export async function recordUnanswered(
+  { args: { services, randomId } }: InferenceContext,
+  { id }: BatchRow,
+  input: BatchInput,
+  answered: ReadonlySet<number>,
+  code: keyof typeof UNANSWERED,
+): Promise<void> {
+  const error = { code, message: UNANSWERED[code] };
+  for (let line = 0; line < input.lines;) {
+    const rows: BatchResultRow[] = [];
+    for (; line < input.lines && rows.length < PAGE.results; line++) {
+      if (answered.has(line)) continue;
+      const result = { id: `batch_req_${randomId()}`, custom_id: (await input.read(line)).custom_id, response: null, error };
+      rows.push({ line, failed: true, body: JSON.stringify(result) });
+    }
+    await services.retrying(() => services.store.recordBatchResults(id, rows));
+  }
 }
 
 /** Writes a batch's responses to a file, one per line; `file` is null if there are none. `failed` selects the errors or the successes. */

@@ -124,7 +124,7 @@ function parseRequest(bytes: Buffer, endpoint: string, seen: ReadonlySet<string>
 }
 
 /** Estimates the vectors or choices that a request asks for. A list of token ids is one input. */
-function answersOf({ url, body: { input, prompt, n } }: BatchLine): number {
+export function answersOf({ url, body: { input, prompt, n } }: BatchLine): number {
   const inputs = url === '/v1/embeddings' ? input : prompt;
   const count = Array.isArray(inputs) && typeof inputs[0] !== 'number' ? inputs.length : 1;
   return Math.min(10_000, Math.max(1, count * (typeof n === 'number' ? n : 1)) || 1);
@@ -147,9 +147,9 @@ export class BatchInput {
     return this.#index.length / ENTRY_LENGTH;
   }
 
-  /** The estimated bytes that a line and its answer take while it runs. */
-  memoryOf(line: number): number {
-    return this.#entry(line)[3];
+  /** The estimated bytes that requests and answers take while these lines run in turn. */
+  memoryOf(lines: readonly number[]): number {
+    return Math.max(...lines.map((line) => this.#entry(line)[3]));
   }
 
   /** @throws DamagedObject if the file has changed or vanished since it was validated */

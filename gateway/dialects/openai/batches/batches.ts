@@ -8,10 +8,11 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { BatchResultRow, BatchRow, BatchUpdate } from '#store/rows.ts';
 
 import { FILE_LIMIT, findFile, openFile } from '../files.ts';
-import { saveAnswers } from './batch-answers.ts';
+import { recordUnanswered, saveAnswers } from './batch-answers.ts';
 import { BatchInput, validateInput } from './batch-input.ts';
 import { type BatchError, type BatchObject, batchText, parseBatch } from './batch-object.ts';
 import { CrashGuard } from './crash-guard.ts';
+import { LanePlanner, type Lanes } from './lanes.ts';
 import { LineMemory } from './line-memory.ts';
 import { type Endpoint, LineRunner } from './line-runner.ts';
 import { RunningBatch } from './running-batch.ts';
@@ -22,7 +23,7 @@ import { RunningBatch } from './running-batch.ts';
  *   validating ──▶ in_progress ──all lines answered──▶ finalizing ──▶ completed
  *       └─▶ failed       └─ cancelling ─▶ cancelled      (expired: its completion window has passed)
  *
- * However a batch ends, the responses so far are written to its output files.
+ * However a batch ends, the responses so far are written to its output files. A cancelled or expired batch lists its other lines as errors.
  *
  * Each response is stored once under its line number, before the batch's next state. An open batch belongs to one coordinator, which
  * renews its claim every RENEW_MS. After CLAIM_MS without a renewal, another coordinator takes over and skips the finished lines.
@@ -44,6 +45,12 @@ const CRASHED: BatchError = {
 };
 
 type Endpoints = Readonly<Record<string, Endpoint>>;
+
+interface ValidInput {
+  readonly input: BatchInput;
+  /** The lines without a result. */
+  readonly lanes: Lanes;
+}
 
 export class Batches {
   readonly #context: InferenceContext;
@@ -159,36 +166,38 @@ export class Batches {
     for (const [name] of withAliases(await models.names(undefined, ASK), by)) running.models.add(name);
     const begun = await this.#validations(() => running.guard.step(() => this.#begin(row, running)));
     if (running.isHandedOver) return;
-    if ('errors' in begun) return this.#fail(row, running, begun.errors);
+    if (Array.isArray(begun)) {
+      if (running.takesLines) return this.#fail(row, running, begun);
+      running.batch = { ...running.batch, errors: { object: 'list', data: begun } };
+      return running.guard.step(() => this.#finish(row, running, null));
+    }
     const write = async (results: readonly BatchResultRow[]): Promise<void> => {
       await services.retrying(() => store.recordBatchResults(row.id, results));
       // Other coordinators report the batch's progress from the store.
       if (!running.isHandedOver) await this.#save(row, running.batch);
     };
-    const { input, open } = begun;
     const endpoint = this.#endpoints[running.batch.endpoint];
     if (endpoint === undefined) throw new Error(`no handler for ${running.batch.endpoint}`);
-    if (input !== null)
-      await new LineRunner({ context: this.#context, endpoint, by, running, input, memory: this.#memory, write }).run(open);
-    if (!running.isHandedOver) await running.guard.step(() => this.#finish(row, running));
+    await new LineRunner({ context: this.#context, endpoint, by, running, ...begun, memory: this.#memory, write }).run();
+    if (!running.isHandedOver) await running.guard.step(() => this.#finish(row, running, begun.input));
   }
 
-  /** Validates the input, and returns the lines without a result. Nothing is read for a batch that has stopped or expired. */
-  async #begin(row: BatchRow, running: RunningBatch): Promise<{ input: BatchInput | null; open: Uint32Array } | { errors: BatchError[] }> {
-    const done = new Map((await this.#context.args.services.store.answeredLines(row.id)).map(({ line, failed }) => [line, failed]));
-    const input = running.takesLines ? await this.#read(row, running, done) : null;
-    if (Array.isArray(input)) return { errors: input };
-    const failed = [...done.values()].filter(Boolean).length;
-    const counts = { total: input?.lines ?? running.batch.request_counts.total, completed: done.size - failed, failed };
+  /** Validates the input. */
+  async #begin(row: BatchRow, running: RunningBatch): Promise<ValidInput | BatchError[]> {
+    if (running.isHandedOver) return [];
+    const answered = await this.#context.args.services.store.answeredLines(row.id);
+    const valid = await this.#read(row, running, new Map(answered.map(({ line, failed }) => [line, failed])));
+    const counts = countsOf(answered, Array.isArray(valid) ? running.batch.request_counts.total : valid.input.lines);
+    running.batch = { ...running.batch, request_counts: counts };
+    if (Array.isArray(valid)) return valid;
     const status = running.cancelled ? running.batch.status : 'in_progress';
-    const startedAt = running.batch.in_progress_at ?? nowInSeconds(this.#context);
-    running.batch = { ...running.batch, status, in_progress_at: startedAt, request_counts: counts };
+    running.batch = { ...running.batch, status, in_progress_at: running.batch.in_progress_at ?? nowInSeconds(this.#context) };
     if (!running.isHandedOver) await this.#save(row, running.batch);
-    return { input, open: Uint32Array.from({ length: counts.total }, (_, line) => line).filter((line) => !done.has(line)) };
+    return valid;
   }
 
   /** A deleted file is reported like an invalid one. @param done whether each answered line has failed */
-  async #read(row: BatchRow, running: RunningBatch, done: ReadonlyMap<number, boolean>): Promise<BatchInput | BatchError[]> {
+  async #read(row: BatchRow, running: RunningBatch, done: ReadonlyMap<number, boolean>): Promise<ValidInput | BatchError[]> {
     const { input_file_id: id, endpoint } = running.batch;
     const { services, host } = this.#context.args;
     try {
@@ -197,10 +206,12 @@ export class Batches {
       if (file.size > FILE_LIMIT) return inputFileError('file_too_large', `A batch reads at most ${sizeText(FILE_LIMIT)}.`);
       // The sweep then spares the content for longer than the batch runs, even if the file is deleted.
       await services.store.recordObjects([file], host.clock.wall());
-      const { index, errors } = await validateInput(await openFile(this.#context, file), endpoint, ({ body }, line) => {
-        if (done.get(line) === false) running.models.add(body['model']);
+      const planner = new LanePlanner();
+      const { index, errors } = await validateInput(await openFile(this.#context, file), endpoint, (request, line) => {
+        planner.add(request);
+        if (done.get(line) === false) running.models.add(request.body['model']);
       });
-      return errors.length > 0 ? errors : new BatchInput(services, file, index);
+      return errors.length > 0 ? errors : { input: new BatchInput(services, file, index), lanes: planner.plan((line) => !done.has(line)) };
     } catch (error) {
       return inputFileError('file_not_found', messageIfMissing(error));
     }
@@ -226,24 +237,33 @@ export class Batches {
     }
   }
 
-  async #finish(row: BatchRow, running: RunningBatch): Promise<void> {
+  /** @param input null if it cannot be read */
+  async #finish(row: BatchRow, running: RunningBatch, input: BatchInput | null): Promise<void> {
     const { store } = this.#context.args.services;
-    const finalizing = nowInSeconds(this.#context);
-    if (!running.cancelled) running.batch = { ...running.batch, status: 'finalizing', finalizing_at: finalizing };
-    await this.#save(row, running.batch);
-    const now = nowInSeconds(this.#context);
-    const files = await this.#saveFiles(row);
-    // The input of a batch that never got capacity was never read.
+    const { cancelled } = running;
     const { total } = running.batch.request_counts;
-    const complete = total > 0 && (await store.answeredLines(row.id)).length === total;
+    const answered = new Set((await store.answeredLines(row.id)).map(({ line }) => line));
+    const now = nowInSeconds(this.#context);
+    // The expiry is stored first, because the next coordinator may find a result for every line.
+    const expiry = (total === 0 || answered.size < total) && { expired_at: now };
+    if (!cancelled) running.batch = { ...running.batch, status: 'finalizing', finalizing_at: now, ...expiry };
+    await this.#save(row, running.batch);
+    if (input !== null) await recordUnanswered(this.#context, row, input, answered, cancelled ? 'batch_cancelled' : 'batch_expired');
+    const files = await this.#saveFiles(row);
+    const counts = countsOf(await store.answeredLines(row.id), total);
     const end = running.cancelled
       ? ({ status: 'cancelled', cancelled_at: now } as const)
-      : complete
+      : running.batch.expired_at === null
         ? ({ status: 'completed', completed_at: now } as const)
-        : ({ status: 'expired', expired_at: now } as const);
-    running.batch = { ...running.batch, ...end, ...files };
+        : ({ status: 'expired' } as const);
+    running.batch = { ...running.batch, request_counts: counts, ...end, ...files };
     await this.#save(row, running.batch);
   }
+}
+
+function countsOf(answered: readonly { readonly failed: boolean }[], total: number): BatchObject['request_counts'] {
+  const failed = answered.filter((line) => line.failed).length;
+  return { total, completed: answered.length - failed, failed };
 }
 
 function inputFileError(code: string, message: string): BatchError[] {

@@ -14,7 +14,7 @@ import type { BatchUpdate } from '#store/rows.ts';
 const RISK = { working: 10, waiting: 1, idle: 0 };
 const PROBATION = 2 * RISK.working;
 const FAILURE = 4 * RISK.working;
-/** The first open lines include all that were in flight or unwritten. */
+/** The first lines to run include all that were in flight or unwritten, unless the batch had more than its minimum of lanes. */
 const SUSPECT_LINES = 100;
 
 export interface CrashGuardOptions {
@@ -66,7 +66,7 @@ export class CrashGuard {
     });
   }
 
-  /** @param position of the line among those that were open when the batch was resumed */
+  /** @param position of the line in the order in which the lines have started since the batch was resumed */
   async answered(position: number): Promise<void> {
     if (position >= SUSPECT_LINES) return;
     const suspicion = ++this.#cleared === SUSPECT_LINES ? 0 : Math.min(this.#suspicion, PROBATION);

@@ -1,20 +1,30 @@
+import { ASK } from '#actors/ask-deadlines.ts';
+import type { Lane } from '#actors/generation/generation-args.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
+import { MIB } from '#contract/primitives.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { IGNORED_HEADER, SCHEMA_HEADER } from '#gateway/inference/ignored-header.ts';
-import type { EndpointCall, InferenceContext } from '#gateway/inference/intake.ts';
+import { type EndpointCall, findModel, type InferenceContext } from '#gateway/inference/intake.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { BatchResultRow } from '#store/rows.ts';
 
 import { openAiError } from '../errors.ts';
-import { keepAnswer } from './batch-answers.ts';
+import { keepAnswer, outputTokensOf } from './batch-answers.ts';
 import type { BatchInput } from './batch-input.ts';
 import { type LineResponse, LineTries } from './batch-tries.ts';
+import type { Lanes } from './lanes.ts';
 import type { LineMemory } from './line-memory.ts';
 import type { RunningBatch } from './running-batch.ts';
 
-/** The concurrent lines of one batch. Beyond that, the model's queue keeps keys fair. */
-const CONCURRENT_LINES = 32;
+/** A batch runs twice as many lanes as its models have slots, within these bounds. Those that wait make the pool start more replicas. */
+const MIN_LANES = 32;
+const MAX_LANES = 1_024;
+/** The memory up to which a batch gets more than `MIN_LANES`. The rest of `LineMemory` stays for other batches. */
+const LANES_BYTES = 48 * MIB;
+/** How often results are written and the slots are counted. The intervals grow from the first to the last. */
+const TICKS = { minMs: 50, maxMs: 1_000 };
 const RESULTS_PER_WRITE = 50;
 const CHARACTERS_PER_WRITE = 512 * 1024;
 
@@ -27,6 +37,7 @@ interface LineRunnerOptions {
   readonly by: Principal;
   readonly running: RunningBatch;
   readonly input: BatchInput;
+  readonly lanes: Lanes;
   readonly memory: LineMemory;
   /** Stores results, and then the batch's progress. */
   readonly write: (results: readonly BatchResultRow[]) => Promise<void>;
@@ -36,49 +47,106 @@ interface LineRunnerOptions {
 export class LineRunner {
   readonly #options: LineRunnerOptions;
   readonly #unwritten: BatchResultRow[] = [];
+  /** By the lines that each running lane has left. */
+  readonly #lanes = new Map<number[], Promise<void>>();
+  /** The existing models that lines have named. */
+  readonly #models = new Set<string>();
+  /** After a probation, the lines that may have been in flight run in `MIN_LANES`, so that the next crash is among the first open lines. */
+  readonly #narrowLines: number;
+  #startedLines = 0;
+  #slots = 0;
+  #bytes = 0;
+  #failure: { readonly error: unknown } | undefined;
+  #onIdle = (): void => {};
 
   constructor(options: LineRunnerOptions) {
     this.#options = options;
+    this.#narrowLines = options.running.guard.isOnProbation ? MAX_LANES : 0;
   }
 
-  async run(lines: Uint32Array): Promise<void> {
-    const { running } = this.#options;
-    const open = lines.entries();
-    const work = async (goesOn: () => boolean): Promise<void> => {
-      while (goesOn() && running.takesLines) {
-        const { done, value } = open.next();
-        if (done === true) return;
-        const [position, line] = value;
-        if (await this.#runLine(line)) await running.guard.answered(position);
-      }
-    };
-    await work(() => running.guard.isOnProbation);
-    await Promise.all(Array.from({ length: CONCURRENT_LINES }, () => work(() => true)));
+  async run(): Promise<void> {
+    const { running, lanes } = this.#options;
+    // The first line of each lane may have been in flight.
+    while (running.guard.isOnProbation && running.takesLines) {
+      const lines = lanes.next([], false);
+      if (lines === undefined) break;
+      await this.#runLane(lines.splice(0, 1));
+      lanes.postpone(lines);
+    }
+    this.#startLanes();
+    for (let tick = 1; this.#lanes.size > 0 && running.takesLines; tick++) {
+      await running.pause(backoffMs(tick, TICKS), (end) => void (this.#onIdle = end));
+      await this.#write();
+      // A pool that does not answer now still serves the running lanes.
+      this.#slots = await this.#countSlots().catch(() => this.#slots);
+      this.#startLanes();
+    }
+    await Promise.all(this.#lanes.values());
+    if (this.#failure !== undefined) throw this.#failure.error;
     await this.#write();
   }
 
-  /** False if the line was interrupted and has no result. */
-  async #runLine(line: number): Promise<boolean> {
-    const { running } = this.#options;
-    const tries = new LineTries();
-    while (running.takesLines) {
-      const pause = await this.#tryLine(line, tries);
-      if (pause === null) return true;
-      await running.pause(pause);
+  async #countSlots(): Promise<number> {
+    const { context, by } = this.#options;
+    let slots = 0;
+    for (const name of this.#models) slots += (await (await findModel(context, by, name))?.pool.report(undefined, ASK))?.slots ?? 0;
+    return slots;
+  }
+
+  #startLanes(): void {
+    const { running, lanes, input } = this.#options;
+    const most = this.#startedLines < this.#narrowLines ? MIN_LANES : Math.min(2 * this.#slots, MAX_LANES);
+    while (running.takesLines && this.#lanes.size < Math.max(MIN_LANES, this.#bytes < LANES_BYTES ? most : 0)) {
+      const lines = lanes.next(this.#lanes.keys(), this.#lanes.size < this.#slots);
+      if (lines === undefined) break;
+      const bytes = input.memoryOf(lines);
+      this.#bytes += bytes;
+      const ended = this.#runLane(lines)
+        .catch((error: unknown) => {
+          this.#failure ??= { error };
+          running.handOver();
+        })
+        .finally(() => {
+          this.#bytes -= bytes;
+          this.#lanes.delete(lines);
+          this.#startLanes();
+        });
+      this.#lanes.set(lines, ended);
     }
-    return false;
+    if (this.#lanes.size === 0) this.#onIdle();
+  }
+
+  /** Runs the lines in turn, and removes each when it has its result. */
+  async #runLane(lines: number[]): Promise<void> {
+    const { context, running, input, memory } = this.#options;
+    const lane = { id: context.args.randomId(), hasNext: () => lines.length > 1 };
+    let tries = new LineTries();
+    let position = this.#startedLines++;
+    // The lane keeps its memory from line to line, or it would lose its slot while it waits for more.
+    const runUntilPause = async (): Promise<number | null> => {
+      using _reserved = await memory.reserve(running, input.memoryOf(lines), running.remainingMs);
+      for (let line = lines[0]; line !== undefined && running.takesLines; line = lines[0]) {
+        const pause = await this.#tryLine(line, lane, tries);
+        if (pause !== null) return pause;
+        lines.shift();
+        await running.guard.answered(position);
+        tries = new LineTries();
+        if (lines.length > 0) position = this.#startedLines++;
+      }
+      return null;
+    };
+    for (let pause = await runUntilPause(); pause !== null; pause = await runUntilPause()) await running.pause(pause);
   }
 
   /** Returns the delay before the next try, or null once the line has its result. */
-  async #tryLine(line: number, tries: LineTries): Promise<number | null> {
-    const { context, by, running, input, memory } = this.#options;
+  async #tryLine(line: number, lane: Lane, tries: LineTries): Promise<number | null> {
+    const { context, by, running, input, lanes } = this.#options;
     const { randomId, host, services } = context.args;
-    using _reserved = await memory.reserve(running, input.memoryOf(line), running.remainingMs);
-    if (!running.takesLines) return 0;
     const requestId = randomId();
     const { customId, model, response } = await running.guard.step(async () => {
       const { custom_id: id, body } = await input.read(line);
-      return { customId: id, model: body['model'], ...(await this.#start({ by, body, requestId, isOfBatch: true })) };
+      if (running.models.has(body['model'])) this.#models.add(String(body['model']));
+      return { customId: id, model: body['model'], ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
     }, 'waiting');
     const answer = await response;
     return await running.guard.step(async () => {
@@ -88,6 +156,7 @@ export class LineRunner {
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
       if (pause !== null) return pause;
       const { status, body, headers } = answer;
+      lanes.answered(outputTokensOf(body));
       const result = {
         id: `batch_req_${randomId()}`,
         custom_id: customId,

@@ -16,7 +16,7 @@ function report(replicas: readonly Partial<ReplicaReport>[], fitsOn: string[] = 
   const soon = [...fitsOn, ...whole.filter(({ state }) => state !== 'failed').map(({ device }) => device)];
   return {
     model: MODEL, stored: null, needsBytes: null, minBytes: null, settings: DEFAULT_SETTINGS, fitsOn, fitsGpusOf: [], replicas: whole,
-    queued: 0, speeds: [], unserved: [], overflow: [],
+    queued: 0, slots: 0, speeds: [], unserved: [], overflow: [],
     room: { usualMs: new Map(), waiting: 0, slots, soon, avoided: [], textOnly: [], ...room },
   }; // prettier-ignore
 }

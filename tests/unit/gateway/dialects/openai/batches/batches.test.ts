@@ -170,6 +170,16 @@ describe('a batch', () => {
     two.batches.close();
   });
 
+  it('stores a few results without waiting for more', async () => {
+    const { host, store, coordinator, submit } = scene();
+    const one = coordinator();
+    await submit(one, 40, { more: { ms: 60_000 } });
+    void one.batches.hold();
+    await host.advance(62_000);
+    expect(await store.answeredLines('batch_1')).toHaveLength(32);
+    one.batches.close();
+  });
+
   it('can be cancelled through the other coordinator', async () => {
     const { host, asked, coordinator, submit, shown } = scene();
     const [one, two] = [coordinator(), coordinator()];
@@ -379,11 +389,59 @@ describe('a batch', () => {
   it('waits for machines no longer than its window', async () => {
     const { host, coordinator, submit, shown, refuse } = scene();
     const one = coordinator();
-    await submit(one, 40);
+    await submit(one, 40, { seconds: 4 * 3_600 });
     refuse(modelNotFound('m'));
     void one.batches.hold();
-    await host.advance(86_400_000 + 20_000);
-    expect(await shown()).toMatchObject({ status: 'expired', request_counts: { total: 40, completed: 0, failed: 0 } });
+    await host.advance(4 * 3_600_000 + 20_000);
+    expect(await shown()).toMatchObject({ status: 'expired', request_counts: { total: 40, completed: 0, failed: 40 } });
+    one.batches.close();
+  });
+
+  it.each([
+    ['cancelled', 'while it runs', 32],
+    ['cancelled', 'before its validation', 0],
+    ['cancelled', 'after its coordinator was killed', 32],
+    ['expired', 'while it runs', 64],
+    ['expired', 'before its validation', 0],
+    ['expired', 'after its coordinator was killed', 32],
+  ])('omits no line when it is %s %s', async (status, when, completed) => {
+    const { host, store, contentOf, coordinator, submit, shown } = scene();
+    const [one, two] = [coordinator(), coordinator()];
+    const row = await submit(one, 600, { seconds: status === 'expired' ? 15 : 86_400, more: { ms: 10_000 } });
+    if (!when.startsWith('before')) void one.batches.hold();
+    await host.advance(12_000);
+    if (when.endsWith('killed')) one.kill();
+    if (status === 'cancelled') await two.batches.cancel(row);
+    await host.advance(20_000);
+    void two.batches.hold();
+    await host.advance(20_000);
+    const batch = await shown();
+    expect(batch).toMatchObject({ status, request_counts: { total: 600, completed, failed: 600 - completed } });
+    const texts = await Promise.all([batch.output_file_id, batch.error_file_id].map(contentOf));
+    const lines = texts.flatMap((text) => text.split('\n').filter(Boolean)).map((line) => JSON.parse(line));
+    expect(lines.map(({ custom_id: id }) => Number(id))).toEqual(Array.from({ length: 600 }, (_, n) => n));
+    expect(lines.at(-1)).toMatchObject({ response: null, error: { code: `batch_${status}` } });
+
+    // A coordinator that is lost during the last step leaves a result for every line.
+    await store.saveBatch({
+      ...row,
+      id: 'batch_2',
+      body: JSON.stringify({ ...batch, status: status === 'expired' ? 'finalizing' : 'cancelling' }),
+    });
+    await store.recordBatchResults('batch_2', await store.batchResults(row.id, -1, { results: 600, bytes: 1e9 }));
+    await host.advance(5_000);
+    expect(await shown('batch_2')).toMatchObject({ status, request_counts: batch.request_counts });
+    for (const { batches } of [one, two]) batches.close();
+  });
+
+  it('says why it cannot list its lines if it is cancelled after its input was deleted', async () => {
+    const { host, store, coordinator, submit, shown } = scene();
+    const one = coordinator();
+    await one.batches.cancel(await submit(one, 1));
+    await store.deleteFile((await shown()).input_file_id);
+    void one.batches.hold();
+    await host.advance(1);
+    expect(await shown()).toMatchObject({ status: 'cancelled', errors: { data: [{ code: 'file_not_found' }] } });
     one.batches.close();
   });
 
