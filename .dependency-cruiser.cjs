@@ -29,7 +29,7 @@ const SHARED_BY_ACTORS = '^actors/[^/]+$';
 
 /** The code that packs and submits a job, which also runs in the web UI. ui/vite.config.ts replaces the modules that need Node. */
 const BROWSER_PACKING = [
-  '^sdk/client/(file-rules/|pack/|run-flags/|(job-facts|pack-job|submit-job|upload-(all|batch|object))\\.ts$)',
+  '^sdk/client/(batches/|file-rules/|pack/|run-flags/|(job-facts|pack-job|submit-job|upload-(all|batch|object))\\.ts$)',
   '^runtime/chunks/',
   '^runtime/files/(executable|file-entry|file-platform|file-set|file-set-disk|file-set-parts|glob|relative-path|scan-cache|small-files|spool)\\.ts$',
 ];

@@ -6,9 +6,18 @@ export function isNumber(text: string): boolean {
   return /^[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?$/i.test(text);
 }
 
-/** A cell of RFC 4180. A text that a spreadsheet would evaluate as a formula gets a leading apostrophe. */
-export function csvCell(value: string): string {
-  const text = FORMULA.test(value) ? `'${value}` : value;
+/** A cell of RFC 4180. */
+export function quotedCell(text: string, delimiter = ','): string {
   // Semicolons and tabs separate cells in some locales.
-  return /[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+  return /[",;\t\r\n]/.test(text) || text.includes(delimiter) ? `"${text.replaceAll('"', '""')}"` : text;
+}
+
+/** Like `quotedCell`, but a text that a spreadsheet would evaluate as a formula gets a leading apostrophe. */
+export function csvCell(value: string, delimiter?: string): string {
+  return quotedCell(FORMULA.test(value) ? `'${value}` : value, delimiter);
+}
+
+/** Like `csvCell`, for the output of a program or a model, in which a number with a sign stays a number. */
+export function answerCell(value: string, delimiter?: string): string {
+  return isNumber(value) ? value : csvCell(value, delimiter);
 }

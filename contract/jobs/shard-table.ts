@@ -34,6 +34,8 @@ export const ShardTable = z.strictObject({
   placeFiles: z.boolean().optional(),
   /** Set for a product of sources, and for `lines`. The columns of `lines` and `array` have variables of their own. */
   sources: z.array(SourceName).min(1).max(SourceName.options.length).optional(),
+  /** Set if the first `columns` of the table come from a CSV file. The job's table as CSV starts with them, and has their delimiter. */
+  csv: z.strictObject({ delimiter: z.string().regex(/^[^"\r\n]$/), columns: z.number().int().min(1).max(MAX_COLUMNS) }).optional(),
 });
 export type ShardTable = z.infer<typeof ShardTable>;
 

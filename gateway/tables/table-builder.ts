@@ -1,8 +1,9 @@
 import { NO_MATCH } from '#contract/api/job-status.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { csvCell, isNumber } from '#contract/csv.ts';
+import { answerCell, quotedCell } from '#contract/csv.ts';
 import { sizeText } from '#contract/data/size-text.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isEmptyFileSet } from '#runtime/files/file-set.ts';
@@ -17,6 +18,7 @@ const PARALLEL_READS = 8;
 const MAX_SHARD_LENGTH = 32 * MIB;
 const MAX_TABLE_BYTES = 1024 * MIB;
 const BLOCK_LENGTH = 64 * 1024;
+const OUTCOME_KEYS = ['shard', 'state', 'exit_code', 'seconds'];
 
 type Pairs = (readonly [name: string, value: string])[];
 
@@ -129,32 +131,31 @@ export class TableBuilder {
     return this.#fields.size + added.size > MAX_FIELDS ? `a table has at most ${MAX_FIELDS} fields of results` : null;
   }
 
-  /** A parameter or field whose name is taken gets its kind as a prefix. */
-  #columns(): Column[] {
-    const own = (name: string): Column => ({ name, key: name, kind: name === 'shard' ? 'shard' : 'outcome' });
-    const taken = new Set(['shard', 'state', 'exit_code', 'seconds', 'error']);
-    const named = (kind: 'parameter' | 'result', key: string): Column => {
+  /** A column whose name is taken gets a prefix. The `kept` parameters come first, and so keep their names. */
+  #columns(kept: readonly string[] = []): Column[] {
+    const taken = new Set<string>();
+    const named = (kind: Column['kind'], key: string): Column => {
       let name = key;
-      while (taken.has(name)) name = `${kind}.${name}`;
+      while (taken.has(name)) name = `${kind === 'parameter' || kind === 'result' ? kind : 'run'}.${name}`;
       taken.add(name);
       return { name, key, kind };
     };
+    const first = kept.map((key) => named('parameter', key));
+    const shard = named('shard', 'shard');
+    const outcome = OUTCOME_KEYS.slice(1).map((key) => named('outcome', key));
+    const error = named('outcome', 'error');
     return [
-      own('shard'),
-      ...Array.from(this.#parameters, (key) => named('parameter', key)),
-      ...['state', 'exit_code', 'seconds'].map(own),
+      ...first,
+      shard,
+      ...[...this.#parameters].flatMap((key) => (kept.includes(key) ? [] : named('parameter', key))),
+      ...outcome,
       ...[...this.#fields].flatMap(([key, isRepeat]) => (isRepeat ? [] : named('result', key))),
-      own('error'),
+      error,
     ];
   }
 
   /** Yields the rows as text, many at a time. */
-  async *#blocks(textOf: (cells: (string | null)[]) => string): AsyncGenerator<string> {
-    const columns = this.#columns();
-    const keysOf = (wanted: Column['kind']): string[] => columns.flatMap(({ kind, key }) => (kind === wanted ? key : []));
-    const parameterKeys = keysOf('parameter');
-    const fieldKeys = keysOf('result');
-    const pick = (keys: readonly string[], values: ResultRecord): (string | null)[] => keys.map((key) => values.get(key) ?? null);
+  async *#blocks(columns: readonly Column[], textOf: (cells: (string | null)[]) => string): AsyncGenerator<string> {
     const decoder = new TextDecoder();
     let unfinished = '';
     let block = '';
@@ -162,8 +163,10 @@ export class TableBuilder {
       const lines = (unfinished + decoder.decode(chunk, { stream: true })).split('\n');
       unfinished = lines.pop() ?? '';
       for (const line of lines) {
-        const [[shard = null, ...outcome], parameters, fields, error] = JSON.parse(line) as Row;
-        block += textOf([shard, ...pick(parameterKeys, new Map(parameters)), ...outcome, ...pick(fieldKeys, new Map(fields)), error]);
+        const [outcome, parameters, fields, error] = JSON.parse(line) as Row;
+        const own = new Map([...OUTCOME_KEYS.map((key, at) => [key, outcome[at]] as const), ['error', error]]);
+        const values = { shard: own, outcome: own, parameter: new Map(parameters), result: new Map(fields) };
+        block += textOf(columns.map(({ kind, key }) => values[kind].get(key) ?? null));
         if (block.length < BLOCK_LENGTH) continue;
         yield block;
         block = '';
@@ -172,12 +175,16 @@ export class TableBuilder {
     yield block;
   }
 
-  async *csv(): AsyncGenerator<string> {
+  /** The columns of a CSV input among the job's `shards` come first, with their names, cells and delimiter. */
+  async *csv(shards?: JobSpec['shards']): AsyncGenerator<string> {
+    const table = shards !== undefined && 'table' in shards ? shards.table : undefined;
+    const { delimiter = ',', columns: kept = 0 } = table?.csv ?? {};
+    const columns = this.#columns(table?.columns.slice(0, kept));
     const lineOf = (cells: (string | null)[]): string =>
-      `${cells.map((cell) => (cell === null || isNumber(cell) ? (cell ?? '') : csvCell(cell))).join(',')}\r\n`;
+      `${cells.map((cell, at) => (at < kept ? quotedCell : answerCell)(cell ?? '', delimiter)).join(delimiter)}\r\n`;
     // Excel reads UTF-8 only after a byte order mark, which other programs take for a part of the first name.
-    yield (this.#isAscii ? '' : '\uFEFF') + lineOf(this.#columns().map(({ name }) => name));
-    yield* this.#blocks(lineOf);
+    yield (this.#isAscii ? '' : '\uFEFF') + lineOf(columns.map(({ name }) => name));
+    yield* this.#blocks(columns, lineOf);
   }
 
   /** The text of a `ResultTable`. */
@@ -185,7 +192,7 @@ export class TableBuilder {
     const columns = this.#columns().map(({ name, kind }) => ({ name, kind }));
     yield `${JSON.stringify({ columns, complete: this.complete, unread: this.unread }).slice(0, -1)},"rows":[`;
     let rows = 0;
-    yield* this.#blocks((cells) => (rows++ === 0 ? '' : ',') + JSON.stringify(cells));
+    yield* this.#blocks(this.#columns(), (cells) => (rows++ === 0 ? '' : ',') + JSON.stringify(cells));
     yield ']}';
   }
 

@@ -32,6 +32,7 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
 
   serve('GET /api/jobs/:id/table', async ({ params, query: { format, limit }, scope, reply }) => {
     const { id, name, tenant, shards, finishedAt, session } = await jobs.summary(params.id, scope);
+    const job = format === 'json' ? null : await services.store.findJob(id);
     const { TableBuilder } = await import('./table-builder.ts');
     if ([...running.values()].filter((each) => each === tenant).length >= MAX_TABLES_PER_TENANT)
       throw new GridError('BUSY', `a coordinator builds at most ${MAX_TABLES_PER_TENANT} tables per tenant at a time`, {
@@ -58,6 +59,6 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
       .header('content-disposition', `attachment; filename*=UTF-8''${encodeURIComponent(fileNameOf(name))}.csv`)
       .header(TABLE_HEADERS.rows, table.rows)
       .header(TABLE_HEADERS.unread, table.unread)
-      .send(Readable.from(table.csv()));
+      .send(Readable.from(table.csv(job?.spec.shards)));
   });
 }

@@ -12,8 +12,6 @@ const ROUTE = /['"`}]\/(?:api|v1)\//;
 const EXCEPTIONS: Readonly<Record<string, string>> = {
   // The uploads of objects, which report progress.
   'ui/src/worker/upload-object.ts': '/api/objects',
-  // The default of a batch's `endpoint` field.
-  'bin/commands/jobs/batch-commands.ts': "DEFAULT_ENDPOINT = '/v1/",
 };
 
 function rawCalls(file: string, source: string): string[] {

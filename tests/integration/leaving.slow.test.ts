@@ -126,7 +126,7 @@ it('the next step keeps its inputs although it is downloaded later', async () =>
 });
 
 it('writes one table for a sweep, with `run`, with `results` and from the SDK, and never over the file of parameters', async () => {
-  const { folder, corpgrid } = await userFolder(grid, { 'rates.csv': 'rate,label\n0.10,=1+1\n-2,b\n' });
+  const { folder, corpgrid } = await userFolder(grid, { 'rates.csv': 'rate;label\n0.10;=1+1\n-2;b\n' });
   const script = `test {label} != b || exit 3; echo '{"loss": 1.50}'`;
   const sweep = ['--name', 'sweep', '--cache', '--csv', 'rates.csv', '--', 'sh', '-c', script];
   expect(await corpgrid('run', '--table', 'rates.csv', ...sweep)).toMatchObject({
@@ -137,13 +137,13 @@ it('writes one table for a sweep, with `run`, with `results` and from the SDK, a
   expect(ran).toMatchObject({ code: 1, stderr: expect.stringMatching(/nothing was reused: no earlier job.*a table of 2 rows/s) });
   const table = await readFile(path.join(folder, 'table.csv'), 'utf8');
   expect(table).toMatch(
-    /^shard,rate,label,state,exit_code,seconds,loss,error\r\n0,0.10,'=1\+1,done,0,[\d.]+,1.50,\r\n1,-2,b,failed,3,[\d.]+,,.+\r\n$/,
+    /^rate;label;shard;state;exit_code;seconds;loss;error\r\n0.10;=1\+1;0;done;0;[\d.]+;1.50;\r\n-2;b;1;failed;3;[\d.]+;;.+\r\n$/,
   );
   expect(await corpgrid('results', 'sweep', '--table', '-', '--partial')).toMatchObject({ code: 0, stdout: table });
   expect((await corpgrid('run', '--table', 'table.csv', ...sweep)).stderr).toContain('1 result reused');
   const job = await (await connect({ url: grid.url, key: grid.adminKey })).jobs.get('sweep');
   expect((await job.table()).rows[0]).toMatchObject({ label: '=1+1', state: 'reused', exit_code: '0', loss: '1.50' });
-  expect(succeeded(await corpgrid('run', '--local', '--table', '-', ...sweep)).stdout).toMatch(/^shard,rate.*\r\n0,0.10,.*,1.50,\r\n$/);
+  expect(succeeded(await corpgrid('run', '--local', '--table', '-', ...sweep)).stdout).toMatch(/^rate;label;shard.*\r\n0.10;.*;1.50;\r\n$/);
 });
 
 it('streams the exit code of every shard while the job runs', async () => {

@@ -36,7 +36,7 @@ export async function scriptedHttp(replies: Readonly<Record<string, Reply>>): Pr
 async function read(request: IncomingMessage): Promise<unknown> {
   let text = '';
   for await (const chunk of request) text += String(chunk);
-  if (request.headers['content-type'] === 'application/octet-stream') return text;
+  if (/^(application\/octet-stream|multipart\/)/.test(request.headers['content-type'] ?? '')) return text;
   return text === '' ? undefined : JSON.parse(text);
 }
 

@@ -103,7 +103,8 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
         else note(`${hasFiles ? `${saved.files} output files are` : 'the output is'} in ${target}; a local run has no receipts`);
         for (const line of movedLines(saved)) note(line);
       }
-      if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, place.outputPath, table, signal))) note(line);
+      if (table !== undefined)
+        for (const line of tableLines(await writeLocalTable(job.spec, report, place.outputPath, table, signal))) note(line);
       if (!result.ok) note(`shard ${index} failed: ${result.reason}`);
       const advice = result.ok || missed.warnings.length > 0 ? null : missingProgramAdvice(result.facts ?? {});
       if (advice !== null) note(onOneLine(advice));

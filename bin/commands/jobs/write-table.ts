@@ -4,6 +4,7 @@ import path from 'node:path';
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { throughRestarts } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -13,6 +14,9 @@ import { saveFile } from '#sdk/client/save-file.ts';
 /** `--table FILE`. */
 
 export const TO_STDOUT = '-';
+
+/** The first line of a table, with any delimiter. */
+const HEADER = /^.*shard(.)(.*\1)?(run\.)*state\1(run\.)*exit_code\1(run\.)*seconds\1(.*\1)?(run\.)*error\r\n/;
 
 export interface WrittenTable {
   readonly file: string;
@@ -39,8 +43,7 @@ export function checkTableFile(file: string): void {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isDirectory() === true)
     throw badFlag('--table', `${file} is a folder`, `name a file, such as ${path.join(file, 'table.csv')}`);
-  if (found?.isFile() !== true || found.size === 0 || /^\uFEFF?shard,(.*,)?state,exit_code,seconds,(.*,)?error\r\n/.test(startOf(file)))
-    return;
+  if (found?.isFile() !== true || found.size === 0 || HEADER.test(startOf(file))) return;
   throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, 'move it away, or name another file');
 }
 
@@ -50,10 +53,14 @@ async function save(file: string, chunks: AsyncIterable<Uint8Array>, signal: Abo
     await saveFile(file, chunks, '--table');
     return path.resolve(file);
   }
+  await writeToStdout(chunks, signal);
+  return file;
+}
+
+export async function writeToStdout(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
   const decoder = new TextDecoder();
   for await (const chunk of chunks)
     await writeTo(process.stdout, process.stdout.isTTY ? safeForTerminal(decoder.decode(chunk, { stream: true })) : chunk, signal);
-  return file;
 }
 
 /** Downloads the table of a job. */
@@ -72,14 +79,20 @@ export function writeTable(client: GridClient, job: string, file: string, signal
 }
 
 /** Writes the table for the shard of a local run, whose output is in the file `output`. */
-export async function writeLocalTable(report: ShardReport, output: string, file: string, signal: AbortSignal): Promise<WrittenTable> {
+export async function writeLocalTable(
+  { shards }: JobSpec,
+  report: ShardReport,
+  output: string,
+  file: string,
+  signal: AbortSignal,
+): Promise<WrittenTable> {
   const { TableBuilder } = await import('#gateway/tables/table-builder.ts');
   const table = new TableBuilder({
     hasEnded: true,
     open: async (_ref, range) => createReadStream(output, { start: range?.first, end: range?.last }),
   });
   async function* bytes(): AsyncGenerator<Uint8Array> {
-    for await (const text of table.csv()) yield Buffer.from(text);
+    for await (const text of table.csv(shards)) yield Buffer.from(text);
   }
   try {
     await table.add([report]);

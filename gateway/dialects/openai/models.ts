@@ -2,6 +2,7 @@ import { knownContext } from '#actors/model-pool/found-models.ts';
 import { listsImages } from '#actors/model-pool/image-support.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 
 /** OpenAI's form of `GET /v1/models`. OpenAI itself has only the first four fields. */
 
@@ -11,6 +12,8 @@ export interface ModelObject {
   /** Seconds since 1970 when the grid first saw the model. */
   readonly created: number;
   readonly owned_by: string;
+  /** Changes with the model's file, and with the settings that influence its answers. */
+  readonly fingerprint: string;
   /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
   readonly context_length: number | null;
   /** Null if no device has reported it, and no admin has set it. */
@@ -20,11 +23,14 @@ export interface ModelObject {
 
 /** @param name the model's own, or an alias */
 export function modelObject(name: string, { model, createdAt, kind, ...found }: Omit<FoundModel, 'pool'>): ModelObject {
+  const { kvCache, sampling, system, effort, template, templateVariables } = found.settings;
+  const traits = { model: model.sha256, kvCache, sampling, system, effort, template, templateVariables };
   return {
     id: name,
     object: 'model',
     created: Math.floor(createdAt / 1_000),
     owned_by: 'corpgrid',
+    fingerprint: sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16),
     context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],

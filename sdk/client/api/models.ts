@@ -11,9 +11,21 @@ export interface Batch {
   readonly endpoint: string;
   readonly status: string;
   readonly request_counts: { readonly total: number; readonly completed: number; readonly failed: number };
-  readonly errors: { readonly data: readonly { readonly line: number | null; readonly message: string }[] } | null;
+  readonly errors: { readonly data: readonly { line: number | null; param: string | null; message: string }[] } | null;
+  /** Seconds since 1970. */
+  readonly created_at: number;
+  readonly metadata: Readonly<Record<string, string>> | null;
+  readonly input_file_id: string;
   readonly output_file_id: string | null;
   readonly error_file_id: string | null;
+}
+
+export const BATCH_ENDPOINTS = { chat: '/v1/chat/completions', embeddings: '/v1/embeddings', rerank: '/v1/rerank' } as const;
+
+export interface CallableModel {
+  readonly id: string;
+  readonly kind: ModelKind | null;
+  readonly fingerprint: string;
 }
 
 const batch = (id: string): string => `/v1/batches/${encodeURIComponent(id)}`;
@@ -49,7 +61,7 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
 
     /** The models that the key may call. Unlike `models`, every role that calls models may read them. */
     callableModels: () => get<{ data: { id: string; kind?: ModelKind | null }[] }>('/v1/models'),
-    callableModel: (name: string) => get<{ id: string }>(`/v1/models/${encodeURIComponent(name)}`),
+    callableModel: (name: string) => get<CallableModel>(`/v1/models/${encodeURIComponent(name)}`),
     /** `route` is what follows `/v1/`, such as `chat/completions`. */
     openCompletion: (route: string, body: object, signal: AbortSignal) => open({ method: 'POST', path: `/v1/${route}`, body, signal }),
     openTranscription: (route: 'transcriptions' | 'translations', body: FormData, signal?: AbortSignal) =>
@@ -57,7 +69,8 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
     completionReceipt: (id: string) => call('GET /api/receipts/:id', { params: { id } }),
     addFile: (form: FormData) => postSlow<{ id: string }>('/v1/files', form),
     openFile: (id: string) => open({ path: `/v1/files/${encodeURIComponent(id)}/content` }),
-    createBatch: (order: { input_file_id: string; endpoint: string; completion_window: string }) => post<Batch>('/v1/batches', order),
+    createBatch: (order: { input_file_id: string; endpoint: string; completion_window: string; metadata?: object }) =>
+      post<Batch>('/v1/batches', order),
     batches: (limit: number) => get<{ data: Batch[] }>('/v1/batches', { limit }),
     batch: (id: string) => get<Batch>(batch(id)),
     cancelBatch: (id: string) => post<Batch>(`${batch(id)}/cancel`),

@@ -14,9 +14,10 @@ const SAMPLE_LINES = 200;
 const MAX_NAME_LENGTH = 200;
 const QUOTING = 'put quotes around a value that contains the delimiter or a quote, and double the quotes inside it';
 
-interface CsvRecord {
+export interface CsvRecord {
   readonly line: number;
   readonly cells: readonly string[];
+  readonly delimiter: string;
 }
 
 interface Header extends CsvRecord {
@@ -34,23 +35,17 @@ export async function readCsv(packing: Packing, source: TextSource, wanted: read
   let header: Header | undefined;
   let review: CsvReview | undefined;
   for await (const records of readRecords(source, wanted)) {
-    for (const { line, cells } of records) {
+    for (const record of records) {
+      const { line, cells } = record;
       const usedWidth = usedWidthOf(cells);
       if (usedWidth === 0) continue;
       if (header === undefined) {
-        header = headerOf({ line, cells }, source, wanted);
+        header = headerOf(record, source, wanted);
         review = new CsvReview(name, header.names, wanted);
         continue;
       }
-      const { names, positions } = header;
-      if (cells.length < header.usedWidth || usedWidth > header.usedWidth) {
-        const problem = `has ${counted(Math.max(usedWidth, Math.min(cells.length, header.usedWidth)), 'field')}, but the header in line ${header.line} has ${header.usedWidth}`;
-        throw lineError(name, line, problem, `give every row one field per column, and remove titles and notes; ${QUOTING}`);
-      }
-      const values = positions.map((at) => cells[at] ?? '');
-      if (names.length > 1 && values.every((value, n) => value === names[n])) {
-        throw lineError(name, line, 'repeats the header', 'remove that line');
-      }
+      const { positions } = header;
+      const values = checkRecord(record, header, name);
       for (let at = 0; positions.length < header.usedWidth && at < usedWidth; at++) {
         if (cells[at]?.trim() !== '' && !positions.includes(at)) unnamed.add(at + 1);
       }
@@ -66,10 +61,31 @@ export async function readCsv(packing: Packing, source: TextSource, wanted: read
   }
   for (const column of unnamed) warn(`column ${column} of ${name} has no name in line ${header.line}, so its values are left out`);
   for (const text of review?.warnings() ?? []) warn(text);
-  return { columns: header.names, packs: [] };
+  return { columns: header.names, packs: [], csv: { delimiter: delimiterOf(header), columns: header.names.length } };
 }
 
-function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted: readonly string[]): Header {
+/** The delimiter for more columns. A table of one column has shown none. */
+export function delimiterOf({ cells, delimiter }: CsvRecord): string {
+  return cells.length === 1 && delimiter === '\t' ? ',' : delimiter;
+}
+
+/** Returns the values of the named columns. @throws GridError BAD_SPEC if the record is not a row below this header */
+export function checkRecord({ line, cells }: CsvRecord, header: Header, name: string): string[] {
+  const { names, positions } = header;
+  const usedWidth = usedWidthOf(cells);
+  if (cells.length < header.usedWidth || usedWidth > header.usedWidth) {
+    const problem = `has ${counted(Math.max(usedWidth, Math.min(cells.length, header.usedWidth)), 'field')}, but the header in line ${header.line} has ${header.usedWidth}`;
+    throw lineError(name, line, problem, `give every row one field per column, and remove titles and notes; ${QUOTING}`);
+  }
+  const values = positions.map((at) => cells[at] ?? '');
+  if (names.length > 1 && values.every((value, n) => value === names[n])) {
+    throw lineError(name, line, 'repeats the header', 'remove that line');
+  }
+  return values;
+}
+
+export function headerOf(record: CsvRecord, { name, warn }: TextSource, wanted: readonly string[]): Header {
+  const { line, cells } = record;
   const refuse = (problem: string, fix: string): GridError => lineError(name, line, problem, fix);
   const all = cells.map(columnNameOf);
   const names = all.filter((column) => column !== '');
@@ -86,11 +102,15 @@ function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted
   for (const column of names.filter((each) => each === 'shard' || each === 'shards')) {
     warn(`{${column}} is built in, so the column "${column}" of ${name} does not reach the program; rename the column`);
   }
-  return { line, cells, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth: usedWidthOf(cells) };
+  return { ...record, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth: usedWidthOf(cells) };
 }
 
 /** Yields the records from the header on, in batches. */
-export async function* readRecords(source: TextSource, wanted: readonly string[]): AsyncGenerator<CsvRecord[]> {
+export async function* readRecords(
+  source: TextSource,
+  wanted: readonly string[],
+  maxRowBytes = MAX_ROW_BYTES,
+): AsyncGenerator<CsvRecord[]> {
   const batches = readLines(source);
   try {
     let sample: string[] = [];
@@ -100,15 +120,15 @@ export async function* readRecords(source: TextSource, wanted: readonly string[]
       isWhole = next.done === true;
       sample = sample.concat(next.done === true ? [] : next.value);
       const end = sample.findIndex((line) => line.trim() !== '') + SAMPLE_LINES;
-      const tooLong = sample.slice(0, end).findIndex((line) => line.length > MAX_ROW_BYTES);
-      if (tooLong >= 0) throw lineError(source.name, tooLong + 1, `is longer than ${sizeText(MAX_ROW_BYTES)}`, 'write one row per line');
+      const tooLong = sample.slice(0, end).findIndex((line) => line.length > maxRowBytes);
+      if (tooLong >= 0) throw lineError(source.name, tooLong + 1, `is longer than ${sizeText(maxRowBytes)}`, 'write one row per line');
       if (isWhole || sample.length >= end) layout = layoutOf(sample.slice(0, end), wanted);
     }
     if (layout === null) return;
     if (layout.titles.length > 0) {
       source.warn(`the header of ${source.name} is in line ${layout.skip + 1}; the text above it was skipped as a title`);
     }
-    const parser = recordParser(source.name, layout);
+    const parser = recordParser(source.name, layout, maxRowBytes);
     yield await parser(sample.slice(layout.skip));
     for await (const lines of batches) yield await parser(lines);
     yield await parser(null);
@@ -118,7 +138,11 @@ export async function* readRecords(source: TextSource, wanted: readonly string[]
 }
 
 /** Returns a function that takes the next lines, or null at the end, and resolves to the records that they complete. */
-function recordParser(name: string, { delimiter, skip, isPadded }: CsvLayout): (lines: readonly string[] | null) => Promise<CsvRecord[]> {
+function recordParser(
+  name: string,
+  { delimiter, skip, isPadded }: CsvLayout,
+  maxRowBytes: number,
+): (lines: readonly string[] | null) => Promise<CsvRecord[]> {
   const records: CsvRecord[] = [];
   let line = skip + 1;
   const parser = parse({
@@ -126,9 +150,9 @@ function recordParser(name: string, { delimiter, skip, isPadded }: CsvLayout): (
     record_delimiter: '\n',
     relax_column_count: true,
     trim: isPadded,
-    max_record_size: MAX_ROW_BYTES,
+    max_record_size: maxRowBytes,
     on_record(cells: string[]) {
-      records.push({ line, cells });
+      records.push({ line, cells, delimiter });
       line += linesOf(cells);
       return null;
     },
@@ -140,7 +164,7 @@ function recordParser(name: string, { delimiter, skip, isPadded }: CsvLayout): (
     new Promise((resolve, reject) => {
       const done = (given?: Error | null): void => {
         const error = given ?? failure;
-        if (error) reject(error instanceof CsvError ? lineError(name, line, problemOf(error), QUOTING) : error);
+        if (error) reject(error instanceof CsvError ? lineError(name, line, problemOf(error, maxRowBytes), QUOTING) : error);
         else resolve(records.splice(0));
       };
       if (lines === null) parser.end(done);
@@ -148,8 +172,8 @@ function recordParser(name: string, { delimiter, skip, isPadded }: CsvLayout): (
     });
 }
 
-function problemOf({ code, message }: CsvError): string {
+function problemOf({ code, message }: CsvError, maxRowBytes: number): string {
   if (code === 'CSV_QUOTE_NOT_CLOSED') return 'has a quote that is never closed';
-  if (code === 'CSV_MAX_RECORD_SIZE') return `starts a row of more than ${sizeText(MAX_ROW_BYTES)}, or has a quote that is never closed`;
+  if (code === 'CSV_MAX_RECORD_SIZE') return `starts a row of more than ${sizeText(maxRowBytes)}, or has a quote that is never closed`;
   return code.includes('QUOTE') ? 'has a stray or unclosed quote' : `is not valid CSV: ${message}`;
 }

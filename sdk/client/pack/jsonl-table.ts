@@ -67,7 +67,7 @@ export async function readJsonl(packing: Packing, source: TextSource, table: Row
 }
 
 /** The fields of the line; none if it is not an object. With `keepsNumbers`, numbers keep their spelling. */
-function parseLine(text: string, keepsNumbers: boolean, name: string, line: number): Record<string, unknown> {
+export function parseLine(text: string, keepsNumbers: boolean, name: string, line: number): Record<string, unknown> {
   let value: unknown;
   try {
     value = keepsNumbers ? parseSpelled(text) : JSON.parse(text);

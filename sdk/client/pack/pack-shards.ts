@@ -118,7 +118,7 @@ async function productOf(
       ? writer.finish('row', [], packs)
       : atField('shards.each', packFileTable(packing, files, true, writer)));
     return {
-      shards: { table: { ...table, sources } },
+      shards: { table: { ...table, sources, ...(read[0]?.csv && { csv: read[0].csv }) } },
       fields: read.flatMap(({ fields = [] }) => fields),
       shardFiles: files?.flatMap((file) => Array.from({ length: table.count / files.length }, () => file)),
     };

@@ -1,4 +1,5 @@
 import { MIB } from '#contract/primitives.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isAscii, isUtf8 } from '#runtime/files/file-platform.ts';
 
@@ -29,6 +30,7 @@ const OTHER_FORMATS: readonly (readonly [hex: string, what: string, fix: string]
   ['d0cf11e0', 'an Excel or Word document, not a text file', 'export it as text, such as CSV UTF-8'],
   ['7b5c727466', 'rich text (RTF), not plain text', 'save it as plain text'],
   ['606060', 'a Markdown code block', 'remove the first and the last line, which start with ```'],
+  ['255044462d', 'a PDF document, not a text file', 'extract its text, as with pdftotext'],
   ['1f8b', 'compressed with gzip', 'decompress it first'],
   ['fffe0000', 'UTF-32', SAVE_AS_UTF8],
   ['0000feff', 'UTF-32', SAVE_AS_UTF8],
@@ -71,6 +73,24 @@ export async function* readLines(source: TextSource): AsyncGenerator<string[]> {
   // Some DOS programs end a file with Ctrl-Z.
   const rest = last.at(-1) === 0x1a ? last.subarray(0, -1) : last;
   if (rest.length > 0) yield decoder.decode(Buffer.concat([rest, Buffer.of(LF)]));
+}
+
+export interface WholeText {
+  /** With their line ends. */
+  readonly lines: readonly string[];
+  /** How to write the text, so that a spreadsheet reads it as before. Windows-1252 becomes UTF-8 with a byte order mark. */
+  readonly encoding: 'utf8' | 'utf8-mark' | 'utf16';
+}
+
+/** Like `readLines`, for a caller that writes the text again. */
+export async function readWhole(source: TextSource): Promise<WholeText> {
+  const given = await joinChunks(source.bytes);
+  const bytes = await joinChunks(withoutUtf16({ ...source, bytes: [given] }, { line: 1 }));
+  const ends = bytes.toString('latin1').match(new RegExp(LINE_END, 'g')) ?? [];
+  const lines: string[] = [];
+  for await (const some of readLines({ ...source, bytes: [bytes] })) for (const line of some) lines.push(line + (ends[lines.length] ?? ''));
+  if (utf16Of(given.subarray(0, HEAD_BYTES), source.name) !== null) return { lines, encoding: 'utf16' };
+  return { lines, encoding: isUtf8(given) && given.toString('hex', 0, 3) !== 'efbbbf' ? 'utf8' : 'utf8-mark' };
 }
 
 /** The source's bytes, with the first chunk long enough to tell the encoding. */

@@ -19,6 +19,7 @@ export interface ReadRows {
   readonly packs: readonly PackedObject[];
   /** Further names that the job could use as placeholders. */
   readonly fields?: readonly string[];
+  readonly csv?: ShardTable['csv'];
 }
 
 /** Writes a shard table row by row to temporary storage, and enforces the limits that the coordinator would. */

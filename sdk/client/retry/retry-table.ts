@@ -37,9 +37,9 @@ export class RetryTable extends TableWriter {
 
   override async finish(noun: 'file' | 'folder', _: readonly string[], given: readonly PackedObject[]): Promise<ShardTable> {
     this.#addKept();
-    const { packs = [], sources } = this.#submitted.table ?? {};
+    const { packs = [], sources, csv } = this.#submitted.table ?? {};
     const table = await super.finish(sources ? 'combination' : noun, this.#others.columns, [...packs, ...given]);
-    return { ...table, ...(sources && { sources }) };
+    return { ...table, ...(sources && { sources }), ...(csv && { csv }) };
   }
 
   #addKept(): void {

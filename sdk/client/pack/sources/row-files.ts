@@ -51,7 +51,7 @@ export async function packRowFile(
   const writer = new TableWriter(packing, source.name);
   const read = await readRows(packing, job, format, source, writer);
   const table = await writer.finish('row', read.columns, read.packs);
-  return { ...read, table: format === 'lines' ? { ...table, sources: [format] } : table };
+  return { ...read, table: format === 'lines' ? { ...table, sources: [format] } : { ...table, ...(read.csv && { csv: read.csv }) } };
 }
 
 /** One row for each line that is not blank, as with xargs. The line is the value as it was typed. */

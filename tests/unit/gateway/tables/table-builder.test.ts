@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { recordsOf } from '#gateway/tables/result-records.ts';
 import { TableBuilder } from '#gateway/tables/table-builder.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -81,7 +82,7 @@ describe('the records of a result', () => {
 
 type Shard = [values: Record<string, string>, result: string | Files | null];
 
-async function tableOf(shards: Shard[], limit?: number) {
+async function tableOf(shards: Shard[], limit?: number, source?: JobSpec['shards']) {
   const stored = new Map<string, Buffer>();
   const reports = shards.map(([values, result], shard) => {
     const bytes = result === null ? null : typeof result === 'string' ? Buffer.from(result) : fileSetOf(result);
@@ -104,10 +105,14 @@ async function tableOf(shards: Shard[], limit?: number) {
   });
   await table.add(reports as ShardReport[]);
   const [csv = '', json = ''] = await Promise.all(
-    [table.csv(), table.json()].map(async (texts) => (await Array.fromAsync(texts)).join('')),
+    [table.csv(source), table.json()].map(async (texts) => (await Array.fromAsync(texts)).join('')),
   );
   table.close();
-  return { csv, json: ResultTable.parse(JSON.parse(json)), records: parse(csv, { columns: true, bom: true }) };
+  return {
+    csv,
+    json: ResultTable.parse(JSON.parse(json)),
+    records: parse(csv, { columns: true, bom: true, delimiter: source ? ';' : ',' }),
+  };
 }
 
 describe('the table of a job', () => {
@@ -170,6 +175,14 @@ describe('the table of a job', () => {
     expect(records).toMatchObject([
       { 'parameter.state': 'CA', state: 'done', n: '1', 'result.n': '2', seconds: '1.235', 'result.seconds': '9' },
     ]);
+  });
+
+  it('starts with the columns of a CSV input, in their order and with their cells and delimiter', async () => {
+    const shards = { table: { columns: ['state', '2026', 'tel', 'x'], csv: { delimiter: ';', columns: 3 } } } as JobSpec['shards'];
+    const values = { state: 'CA', 2026: '2,5', tel: '+49 30', x: '=1' };
+    expect((await tableOf([[values, '{"f": "=2"}']], undefined, shards)).csv).toBe(
+      `state;2026;tel;shard;x;run.state;exit_code;seconds;f;error\r\nCA;"2,5";+49 30;0;'=1;done;0;1.235;'=2;\r\n`,
+    );
   });
 
   it('keeps formulas as text in names and cells, and marks other text than ASCII for Excel', async () => {

@@ -18,11 +18,13 @@
   import Sentence from '../../parts/Sentence.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import RequestCode from '../playground/RequestCode.svelte';
+  import BatchList from './BatchList.svelte';
   import FitSection from './FitSection.svelte';
   import { exampleRequest, fileBytesOf, isLoaded, modelState, speedText } from './model-state.ts';
   import ReplicaTable from './ReplicaTable.svelte';
   import ServerSection from './ServerSection.svelte';
   import SettingsForm from './SettingsForm.svelte';
+  import TableForm from './TableForm.svelte';
   import TrialReport from './TrialReport.svelte';
 
   /** `model` is a name or an alias. */
@@ -106,6 +108,10 @@
             <p class="quiet">No device has this model yet. {model.stored ? 'The first request loads it.' : ''}</p>
           {/if}
         </Section>
+        {#if may('POST /v1/batches') && !isSpeech}
+          {#key name}<TableForm model={name} kind={model.kind ?? kindOf(facts)} />{/key}
+          <BatchList names={[name, ...model.settings.aliases]} />
+        {/if}
         {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
         <Section title="From a program" hint="any OpenAI client">
           {#snippet controls()}{#if may('POST /api/keys')}<a href="/settings?tab=keys&create&model={encodeURIComponent(name)}">Create a key for this model</a>{/if}{/snippet}

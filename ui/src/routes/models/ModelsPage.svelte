@@ -17,6 +17,7 @@
   import Problem from '../../parts/Problem.svelte';
   import { matchesSearch, noMatchText } from '../../parts/search.ts';
   import Skeleton from '../../parts/Skeleton.svelte';
+  import BatchList from './BatchList.svelte';
   import { fileBytesOf, modelState, speedText } from './model-state.ts';
   import PullForm from './PullForm.svelte';
   import PullList from './PullList.svelte';
@@ -127,6 +128,7 @@
       {mayPull ? 'Pull or upload one above, or use a terminal:' : 'An administrator can add one.'}
     </Empty>
   {/if}
+  {#if may('GET /v1/batches')}<BatchList />{/if}
 </div>
 
 <style>

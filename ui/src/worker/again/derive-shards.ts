@@ -85,7 +85,7 @@ export class ShardSelector {
       });
     }
     if (table.count === 0) throw noneSelected(this.#selection);
-    return { ...(await table.finish('file', [], packs)), placeFiles: true, ...(sources && { sources }) };
+    return { ...(await table.finish('file', [], packs)), placeFiles: true, ...(sources && { sources, csv: earlier?.csv }) };
   }
 
   /**
@@ -106,7 +106,7 @@ export class ShardSelector {
     }
     this.changes.removed = [...unmatched.values()].flat().map(({ path, line }) => path ?? `the earlier line ${line}`);
     if (table.count === 0) throw noneSelected(this.#selection);
-    return table.finish('row', fullTable.columns, packs);
+    return { ...fullTable, ...(await table.finish('row', fullTable.columns, packs)) };
   }
 
   /** Matches the inputs with the earlier rows by path, records the changes, and returns the inputs that are to run. */

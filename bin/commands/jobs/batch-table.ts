@@ -1,0 +1,143 @@
+import { createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
+import path from 'node:path';
+import { Readable } from 'node:stream';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { EXIT, note, printJson, printResult } from '#bin/terminal/print.ts';
+import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
+import { escapeGlob } from '#runtime/files/glob.ts';
+import type { TableFormat } from '#sdk/client/batches/output-table.ts';
+import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
+import { failureLines } from '#sdk/client/batches/responses.ts';
+import { planTable, type StoredAnswers, type TableFlags, type TableHost, type TableRun } from '#sdk/client/batches/table-run.ts';
+import { follow } from '#sdk/client/follow.ts';
+import { counted } from '#sdk/client/pack/amounts.ts';
+import { Packing } from '#sdk/client/pack/packing.ts';
+import { readLines } from '#sdk/client/pack/read-lines.ts';
+import { badFlag } from '#sdk/client/run-flags/units.ts';
+import { saveFile } from '#sdk/client/save-file.ts';
+
+import { interruptible } from '../interruptible.ts';
+import { clientOf, type GridOptions } from '../settings.ts';
+import { TO_STDOUT, writeToStdout } from './write-table.ts';
+
+/** `batches run --model`: the files and messages around `planTable`. */
+
+export interface TableOptions extends GridOptions, TableFlags {
+  readonly table?: string | undefined;
+  readonly wait: boolean;
+}
+
+function formatOf({ table = TO_STDOUT, jsonl }: TableOptions): TableFormat {
+  if (table === '' || /(\.(xlsx?|ods|json|parquet)|\/)$/i.test(table))
+    throw badFlag('--table', 'the table is a CSV or JSONL file', 'give a name such as answers.csv');
+  if (/\.(jsonl|ndjson)$/i.test(table) || (table === TO_STDOUT && jsonl !== undefined)) return 'jsonl';
+  return /\.tsv$/i.test(table) ? 'tsv' : 'csv';
+}
+
+/** The file that keeps the answers beside the table; null for a pipe or a device. It also marks the table as one that may be replaced. */
+function answersFileOf({ table = TO_STDOUT, csv, jsonl, json }: TableOptions): string | null {
+  if (table === TO_STDOUT && json === true) throw badFlag('--json', 'the table takes the standard output', 'name a file with --table');
+  if (table === TO_STDOUT) return null;
+  const file = `${table}.answers`;
+  const found = statSync(table, { throwIfNoEntry: false });
+  if (found === undefined) return file;
+  if (found.isDirectory()) throw badFlag('--table', `${table} is a folder`, `name a file, such as ${path.join(table, 'answers.csv')}`);
+  if (!found.isFile() || table.startsWith('/dev/')) return null;
+  const input = statSync(csv ?? jsonl ?? '', { throwIfNoEntry: false });
+  if (input?.ino === found.ino && input.dev === found.dev) throw badFlag('--table', `${table} is the input`, 'name another file');
+  if (found.size === 0 || existsSync(file)) return file;
+  throw badFlag('--table', `${table} exists, and was not written by this command`, 'move it away, or name another file');
+}
+
+/** The first line of the file lists batches, and each other line has an id and its answer. */
+async function readAnswers(file: string | null): Promise<StoredAnswers> {
+  const answers = new Map<string, string>();
+  let batches: string[] | undefined;
+  try {
+    for await (const lines of file === null || !existsSync(file)
+      ? []
+      : readLines({ name: file, bytes: createReadStream(file), warn() {} })) {
+      batches ??= (JSON.parse(lines.shift() ?? '') as { batches: string[] }).batches.map(String);
+      for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
+    }
+  } catch {
+    throw badFlag('--table', `${file} does not have the answers of an earlier run`, 'move it away, or name another table');
+  }
+  return { batches: batches ?? [], answers };
+}
+
+async function saveAnswers(file: string | null, { batches, answers }: StoredAnswers): Promise<void> {
+  async function* blocks(): AsyncGenerator<Uint8Array> {
+    const lines = [JSON.stringify({ batches })];
+    for (const entry of answers) if (lines.push(JSON.stringify(entry)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
+    if (lines.length > 0) yield Buffer.from(`${lines.join('\n')}\n`);
+  }
+  if (file !== null) await saveFile(file, blocks(), '--table');
+}
+
+export async function runOnTable(options: TableOptions): Promise<void> {
+  const { table = TO_STDOUT, limit } = options;
+  const format = formatOf(options);
+  const answersFile = answersFileOf(options);
+  const stored = await readAnswers(answersFile);
+  const api = clientOf(options);
+  const folder = realpathSync('.');
+  // A pattern of `--each` may match the files of an earlier run.
+  const own = answersFile === null ? [] : [table, answersFile].map((file) => path.relative(folder, file).replaceAll(path.sep, '/'));
+  const packing = new Packing(folder, {
+    fromFlags: true,
+    exclude: own.map((file) => (file.startsWith('../') ? '' : '/') + escapeGlob(file)),
+  });
+  await interruptible(async (signal) => {
+    const run = await withProgress(async (progress) => {
+      const { onProgress: _onState, ...listener } = listenerOf(progress, String);
+      const host: TableHost = {
+        api,
+        follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
+        onProgress: (text) => progress.update(text),
+      };
+      const planned = await planTable(host, packing, options);
+      for (const warning of packing.warnings) note(`warning: ${warning}`);
+      // A folder that cannot be written must fail before the work.
+      if (stored.answers.size === 0) await saveAnswers(answersFile, stored);
+      try {
+        await planned.start(stored);
+        if (options.wait) await planned.finish();
+      } catch (error) {
+        progress.end();
+        if (planned.batches.length > 0) note(wayBack(planned));
+        throw error;
+      }
+      return planned;
+    });
+    if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run));
+    // A trial on the first rows must not drop the answers of the others.
+    const kept = limit === undefined ? run.stored : { ...stored, answers: new Map([...stored.answers, ...run.stored.answers]) };
+    await saveAnswers(answersFile, kept);
+    const bytes = Readable.from(run.bytes(format));
+    await (table === TO_STDOUT ? writeToStdout(bytes, signal) : saveFile(table, bytes, '--table'));
+    report(run, options);
+  });
+}
+
+function wayBack({ batches }: TableRun): string {
+  const cancel = batches.map(({ id }) => `\`${CLI} batches cancel ${id}\``).join(' and ');
+  return `the grid continues the work: repeat this command to get the table, or stop it with ${cancel}`;
+}
+
+function summaryOf({ rows, counts, batches }: TableRun): object {
+  return { rows, ...counts, batches: batches.map(({ id }) => id) };
+}
+
+function report(run: TableRun, { table = TO_STDOUT, json, maxTokens = DEFAULT_MAX_TOKENS }: TableOptions): void {
+  const failures = run.failures();
+  if (json === true) printJson({ table: path.resolve(table), ...summaryOf(run), failed: failures.length });
+  const reused = run.counts.reused === 0 ? '' : ` (${counted(run.counts.reused, 'answer')} reused)`;
+  note(`${run.rows - failures.length} of ${counted(run.rows, 'row')} answered${table === TO_STDOUT ? '' : ` in ${table}`}${reused}`);
+  if (failures.length === 0) return;
+  for (const line of failureLines(failures)) note(`  ${line}`);
+  note('the column "error" has each reason. Repeating the command sends only new and failed rows');
+  if (failures.some(({ code }) => code === CUT)) note(`Some answers need more tokens. Add --max-tokens ${4 * maxTokens}`);
+  process.exitCode = EXIT.failed;
+}

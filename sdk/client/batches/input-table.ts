@@ -1,0 +1,144 @@
+import { quotedCell } from '#contract/csv.ts';
+import { FILE_NAMES } from '#contract/jobs/shard-table.ts';
+import { spelledText } from '#contract/spelled-json.ts';
+import { GridError } from '#runtime/errors.ts';
+import { isUtf8, path, readChunks } from '#runtime/files/file-platform.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+
+import { sizeText } from '../pack/amounts.ts';
+import { columnNameOf, linesOf, usedWidthOf } from '../pack/csv-layout.ts';
+import { checkRecord, type CsvRecord, delimiterOf, headerOf, readRecords } from '../pack/csv-table.ts';
+import { findEach, placeOf } from '../pack/find-inputs.ts';
+import { parseLine } from '../pack/jsonl-table.ts';
+import { leftOutLines, type Packing, TOOL_FILE, unreadableReason, withPath } from '../pack/packing.ts';
+import { lineError, MAX_LINE_BYTES, readWhole, type TextSource, type WholeText } from '../pack/read-lines.ts';
+import { withholdSecrets } from '../pack/workdir/withhold.ts';
+
+/** Reads the rows that a model is asked about. It keeps their text as it was written, so that the result differs only in added columns. */
+
+export interface TableSource {
+  readonly csv?: string | undefined;
+  readonly jsonl?: string | undefined;
+  readonly each?: readonly string[] | undefined;
+}
+
+export interface InputRow {
+  /** Names the row in messages. */
+  readonly where: string;
+  /** One for each of the table's `names`; missing ones are empty. */
+  readonly values: readonly string[];
+  /** The row in its own format, without the line end. That of a file is a line of JSONL. */
+  readonly text: string;
+  /** Why it cannot be sent. */
+  readonly problem?: string;
+}
+
+export interface InputTable {
+  /** The placeholders. */
+  readonly names: readonly string[];
+  /** The first of the `names`, which the result repeats. */
+  readonly columns: readonly string[];
+  /** The names that say where a row comes from, and have none of its contents. */
+  readonly labels?: readonly string[];
+  readonly rows: readonly InputRow[];
+  /** Only for a CSV file. `head` ends with the header, without its line end. */
+  readonly csv?: { readonly head: string; readonly delimiter: string; readonly lineEnd: string; readonly encoding: WholeText['encoding'] };
+}
+
+/** No request of a batch can be longer. */
+export const MAX_REQUEST_LENGTH = 8 * 1024 * 1024;
+const LINE_END = /\r?\n$|\r$/;
+
+/** `wanted` are the placeholders in use, which help to find a header. Warnings go to `packing`. @throws GridError BAD_SPEC, NOT_FOUND */
+export async function readInputTable(packing: Packing, { csv, jsonl, each }: TableSource, wanted: readonly string[]): Promise<InputTable> {
+  if (each !== undefined) return readFiles(packing, each);
+  const source = await sourceOf(packing, csv ?? jsonl ?? '', csv === undefined ? '--jsonl' : '--csv');
+  const table = await (csv === undefined ? readJsonl(source) : readCsv(source, wanted));
+  if (table.rows.length === 0) throw new GridError('BAD_SPEC', `${source.name} has no rows`, { fix: 'add the rows to ask about' });
+  return table;
+}
+
+/** Reads a local file into memory. `flag` has named it. */
+export async function sourceOf(packing: Packing, name: string, flag: string): Promise<TextSource> {
+  const location = path.resolve(packing.folder, name);
+  packing.locations.push(location);
+  const bytes = await joinChunks(readChunks(location)).catch((error: unknown) => Promise.reject(packing.unreadable(name, flag, error)));
+  return { name, bytes: [bytes], warn: (text) => void packing.warnings.push(text) };
+}
+
+async function readCsv(source: TextSource, wanted: readonly string[]): Promise<InputTable> {
+  const silent = { ...source, warn() {} };
+  const { lines, encoding } = await readWhole(silent);
+  const all: CsvRecord[] = [];
+  for await (const some of readRecords(source, wanted, MAX_LINE_BYTES)) for (const record of some) all.push(record);
+  // Spreadsheets export the empty rows below a table if those have a format.
+  const [first, ...others] = all.slice(0, all.findLastIndex(({ cells }) => usedWidthOf(cells) > 0) + 1);
+  if (first === undefined) return { names: [], columns: [], rows: [] };
+  const header = headerOf(first, silent, wanted);
+  // An empty line is a row only in a table of one column.
+  const records = others.filter(({ cells }) => header.usedWidth === 1 || cells.length > 1 || usedWidthOf(cells) > 0);
+  const width = records.reduce((most, { cells }) => Math.max(most, cells.length), first.cells.length);
+  const delimiter = delimiterOf(first);
+  function textOf({ line, cells }: CsvRecord): string {
+    const text = lines.slice(line - 1, line - 1 + linesOf(cells)).join('');
+    // The only cell of a row may contain the new delimiter.
+    const isBare = delimiter !== first?.delimiter && !text.startsWith('"');
+    return (
+      (isBare ? cells.map((cell) => quotedCell(cell)).join(delimiter) : text.replace(LINE_END, '')) + delimiter.repeat(width - cells.length)
+    );
+  }
+  const rows = records.map((record) => {
+    if (usedWidthOf(record.cells) > 0) checkRecord(record, header, source.name);
+    return { where: `line ${record.line}`, values: record.cells, text: textOf(record) };
+  });
+  const names = first.cells.slice(0, header.usedWidth).map(columnNameOf);
+  const lineEnd = LINE_END.exec(lines[first.line - 2 + linesOf(first.cells)] ?? '')?.[0] ?? '\n';
+  const head = lines.slice(0, first.line - 1).join('') + textOf(first);
+  return { names, columns: names, rows, csv: { head, delimiter, lineEnd, encoding } };
+}
+
+async function readJsonl(source: TextSource): Promise<InputTable> {
+  const fields = new Set<string>();
+  const rows = (await readWhole(source)).lines.flatMap((line, at) => {
+    const text = line.trim();
+    if (text === '') return [];
+    const record = new Map(Object.entries(parseLine(text, true, source.name, at + 1)));
+    if (!text.startsWith('{')) throw lineError(source.name, at + 1, 'is not a JSON object', 'write each row like {"text": "…"}');
+    for (const name of record.keys()) fields.add(name);
+    return { where: `line ${at + 1}`, values: Array.from(fields, (name) => cellOf(record.get(name))), text };
+  });
+  return { names: [...fields], columns: [...fields], rows };
+}
+
+/** The text of a value from `parseSpelled`. */
+export function cellOf(value: unknown): string {
+  return value === null || value === undefined ? '' : spelledText(value);
+}
+
+async function readFiles(packing: Packing, patterns: readonly string[]): Promise<InputTable> {
+  const found = await findEach(packing, patterns).catch((error: unknown) =>
+    Promise.reject(error instanceof GridError ? withPath(error, '--each') : error),
+  );
+  const named = new Set(patterns.map((pattern) => placeOf(packing, path.resolve(packing.folder, pattern))));
+  const matched = found.filter((file) => !named.has(file.path));
+  const secrets = await withholdSecrets(packing, matched);
+  packing.warnings.push(...leftOutLines(packing.leftOut.filter((entry) => !TOOL_FILE.test(entry.path))));
+  const rows: InputRow[] = [];
+  for (const { path: file, location, size } of found.filter((each) => !secrets.has(each.path))) {
+    const name = path.basename(file);
+    const values = [file, name, name.replace(/(?<=.)\.[^.]*$/s, ''), path.dirname(file)];
+    const row = { where: file, values, text: JSON.stringify({ file }) };
+    try {
+      if (size > MAX_REQUEST_LENGTH) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_REQUEST_LENGTH)}`);
+      const bytes = await joinChunks(readChunks(location));
+      const source = { name: file, bytes: [bytes], warn: (text: string) => void packing.warnings.push(text) };
+      // The reader of tables would refuse a document that starts with a code block.
+      const isPlain = isUtf8(bytes) && !bytes.includes(0) && !/^(%PDF-|\{\\rtf)/.test(bytes.toString('latin1', 0, 5));
+      rows.push({ ...row, values: [...values, isPlain ? new TextDecoder().decode(bytes) : (await readWhole(source)).lines.join('')] });
+    } catch (error) {
+      rows.push({ ...row, problem: error instanceof GridError ? error.message : `${file} ${unreadableReason(error)}` });
+    }
+    await packing.pause();
+  }
+  return { names: [...FILE_NAMES, 'text'], columns: ['file'], labels: FILE_NAMES, rows };
+}

@@ -1,0 +1,181 @@
+import { fillPlaceholders, placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
+import { isRecord, parseJson } from '#contract/json-value.ts';
+import { parseSpelled } from '#contract/spelled-json.ts';
+import { ifPossible } from '#runtime/errors.ts';
+
+import { BATCH_ENDPOINTS, type CallableModel } from '../api/models.ts';
+import { listed } from '../pack/amounts.ts';
+import { badFlag } from '../run-flags/units.ts';
+import { cellOf, type InputTable } from './input-table.ts';
+import { type Failure, isCut, type ResponseBody } from './responses.ts';
+
+/** Turns the options of `batches run --model` into the requests for a row, and their responses into cells. */
+
+export interface QuestionFlags {
+  readonly prompt: string;
+  /** `COLUMN=QUESTION` */
+  readonly ask?: readonly string[] | undefined;
+  /** `COLUMN=A,B` */
+  readonly choices?: readonly string[] | undefined;
+  readonly query?: string | undefined;
+  readonly maxTokens?: number | undefined;
+}
+
+export interface Cell {
+  readonly text: string;
+  readonly json: string;
+}
+
+/** One request for each row. */
+export interface Question {
+  readonly columns: readonly string[];
+  /** The part of the request that decides the answer. */
+  body(fill: (template: string) => string): object;
+  /** The cells of a stored answer; undefined if it does not have the form that was asked for. */
+  cells(answer: string): Cell[] | undefined;
+}
+
+export interface Questions {
+  readonly endpoint: string;
+  readonly all: readonly Question[];
+  /** The other fields of each request. An answer stays valid if they change. */
+  readonly limits: object;
+}
+
+/** The code of a failure that more tokens may fix. */
+export const CUT = 'cut';
+export const DEFAULT_MAX_TOKENS = 1024;
+const DEFAULT_COLUMN = 'answer';
+/** Other text between braces, such as an example of JSON, stays as it is. */
+const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
+
+/** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
+export function questionsOf({ id, kind }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
+  const { prompt, ask = [], choices = [], query, maxTokens = DEFAULT_MAX_TOKENS } = flags;
+  if (kind === 'transcription') throw badFlag('--model', `${id} transcribes speech`, 'use `corpgrid transcribe`');
+  if (kind !== 'rerank' && query !== undefined) throw badFlag('--query', `${id} is not a reranker`, 'put the text into the prompt');
+  if (kind === 'embeddings' || kind === 'rerank') {
+    const flag = ask.length > 0 ? '--ask' : choices.length > 0 ? '--choices' : schema === undefined ? undefined : '--schema';
+    if (flag !== undefined) throw badFlag(flag, `${id} returns numbers, and cannot answer questions`, 'choose a chat model');
+    if (kind === 'embeddings') return { endpoint: BATCH_ENDPOINTS.embeddings, all: [vectorQuestion(prompt)], limits: {} };
+    if (query === undefined) throw badFlag('--query', `${id} is a reranker, and needs a query`, 'give the text to compare each row with');
+    const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)] });
+    return { endpoint: BATCH_ENDPOINTS.rerank, all: [{ columns: ['score'], body, cells: (text) => [{ text, json: text }] }], limits: {} };
+  }
+  const allowed = new Map(choices.map((text) => pairOf(text, '--choices', 'team=billing,login')));
+  const asked = ask.map((text) => pairOf(text, '--ask', 'team=Which team should answer?'));
+  // Without a question, the prompt itself is one.
+  if (asked.length === 0) for (const column of allowed.keys()) asked.push([column, '']);
+  if (asked.length === 0 && schema === undefined) asked.push([DEFAULT_COLUMN, '']);
+  const unknown = [...allowed.keys()].find((name) => !asked.some(([column]) => column === name));
+  if (unknown !== undefined)
+    throw badFlag('--choices', `no question has the column "${unknown}"`, `name one of: ${listed(asked.map(([column]) => column))}`);
+  const all = asked.map(([column, question]) => {
+    const text = [prompt, question].filter((part) => part !== '').join('\n\n');
+    const values = allowed.get(column);
+    return values === undefined ? textQuestion(text, column) : schemaQuestion(text, choiceSchema(column, values));
+  });
+  if (schema !== undefined) all.push(schemaQuestion(prompt, parseJson(schema)));
+  const repeated = all.flatMap(({ columns }) => columns).find((column, at, columns) => columns.indexOf(column) !== at);
+  if (repeated !== undefined) throw badFlag('--ask', `two answers have the column "${repeated}"`, 'give each its own name');
+  // The budget leaves a reasoning model room for its answer.
+  return { endpoint: BATCH_ENDPOINTS.chat, all, limits: { max_tokens: maxTokens, thinking_token_budget: Math.ceil(maxTokens / 2) } };
+}
+
+function pairOf(text: string, flag: string, example: string): [column: string, value: string] {
+  const [, column = '', value = ''] = (/^([^=]*)=(.*)$/s.exec(text) ?? []).map((part) => part.trim());
+  if (column === '' || value === '') throw badFlag(flag, `"${text}" is not a column, "=" and a text`, `write it like ${example}`);
+  return [column, value];
+}
+
+function choiceSchema(column: string, list: string): object {
+  const values = [...new Set(list.split(',').map((value) => value.trim()))].filter((value) => value !== '');
+  if (values.length < 2) throw badFlag('--choices', `"${column}" has fewer than two choices`, 'separate them with commas');
+  return { type: 'object', properties: { [column]: { type: 'string', enum: values } }, required: [column], additionalProperties: false };
+}
+
+function textQuestion(template: string, column: string): Question {
+  return {
+    columns: [column],
+    body: (fill) => ({ messages: [{ role: 'user', content: fill(template) }], temperature: 0 }),
+    cells: (text) => [{ text, json: JSON.stringify(text) }],
+  };
+}
+
+function schemaQuestion(template: string, schema: unknown): Question {
+  const columns = isRecord(schema) && isRecord(schema['properties']) ? Object.keys(schema['properties']) : [];
+  if (columns.length === 0)
+    throw badFlag('--schema', 'this is not the JSON Schema of an object with fields', 'write {"type": "object", "properties": {…}}');
+  const format = { type: 'json_schema', json_schema: { name: 'answer', schema, strict: true } };
+  return {
+    columns,
+    body: (fill) => ({ ...textQuestion(template, '').body(fill), response_format: format }),
+    cells(answer) {
+      const record = ifPossible(() => parseSpelled(answer));
+      if (!isRecord(record)) return undefined;
+      const values = columns.map((column) => (Object.hasOwn(record, column) ? record[column] : null));
+      return values.map((value) => ({ text: cellOf(value), json: cellOf([value]).slice(1, -1) }));
+    },
+  };
+}
+
+function vectorQuestion(template: string): Question {
+  return {
+    columns: ['embedding'],
+    // A quarter of the size of the numbers as text.
+    body: (fill) => ({ input: fill(template), encoding_format: 'base64' }),
+    cells(answer) {
+      const text = JSON.stringify([...new Float32Array(Uint8Array.from(Buffer.from(answer, 'base64')).buffer)]);
+      return [{ text, json: text }];
+    },
+  };
+}
+
+/** The answer in a response as it is stored, or why it is none. */
+export function answerOf(body: ResponseBody): string | Omit<Failure, 'where'> {
+  if (isCut(body)) return { code: CUT, reason: 'the answer was cut at the limit of tokens or the end of the context' };
+  const answer = body.choices?.[0]?.message?.content?.trim() ?? body.data?.[0]?.embedding ?? body.results?.[0]?.relevance_score ?? '';
+  return answer === '' ? { reason: 'the answer is empty' } : String(answer);
+}
+
+/** The placeholders that the options may use. */
+export function placeholdersOf({ prompt, ask = [], query = '' }: QuestionFlags): string[] {
+  return [prompt, ...ask, query].flatMap(partsOf).flatMap(placeholdersIn);
+}
+
+/** A prompt is no shell script, so `${price}` is a dollar sign and a placeholder. */
+function partsOf(template: string): string[] {
+  return template.split(/(?<=\$)(?=\{)/);
+}
+
+/**
+ * Returns a function that gives the filler of a row's placeholders, or null if the row has no text for them.
+ *
+ * @throws GridError BAD_CONFIGURATION if a placeholder is unknown, or none is used
+ */
+export function rowFiller(
+  { names, labels = [], rows }: InputTable,
+  flags: QuestionFlags,
+): (row: number) => ((text: string) => string) | null {
+  const all = [...names, 'shard', 'shards'];
+  const resolve = resolverOf(all);
+  const positionOf = (written: string): number => all.indexOf(resolve(written) ?? written);
+  const named = names.filter((name) => name !== '').map((name) => `{${name}}`);
+  const fix = `write one of ${listed(named, 20)}`;
+  const written = [flags.prompt, ...(flags.ask ?? []), flags.query ?? ''].flatMap(placeholdersIn);
+  const unknown = written.find((name) => NAME.test(name.trim()) && positionOf(name) < 0);
+  if (unknown !== undefined) throw badFlag('--prompt', `{${unknown}} is not a placeholder of this table`, fix);
+  const positionsIn = (some: QuestionFlags): number[] =>
+    placeholdersOf(some)
+      .map(positionOf)
+      .filter((at) => names[at] !== undefined);
+  const used = [positionsIn({ prompt: flags.prompt }), positionsIn(flags)].find((positions) => positions.length > 0);
+  if (used === undefined) throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
+  const contents = used.filter((at) => !labels.includes(names[at] ?? ''));
+  return (row) => {
+    const values = [...names.map((_, at) => rows[row]?.values[at] ?? ''), String(row), String(rows.length)];
+    if (contents.length > 0 && contents.every((at) => values[at]?.trim() === '')) return null;
+    const valueOf = (name: string): string | undefined => values[positionOf(name)];
+    return (template) => partsOf(template).reduce((text, part) => text + fillPlaceholders(part, valueOf), '');
+  };
+}

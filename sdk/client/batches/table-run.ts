@@ -1,0 +1,266 @@
+import { sha256Of } from '#runtime/files/file-platform.ts';
+
+import type { Batch, CallableModel } from '../api/models.ts';
+import type { GridApi } from '../grid-api.ts';
+import { counted, listed, sizeText } from '../pack/amounts.ts';
+import type { Packing } from '../pack/packing.ts';
+import { readWhole } from '../pack/read-lines.ts';
+import { badFlag } from '../run-flags/units.ts';
+import { type InputTable, MAX_REQUEST_LENGTH, readInputTable, sourceOf, type TableSource } from './input-table.ts';
+import { tableBytes, type TableFormat } from './output-table.ts';
+import { hasEnded, problemLines, progressMeter } from './progress.ts';
+import { answerOf, placeholdersOf, type Question, type QuestionFlags, type Questions, questionsOf, rowFiller } from './questions.ts';
+import { type Failure, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
+
+/**
+ * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
+ *
+ * A request's `custom_id` is a hash of the model's fingerprint and the request, so equal rows are sent once, and an answer is valid wherever
+ * it is found: in what the caller has stored, or in an earlier batch. Those batches are recognized by a digest in their metadata.
+ */
+
+export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
+  readonly model: string;
+  readonly prompt?: string | undefined;
+  /** The path of a JSON Schema. */
+  readonly schema?: string | undefined;
+  readonly limit?: number | undefined;
+}
+
+/** What a caller may keep for the next run. */
+export interface StoredAnswers {
+  /** The ended batches that need not be read again. */
+  readonly batches: readonly string[];
+  /** By `custom_id`. */
+  readonly answers: ReadonlyMap<string, string>;
+}
+
+export interface TableHost {
+  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
+  /** Repeats `poll` until `isOver`, also through an outage of the grid. */
+  readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
+  readonly onProgress: (text: string) => void;
+}
+
+/** What one batch may have. Its bytes are at most three times its characters. */
+export const BATCH_LIMITS = { lines: 50_000, characters: 64 * 1024 * 1024 };
+const SEARCHED_BATCHES = 100;
+
+type Problem = Omit<Failure, 'where'>;
+
+const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
+
+/** Reads and checks everything, and uploads nothing. Warnings go to `packing`. @throws GridError */
+export async function planTable(host: TableHost, packing: Packing, given: TableFlags): Promise<TableRun> {
+  const { csv, jsonl, each, schema, limit } = given;
+  if ([csv, jsonl, each].filter((source) => source !== undefined).length !== 1)
+    throw badFlag('--model', 'a model needs exactly one source of rows', 'give --csv FILE, --jsonl FILE or --each PATTERN');
+  const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
+  const model = await host.api.callableModel(given.model);
+  const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
+  const questions = questionsOf(model, flags, schemaText);
+  const table = await readInputTable(packing, given, placeholdersOf(flags));
+  const name = csv ?? jsonl ?? listed(each ?? [], 3);
+  const metadata = { table: digestOf(model.fingerprint, flags.prompt, name), model: model.id, name: name.slice(0, 200) };
+  const fillerOf = rowFiller(table, flags);
+  return new TableRun(host, { model, questions, table: { ...table, rows: table.rows.slice(0, limit) }, fillerOf, metadata });
+}
+
+interface Plan {
+  readonly model: CallableModel;
+  readonly questions: Questions;
+  readonly table: InputTable;
+  readonly fillerOf: ReturnType<typeof rowFiller>;
+  readonly metadata: { readonly table: string; readonly model: string; readonly name: string };
+}
+
+export class TableRun {
+  /** The batches that this run waits for. */
+  batches: readonly Batch[] = [];
+  /** The requests that needed no batch, and those that this run has uploaded. */
+  readonly counts = { reused: 0, sent: 0 };
+  readonly #host: TableHost;
+  readonly #plan: Plan;
+  /** For each row, the ids of its questions, or why it is not sent. */
+  readonly #rows: (readonly string[] | string)[];
+  /** The first row and the question of each id. */
+  readonly #requests = new Map<string, readonly [row: number, question: Question]>();
+  readonly #answers = new Map<string, string>();
+  readonly #problems = new Map<string, Problem>();
+  /** The batches of this table that the grid had at the start, and those created since. */
+  readonly #known = new Map<string, Batch>();
+
+  constructor(host: TableHost, plan: Plan) {
+    this.#host = host;
+    this.#plan = plan;
+    this.#rows = plan.table.rows.map(({ problem }, row) => {
+      const fill = plan.fillerOf(row);
+      if (problem !== undefined || fill === null) return problem ?? 'there is no text for the prompt';
+      return plan.questions.all.map((question) => {
+        const id = digestOf(plan.model.fingerprint, question.body(fill));
+        if (!this.#requests.has(id)) this.#requests.set(id, [row, question]);
+        return id;
+      });
+    });
+  }
+
+  get rows(): number {
+    return this.#rows.length;
+  }
+
+  /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
+  async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
+    const missing = new Set(this.#requests.keys());
+    for (const [id, answer] of stored.answers) if (missing.delete(id)) this.#answers.set(id, answer);
+    const { api, follow, onProgress } = this.#host;
+    for (const found of await this.#retry(() => this.#listBatches())) {
+      const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
+      this.#known.set(batch.id, batch);
+      if (!hasEnded(batch) || stored.batches.includes(batch.id) || this.#answers.size === this.#requests.size) continue;
+      // Its files may have been deleted. The requests are then sent again.
+      await this.#retry(() => this.#collect(batch.output_file_id)).catch(() => {});
+    }
+    this.#problems.clear();
+    for (const id of this.#answers.keys()) missing.delete(id);
+    this.counts.reused = this.#answers.size;
+    for (const batch of this.#known.values()) if (!hasEnded(batch) && missing.size > 0) await this.#join(batch, missing);
+    for (const lines of this.#parts(missing)) {
+      onProgress(`sending ${counted(missing.size, 'request')}`);
+      const batch = await this.#submit(lines);
+      this.#known.set(batch.id, batch);
+      this.batches = [...this.batches, batch];
+      this.counts.sent += lines.length;
+    }
+  }
+
+  /** Waits for the batches, and collects their answers and failures. */
+  async finish(): Promise<void> {
+    const { api, follow, onProgress } = this.#host;
+    if (this.batches.length === 0) return;
+    const describe = progressMeter();
+    const poll = async (): Promise<boolean> => {
+      this.batches = await Promise.all(this.batches.map(async (batch) => (hasEnded(batch) ? batch : api.batch(batch.id))));
+      onProgress(describe(this.batches));
+      return this.batches.every(hasEnded);
+    };
+    await follow(poll, (isOver) => isOver);
+    for (const batch of this.batches) {
+      await this.#retry(() => this.#collect(batch.output_file_id));
+      await this.#retry(async () => {
+        for await (const line of linesOfFile<ResponseLine>(api, batch.error_file_id)) this.#problems.set(line.custom_id, failureOf(line));
+      });
+      this.#known.set(batch.id, batch);
+    }
+  }
+
+  /** The answers of this run's rows. */
+  get stored(): StoredAnswers {
+    return { batches: [...this.#known.values()].filter(hasEnded).map(({ id }) => id), answers: this.#answers };
+  }
+
+  /** One for each row that lacks an answer. */
+  failures(): Failure[] {
+    return this.#plan.table.rows.flatMap(({ where }, row) => {
+      const problem = this.#problemOf(row);
+      return problem === undefined ? [] : { where, ...problem };
+    });
+  }
+
+  /** The table with a column for each answer, and `error`. */
+  bytes(format: TableFormat): Generator<Uint8Array> {
+    const { table, questions } = this.#plan;
+    return tableBytes(table, format, [...questions.all.flatMap(({ columns }) => columns), 'error'], (row) => {
+      const ids = this.#rows[row];
+      const cells = questions.all.flatMap((question, at) => {
+        const answer = typeof ids === 'object' ? this.#answers.get(ids[at] ?? '') : undefined;
+        return (answer === undefined ? undefined : question.cells(answer)) ?? question.columns.map(() => null);
+      });
+      const text = this.#problemOf(row)?.reason;
+      return [...cells, text === undefined ? null : { text, json: JSON.stringify(text) }];
+    });
+  }
+
+  #problemOf(row: number): Problem | undefined {
+    const ids = this.#rows[row] ?? [];
+    if (typeof ids === 'string') return { reason: ids };
+    const id = ids.find((each) => !this.#answers.has(each));
+    if (id === undefined) return undefined;
+    const ended = this.batches.find(({ status }) => status !== 'completed');
+    const { reason, code } = this.#problems.get(id) ?? {};
+    return { reason: reason ?? (ended && problemLines(ended)[0]) ?? `the batch ended as ${ended?.status} without an answer`, code };
+  }
+
+  #retry<T>(request: () => Promise<T>): Promise<T> {
+    return this.#host.follow(request, () => true);
+  }
+
+  async #listBatches(): Promise<Batch[]> {
+    const { data } = await this.#host.api.batches(SEARCHED_BATCHES);
+    return data.filter(({ metadata }) => metadata?.['table'] === this.#plan.metadata.table);
+  }
+
+  async #collect(file: string | null): Promise<void> {
+    for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#host.api, file)) {
+      const [, question] = this.#requests.get(id) ?? [];
+      if (question === undefined || this.#answers.has(id)) continue;
+      const answer = answerOf(response?.body ?? {});
+      if (typeof answer !== 'string') this.#problems.set(id, answer);
+      else if (question.cells(answer) === undefined) this.#problems.set(id, { reason: 'the answer is not a JSON object' });
+      else this.#answers.set(id, answer);
+    }
+  }
+
+  /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */
+  async #join(batch: Batch, missing: Set<string>): Promise<void> {
+    const ids = await this.#retry(async () => {
+      const read: string[] = [];
+      for await (const line of linesOfFile<{ custom_id: string }>(this.#host.api, batch.input_file_id)) read.push(line.custom_id);
+      return read;
+    }).catch(() => []);
+    const useful = ids.filter((id) => missing.has(id));
+    if (useful.length === 0 || useful.length < ids.length / 2) return;
+    for (const id of useful) missing.delete(id);
+    this.batches = [...this.batches, batch];
+  }
+
+  /** The lines of each batch. The questions about one row are neighbours. */
+  *#parts(ids: ReadonlySet<string>): Generator<string[]> {
+    const { model, questions, fillerOf } = this.#plan;
+    let lines: string[] = [];
+    let length = 0;
+    for (const [id, [row, question]] of this.#requests) {
+      const fill = ids.has(id) ? fillerOf(row) : null;
+      if (fill === null) continue;
+      const body = { model: model.id, ...question.body(fill), ...questions.limits };
+      const line = `${JSON.stringify({ custom_id: id, method: 'POST', url: questions.endpoint, body })}\n`;
+      if (line.length > MAX_REQUEST_LENGTH) {
+        this.#problems.set(id, { reason: `the request is longer than ${sizeText(MAX_REQUEST_LENGTH)}` });
+        continue;
+      }
+      if (lines.length === BATCH_LIMITS.lines || length + line.length > BATCH_LIMITS.characters) {
+        yield lines;
+        lines = [];
+        length = 0;
+      }
+      lines.push(line);
+      length += line.length;
+    }
+    if (lines.length > 0) yield lines;
+  }
+
+  async #submit(lines: string[]): Promise<Batch> {
+    const { api } = this.#host;
+    const { questions, metadata } = this.#plan;
+    const form = new FormData();
+    form.set('purpose', 'batch');
+    form.set('file', new Blob(lines), 'requests.jsonl');
+    const { id } = await this.#retry(() => api.addFile(form));
+    const order = { input_file_id: id, endpoint: questions.endpoint, completion_window: '24h', metadata };
+    let tries = 0;
+    return this.#retry(async () => {
+      // A coordinator may have created the batch before it failed.
+      const created = tries++ === 0 ? undefined : (await this.#listBatches()).find((batch) => batch.input_file_id === id);
+      return created ?? api.createBatch(order);
+    });
+  }
+}

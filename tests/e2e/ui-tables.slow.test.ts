@@ -1,0 +1,51 @@
+import { readFile } from 'node:fs/promises';
+
+import { expect, it } from 'vitest';
+
+import { echoUpstream } from '#tests/support/echo-upstream.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+import { checkView } from './check-view.ts';
+import { describeRealGridUi } from './real-grid-ui.ts';
+
+describeRealGridUi('tables and batches', (ui) => {
+  it('run a model on a table, cancel the batch, continue, and download the table and the responses', async () => {
+    const upstream = await echoUpstream((prompt) => prompt.startsWith('slow'));
+    await ui.grid.startAgent('ada', { more: ['--upstream', upstream.url] });
+    await waitUntil('the model is offered', async () => (await ui.grid.client.models()).length > 0);
+    const page = await ui.open('/models/echo');
+    const button = (name: string) => page.getByRole('button', { name, exact: true });
+    async function download(name: string): Promise<string> {
+      const [file] = await Promise.all([page.waitForEvent('download'), button(name).first().click()]);
+      return readFile(await file.path(), 'utf8');
+    }
+
+    const buffer = Buffer.from('id;Text\r\n+1;M\xfcller\r\n2;slow\r\n', 'latin1');
+    await page.getByLabel('Files to add').setInputFiles({ name: 'tickets.csv', mimeType: 'text/csv', buffer });
+    await page.getByLabel('Prompt', { exact: true }).fill('{Txet}');
+    await button('Run').click();
+    await page.getByText('{Txet} is not a placeholder').waitFor();
+    await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
+    await page.getByLabel('New column').fill('team');
+    await page.getByLabel('Question', { exact: true }).fill('who?');
+    await button('Run').click();
+    await page.getByText('1 of 2 requests answered').waitFor();
+    await button('Cancel tickets.csv').click();
+    await button('Cancel the batch').click();
+    await page.getByText('1 of 2 rows answered').waitFor();
+
+    upstream.release();
+    await button('Run').click();
+    await page.getByText('2 of 2 rows answered (1 answer reused)').waitFor();
+    expect(await download('Download tickets-answers.csv')).toBe(
+      '\ufeffid;Text;team;error\r\n+1;Müller;"MÜLLER\n\nWHO?";\r\n2;slow;"SLOW\n\nWHO?";\r\n',
+    );
+    await page.getByRole('row', { name: /completed/ }).waitFor();
+    await checkView(page, 'table-form');
+
+    await page.getByRole('main').getByRole('link', { name: 'Models', exact: true }).click();
+    await page.getByRole('heading', { name: 'Models', exact: true }).waitFor();
+    expect(await download('Responses of tickets.csv')).toContain('SLOW');
+    await checkView(page, 'batches');
+  });
+});

@@ -1,0 +1,62 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { appendFile, readFile } from 'node:fs/promises';
+import path from 'node:path';
+import { text } from 'node:stream/consumers';
+
+import { expect, it } from 'vitest';
+
+import { echoUpstream } from '#tests/support/echo-upstream.ts';
+import { CORPGRID } from '#tests/support/run-corpgrid.ts';
+import { userFolder } from '#tests/support/user-folder.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+import { startTestGrid } from './grid-under-test.ts';
+
+const ROWS = Array.from({ length: 120 }, (_, n) => `${n};row ${n}`);
+const COMMAND = ['batches', 'run', '--model', 'echo', '--csv', 'in.csv', '--prompt', '{Text}', '--table', 'out.csv'];
+
+it('every row gets exactly one answer, although the client, a machine and the coordinator are stopped during the run', async () => {
+  const upstream = await echoUpstream((prompt) => Number(/^row (\d+)$/.exec(prompt)?.[1]) >= 70);
+  const grid = await startTestGrid();
+  const [victim] = await Promise.all(['a', 'b'].map((name) => grid.startAgent(name, { more: ['--upstream', upstream.url] })));
+  await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
+  const { folder, corpgrid } = await userFolder(grid, { 'in.csv': `id;Text\r\n${ROWS.join('\r\n')}\r\n` });
+  const batches = async () => (await grid.client.batches(10)).data;
+  const start = () =>
+    spawn(process.execPath, [CORPGRID, ...COMMAND], {
+      cwd: folder,
+      env: { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey },
+    });
+
+  const interrupted = start();
+  await waitUntil('requests are in flight', () => upstream.held.length > 0);
+  interrupted.kill('SIGINT');
+  const [stderr, [code]] = await Promise.all([text(interrupted.stderr), once(interrupted, 'exit')]);
+  expect([code, stderr]).toEqual([130, expect.stringContaining('repeat this command')]);
+
+  const following = start();
+  const exit = once(following, 'exit');
+  let printed = '';
+  following.stderr.on('data', (chunk: Buffer) => void (printed += chunk.toString()));
+  await waitUntil('the client follows the batch', () => printed.includes('of 120 requests answered'));
+  await Promise.all([victim.kill(), grid.coordinator.kill()]);
+  await grid.restartCoordinator();
+  upstream.release();
+  expect((await exit)[0], printed).toBe(0);
+  const table = (rows: string[]) =>
+    `id;Text;answer;error\r\n${rows.map((row) => `${row};${row.split(';')[1].toUpperCase()};\r\n`).join('')}`;
+  expect(await readFile(path.join(folder, 'out.csv'), 'utf8')).toBe(table(ROWS));
+  expect(await batches()).toMatchObject([{ request_counts: { total: 120, completed: 120, failed: 0 } }]);
+
+  // A trial keeps the other answers, and an empty row fails the command.
+  expect(await corpgrid(...COMMAND, '--limit', '2')).toMatchObject({ code: 0 });
+  await appendFile(path.join(folder, 'in.csv'), '120;new\r\n121;\r\n');
+  const again = await corpgrid(...COMMAND, '--json');
+  expect(again).toMatchObject({ code: 1, stderr: expect.stringContaining('line 123: there is no text') });
+  expect(JSON.parse(again.stdout)).toMatchObject({ rows: 122, reused: 120, sent: 1, failed: 1 });
+  for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...COMMAND, '--table', name)).toMatchObject({ code: 2 });
+
+  await grid.client.configureModel('echo', { system: 'Be brief.' });
+  expect(JSON.parse((await corpgrid(...COMMAND, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });
+});

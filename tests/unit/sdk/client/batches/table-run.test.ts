@@ -1,0 +1,225 @@
+import { describe, expect, it } from 'vitest';
+
+import type { ModelKind } from '#contract/inference/model-kind.ts';
+import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-input.ts';
+import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { Batch } from '#sdk/client/api/models.ts';
+import { MAX_REQUEST_LENGTH } from '#sdk/client/batches/input-table.ts';
+import type { TableFormat } from '#sdk/client/batches/output-table.ts';
+import { progressMeter } from '#sdk/client/batches/progress.ts';
+import { BATCH_LIMITS, planTable, type StoredAnswers, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
+import { Packing } from '#sdk/client/pack/packing.ts';
+import { writeFiles } from '#tests/support/file-sets.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+interface Body {
+  readonly messages?: { content: string }[];
+}
+const said = (content: string, reason = 'stop'): object => ({ choices: [{ finish_reason: reason, message: { content } }] });
+const promptOf = (body: Body): string => body.messages?.[0]?.content ?? '';
+
+/** The batch API in memory. A batch runs when it is polled. */
+function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind = 'chat') {
+  const files: string[] = [];
+  const batches: Batch[] = [];
+  const grid = { fingerprint: 'one', losesResponse: false, reply, files, batches, sent: [] as Body[] };
+  const store = (lines: object[]): string | null =>
+    lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
+  const api: TableHost['api'] = {
+    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint }),
+    addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
+    openFile: async (id) => new Response(files[Number(id)]),
+    batches: async () => ({ data: batches.toReversed() }),
+    async createBatch(order) {
+      const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
+      batches.push({ ...order, ...open, id: String(batches.length), request_counts: { total: 0, completed: 0, failed: 0 } } as Batch);
+      if (grid.losesResponse) throw new GridError('UNREACHABLE', 'the connection broke');
+      return batches.at(-1) as Batch;
+    },
+    async batch(id) {
+      const batch = batches[Number(id)];
+      const lines = files[Number(batch.input_file_id)].trim().split('\n');
+      const responses = lines.map((line) => {
+        const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
+        grid.sent.push(body);
+        return { custom_id, response: { body: grid.reply(body) }, error: null };
+      });
+      const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
+      return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
+    },
+  };
+  const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {} };
+
+  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>) {
+    const folder = await temporaryFolder('table');
+    await writeFiles(folder, given);
+    const source = 't.csv' in given ? { csv: 't.csv', prompt: '{text}' } : 't.jsonl' in given && { jsonl: 't.jsonl', prompt: '{text}' };
+    return planTable(host, new Packing(folder), { model: 'm', ...source, ...flags });
+  }
+  async function run(
+    given: Parameters<typeof plan>[0],
+    flags: Partial<TableFlags> = {},
+    format: TableFormat = 'csv',
+    stored?: StoredAnswers,
+  ) {
+    const planned = await plan(given, flags);
+    await planned.start(stored);
+    await planned.finish();
+    const bytes = Buffer.concat([...planned.bytes(format)]);
+    return { bytes, text: bytes.toString(), failures: planned.failures(), stored: planned.stored };
+  }
+  return Object.assign(grid, { plan, run });
+}
+
+describe('the table that comes back', () => {
+  it.each([
+    ['semicolons and a mark', '\ufeffid;Text\r\n1;"a;b"\r\n2;ü', '\ufeffid;Text;answer;error\r\n1;"a;b";"A;B";\r\n2;ü;Ü;\r\n'],
+    ['formulas', 'tel,text\n+49 30,=a1\n007,-1\n', "tel,text,answer,error\n+49 30,=a1,'=A1,\n007,-1,-1,\n"],
+    ['line breaks in cells', 'n,text\r\n"a\r\nb","c\nd"\r\n', 'n,text,answer,error\r\n"a\r\nb","c\nd","C\nD",\r\n'],
+    ['a title and sep=', 'sep=|\nTickets\n\nid|text\n1|a\n', 'sep=|\nTickets\n\nid|text|answer|error\n1|a|A|\n'],
+    ['unnamed and ragged columns', ',text,\n0,a\n1,b,,\n\n2,c,\n,,\n', ',text,,,answer,error\n0,a,,,A,\n1,b,,,B,\n2,c,,,C,\n'],
+    ['taken names', 'text,answer,error\na,1,2\n', 'text,answer,error,result.answer,result.error\na,1,2,A,\n'],
+    ['one column', 'text\na, b\nc\n', 'text,answer,error\n"a, b","A, B",\nc,C,\n'],
+  ])('keeps a CSV file with %s', async (_what, input, output) => {
+    expect(await fakeGrid().run({ 't.csv': input })).toMatchObject({ text: output, failures: [] });
+  });
+
+  it('has an encoding that Excel reads like that of the input', async () => {
+    const western = await fakeGrid().run({ 't.csv': Buffer.from('n;text\r\n1;M\xfcller \x80\r\n', 'latin1') });
+    expect(western.text).toBe('\ufeffn;text;answer;error\r\n1;Müller €;MÜLLER €;\r\n');
+    const wide = await fakeGrid().run({ 't.csv': Buffer.from('\ufeffn\ttext\r\n1\tü\r\n', 'utf16le') });
+    expect(wide.bytes.toString('utf16le')).toBe('\ufeffn\ttext\tanswer\terror\r\n1\tü\tÜ\t\r\n');
+  });
+
+  it('keeps the spelling of JSONL, and gives each field of a schema a column', async () => {
+    const grid = fakeGrid(() => said('{"fee": 1.50, "tags": ["a"], "who": "=x"}'));
+    const schema = JSON.stringify({ type: 'object', properties: { fee: {}, tags: {}, who: {}, absent: {} } });
+    const files = { 't.jsonl': '{"id": 12345678901234567890, "text": "a"}\n', 's.json': schema };
+    expect((await grid.run(files, { schema: 's.json' }, 'jsonl')).text).toBe(
+      '{"id": 12345678901234567890, "text": "a","fee":1.50,"tags":["a"],"who":"=x","absent":null,"error":null}\n',
+    );
+    expect((await grid.run(files, { schema: 's.json' })).text).toBe(
+      `id,text,fee,tags,who,absent,error\r\n12345678901234567890,a,1.50,"[""a""]",'=x,,\r\n`,
+    );
+  });
+
+  it('has a row for each file, and asks the questions after its text', async () => {
+    const grid = fakeGrid((body) => said('response_format' in body ? '{"late":"no"}' : 'Acme'));
+    const files = { 'a.txt': '```\ncosts {name}', 'b.txt': ' \n', 'c.txt': '%PDF-1.4' };
+    const flags = { each: ['*.txt'], prompt: '${stem} {text}', ask: ['who=Who?', 'late=Is {file} late?'], choices: ['late=yes, no'] };
+    expect((await grid.run(files, flags)).text.split('\r\n')).toEqual([
+      'file,who,late,error',
+      'a.txt,Acme,no,',
+      'b.txt,,,there is no text for the prompt',
+      'c.txt,,,"c.txt is a PDF document, not a text file"',
+      '',
+    ]);
+    expect(grid.sent.map(promptOf)).toEqual(['$a ```\ncosts {name}\n\nWho?', '$a ```\ncosts {name}\n\nIs a.txt late?']);
+  });
+
+  it('has vectors or scores for models of those kinds', async () => {
+    const embedding = Buffer.from(Float32Array.of(0.5, -1).buffer).toString('base64');
+    const vectors = await fakeGrid(() => ({ data: [{ embedding }] }), 'embeddings').run({ 't.csv': 'n,text\n1,a\n' }, {}, 'jsonl');
+    expect(JSON.parse(vectors.text)).toEqual({ n: '1', text: 'a', embedding: [0.5, -1], error: null });
+    const reranker = fakeGrid(() => ({ results: [{ relevance_score: 0 }] }), 'rerank');
+    expect((await reranker.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).text).toBe('n,text,score,error\n1,a,0,\n');
+    expect(reranker.sent).toEqual([{ model: 'm', query: 'q', documents: ['a'] }]);
+  });
+});
+
+it.each<[string, Partial<TableFlags>, string]>([
+  ['n,text\n1,a\n', { prompt: '{txet}' }, '{txet} is not a placeholder'],
+  ['n,text\n1,a\n', { prompt: 'Answer like {"a": 1}' }, 'has no placeholder'],
+  ['n,text\n1,a\n', { ask: ['Which team?'] }, 'is not a column'],
+  ['n,text\n1,a\n', { ask: ['a=x', 'a=y'] }, 'two answers'],
+  ['n,text\n1,a\n', { ask: ['team=x'], choices: ['taem=a,b'] }, 'no question has'],
+  ['n,text\n1,a\n', { query: 'q' }, 'not a reranker'],
+  ['n,text\n1,a\n', { schema: 't.csv' }, 'not the JSON Schema'],
+  ['n,text\n1,a\n2,b,c\n', {}, 'line 3 of t.csv has 3 fields'],
+  ['n,text\n', {}, 'has no rows'],
+])('refuses %j with %j before it uploads', async (csv, flags, message) => {
+  const grid = fakeGrid();
+  await expect(grid.run({ 't.csv': csv }, flags)).rejects.toThrow(message);
+  expect(grid.files).toEqual([]);
+});
+
+describe('a repeated run', () => {
+  const replies: Record<string, object> = { cut: said('half', 'length'), long: { error: { message: 'too long' } }, mute: said(' ') };
+  const table = (...texts: string[]) => ({ 't.csv': `n,text\n${texts.map((text, n) => `${n},${text}\n`).join('')}` });
+
+  it.each(['stored answers', 'the grid’s batches'])('sends only new and failed rows, with %s', async (source) => {
+    const grid = fakeGrid((body) => replies[promptOf(body)] ?? said('ok'));
+    const first = await grid.run(table('a', 'cut', '', 'long', 'a', 'mute'));
+    expect(first.failures.map(({ where, reason }) => `${where}: ${reason}`)).toEqual([
+      expect.stringContaining('line 3: the answer was cut'),
+      'line 4: there is no text for the prompt',
+      'line 5: too long',
+      'line 7: the answer is empty',
+    ]);
+    expect(grid.sent.splice(0).map(promptOf)).toEqual(['a', 'cut', 'long', 'mute']);
+    grid.reply = () => said('now');
+    if (source === 'stored answers') grid.files.fill('');
+    const again = await grid.run(
+      table('new', 'a', 'cut'),
+      { maxTokens: 9_000 },
+      'csv',
+      source === 'stored answers' ? first.stored : undefined,
+    );
+    expect(again.text).toBe('n,text,answer,error\n0,new,now,\n1,a,ok,\n2,cut,now,\n');
+    expect(grid.sent.map(promptOf)).toEqual(['new', 'cut']);
+  });
+
+  it('does not reuse the answers of a replaced model', async () => {
+    const grid = fakeGrid(() => said('old'));
+    const { stored } = await grid.run(table('a'));
+    Object.assign(grid, { fingerprint: 'two', reply: () => said('new') });
+    expect((await grid.run(table('a'), {}, 'csv', stored)).text).toContain('0,a,new,');
+  });
+
+  it('joins a running batch, unless that mostly has other requests', async () => {
+    const grid = fakeGrid();
+    await (await grid.plan(table('a', 'b', 'c'), {})).start();
+    await grid.run(table('a', 'b', 'c'), { limit: 1 });
+    expect(grid.sent.splice(0).map(promptOf)).toEqual(['a']);
+    expect((await grid.run(table('a', 'b', 'c', 'd'))).failures).toEqual([]);
+    expect(grid.sent.map(promptOf)).toEqual(['a', 'b', 'c', 'd']);
+    expect(grid.batches).toHaveLength(3);
+  });
+
+  it('creates no second batch if the response to the first was lost', async () => {
+    const grid = Object.assign(fakeGrid(), { losesResponse: true });
+    expect((await grid.run(table('a'))).failures).toEqual([]);
+    expect(grid.batches).toHaveLength(1);
+  });
+});
+
+it('fails only the row that is too long for a batch', async () => {
+  const grid = fakeGrid(() => said('ok'));
+  const files = { 't.csv': `n,text\n1,${'x'.repeat(MAX_REQUEST_LENGTH / 16)}\n2,b\n` };
+  const { failures } = await grid.run(files, { prompt: '{text}'.repeat(16) });
+  expect(failures).toEqual([{ where: 'line 2', reason: 'the request is longer than 8 MiB' }]);
+});
+
+it('divides the requests into batches within the limits of the grid', async () => {
+  expect([BATCH_LIMITS.lines, MAX_REQUEST_LENGTH]).toEqual([MAX_BATCH_LINES, MAX_BATCH_LINE_BYTES]);
+  expect(3 * BATCH_LIMITS.characters).toBeLessThan(FILE_LIMIT);
+  const grid = fakeGrid();
+  const rows = Array.from({ length: MAX_BATCH_LINES + 1 }, (_, n) => `r${n}\n`).join('');
+  await (await grid.plan({ 't.csv': `text\n${rows}` }, {})).start();
+  expect(grid.files.map((file) => file.split('\n').length - 1)).toEqual([MAX_BATCH_LINES, 1]);
+});
+
+it('estimates the time left without the loading of the model', () => {
+  let now = 0;
+  const describe = progressMeter(() => now);
+  const at = (seconds: number, completed: number): string => {
+    now = seconds * 1_000;
+    return describe([{ status: 'in_progress', request_counts: { total: 100, completed, failed: 0 } } as Batch]);
+  };
+  expect([at(0, 0), at(60, 10), at(70, 20)]).toEqual([
+    '0 of 100 requests answered',
+    '10 of 100 requests answered',
+    '20 of 100 requests answered, about 1m 20s left',
+  ]);
+});

@@ -1,0 +1,117 @@
+<script lang="ts">
+  import { proxy } from 'comlink';
+  import { onDestroy } from 'svelte';
+
+  import { generatesText, type ModelKind } from '#contract/inference/model-kind.ts';
+  import type { TableFlags } from '#sdk/client/batches/table-run.ts';
+
+  import { useSession } from '../../app/context.ts';
+  import { GridProblem } from '../../live/problem.ts';
+  import Button from '../../parts/Button.svelte';
+  import Fold from '../../parts/Fold.svelte';
+  import Form from '../../parts/Form.svelte';
+  import { count, counted } from '../../parts/format.ts';
+  import Notice from '../../parts/Notice.svelte';
+  import NumberField from '../../parts/NumberField.svelte';
+  import { saveFile } from '../../parts/save-file.ts';
+  import Section from '../../parts/Section.svelte';
+  import TextField from '../../parts/TextField.svelte';
+  import type { DroppedFile } from '../../platform/mounted-files.ts';
+  import type { AnsweredTable, TableRunner } from '../../worker/table.worker.ts';
+  import { isCancellation, UploadTask } from '../../worker/upload-task.ts';
+  import FileDrop from '../jobs/new/FileDrop.svelte';
+
+  /** The form of `corpgrid batches run --model`. */
+  const { model, kind }: { model: string; kind: ModelKind } = $props();
+  const { key } = useSession();
+  const LABELS: Record<string, string> = { '--prompt': 'Prompt', '--ask': 'Question', '--choices': 'Choices', '--schema': 'JSON Schema', '--query': 'Query' };
+  /** Patterns skip hidden files. */
+  const SCHEMA_FILE = '.schema.json';
+
+  let files = $state.raw<readonly DroppedFile[]>([]);
+  const form = $state({ prompt: '', query: '', schema: '', limit: null as number | null, maxTokens: null as number | null });
+  const questions = $state([{ column: '', text: '', choices: '' }]);
+  let step = $state<string | null>(null);
+  let result = $state.raw<(AnsweredTable & { name: string }) | null>(null);
+  let task: UploadTask<TableRunner> | null = null;
+  onDestroy(() => task?.close());
+
+  const only = $derived(files.length === 1 ? (files[0]?.path ?? '') : '');
+  const source = $derived(/\.[ct]sv$/i.test(only) ? { csv: only } : /\.(jsonl|ndjson)$/i.test(only) ? { jsonl: only } : { each: ['**'] });
+
+  function flagsOf(): TableFlags {
+    const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
+    const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
+    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+  }
+
+  async function run(): Promise<void> {
+    if (files.length === 0) throw new GridProblem({ code: 'BAD_REQUEST', message: 'Add a table or some text files first.' });
+    const format = 'jsonl' in source || kind === 'embeddings' ? 'jsonl' : 'csv';
+    const name = `${only.replace(/^.*\/|\.\w+$/g, '') || 'files'}-answers.${format === 'csv' && /\.tsv$/i.test(only) ? 'tsv' : format}`;
+    const all = form.schema.trim() ? [...files, { path: SCHEMA_FILE, file: new File([form.schema], SCHEMA_FILE) }] : files;
+    result = null;
+    step = 'reading the files';
+    task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
+    try {
+      const onProgress = proxy((text: string) => void (step &&= text));
+      result = { name, ...(await task.call((remote) => remote.run(key, all, flagsOf(), format, onProgress), (path) => LABELS[path] ?? 'Files')) };
+    } catch (failure) {
+      if (!isCancellation(failure)) throw failure;
+    } finally {
+      step = null;
+      task.close();
+    }
+  }
+</script>
+
+<Section title="Run on a table" hint="The same table comes back with the answers. A second run sends only new and failed rows.">
+  <Form submit="Run" onsubmit={run}>
+    <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each." onchange={(next) => (files = next)} />
+    <TextField label="Prompt" rows={2} bind:value={form.prompt} hint={'What the model reads of a row. {Text} stands for the column Text, and {text} for the text of a file.'} />
+    {#if generatesText(kind)}
+      {#each questions as question, at (at)}
+        <div class="fields" role="group" aria-label="Question {at + 1}">
+          <TextField label="New column" placeholder="answer" bind:value={question.column} />
+          <TextField label="Question" bind:value={question.text} />
+          <TextField label="Choices" placeholder="optional: yes, no" bind:value={question.choices} />
+        </div>
+      {/each}
+      <div><Button onclick={() => questions.push({ column: '', text: '', choices: '' })}>Add a question</Button></div>
+    {:else if kind === 'rerank'}
+      <TextField label="Query" required bind:value={form.query} />
+    {/if}
+    <Fold title="More options">
+      <NumberField label="First rows only" min={1} step={1} placeholder="all" bind:value={form.limit} />
+      {#if generatesText(kind)}
+        <NumberField label="Tokens of an answer" min={1} step={1} placeholder="1024" bind:value={form.maxTokens} />
+        <TextField label="JSON Schema" rows={4} hint="Each field of its object becomes a column." bind:value={form.schema} />
+      {/if}
+    </Fold>
+    {#if step !== null}
+      <Notice tone="note" role="status">
+        <p>{step}</p>
+        <p class="quiet">If you leave, the batch continues. Run the same form again to get its table.</p>
+      </Notice>
+    {:else if result !== null}
+      {@const { name, content, rows, failed, reused, notes } = result}
+      <Notice tone={failed === 0 ? 'good' : 'bad'} role="status">
+        <p><b>{count(rows - failed)} of {counted(rows, 'row')} answered</b>{reused === 0 ? '' : ` (${counted(reused, 'answer')} reused)`}</p>
+        {#each notes as note, at (at)}<p>{note}</p>{/each}
+        <p><Button onclick={() => saveFile(name, content)}>Download {name}</Button></p>
+      </Notice>
+    {/if}
+  </Form>
+</Section>
+
+<style>
+  .fields {
+    display: grid;
+    gap: var(--sp-3);
+  }
+  @media (min-width: 720px) {
+    .fields {
+      grid-template-columns: minmax(0, 1fr) minmax(0, 2fr) minmax(0, 1.5fr);
+    }
+  }
+</style>
