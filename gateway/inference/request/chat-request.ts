@@ -134,17 +134,25 @@ function grammarOf(
 }
 
 /**
- * Shows the model the schema of its output, whose descriptions no grammar conveys. The text is appended to the first system or user message,
- * so that the next request has the same prefix and the template sees no additional role.
+ * Shows the model the schema of its output, whose descriptions no grammar conveys. The text is appended to a message up to the user's
+ * first, so that the chat's next request has the same prefix and the template sees no additional role.
+ *
+ * Requests may share a document or the schema, and only the one that comes first is cached. So the schema follows the last of those
+ * messages that is longer than itself, and otherwise the first.
  *
  * @param about the schema's name and purpose
  */
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
   const instruction = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
-  const firstInput = messages.findIndex(({ role }) => role === 'system' || role === 'user');
+  const isInput = (role: ChatMessage['role']): boolean => role === 'system' || role === 'user';
+  const firstInput = messages.findIndex(({ role }) => isInput(role));
   if (firstInput < 0) return [{ role: 'system', content: instruction }, ...messages];
+  const firstUser = messages.findIndex(({ role }) => role === 'user');
+  const opening = firstUser < 0 ? messages : messages.slice(0, firstUser + 1);
+  const lastLong = opening.findLastIndex(({ role, content }) => isInput(role) && content.length > instruction.length);
   const withInstruction = (content: string): string => (content === '' ? instruction : `${content}\n\n${instruction}`);
-  return messages.map((message, at) => (at === firstInput ? { ...message, content: withInstruction(message.content) } : message));
+  const target = Math.max(firstInput, lastLong);
+  return messages.map((message, at) => (at === target ? { ...message, content: withInstruction(message.content) } : message));
 }
 
 /** A message that was joined from several parts may be too long. It continues in further messages, of which the last makes the calls. */
