@@ -133,8 +133,9 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
     drafts.accepted += result.drafts?.accepted ?? 0;
     const { promptTokens, cachedTokens } = result;
     const prompt = Math.floor(index / n);
-    // A choice that was cancelled in the queue has no prompt tokens, so a later choice may set them.
-    if ((prompts[prompt]?.promptTokens ?? 0) === 0) prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
+    // Choices copy the prompt from the one that has computed it. A choice that was cancelled in the queue has no prompt tokens.
+    if (promptTokens > 0 && cachedTokens < (prompts[prompt]?.cachedTokens ?? Infinity))
+      prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
     if (result.finish === 'cancelled') return fail(requestCancelled());
     const isCut = result.finish === 'stop' && marksReasoning && reasoning.isOpen;
     isUnanswered ||= isCut;

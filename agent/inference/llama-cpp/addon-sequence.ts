@@ -37,6 +37,7 @@ export function addonSequences({ model, ...shared }: AddonSequenceOptions): () =
       isRecurrent,
       hasCheckpoints: shared.checkpoints.count > 0,
       saving: cache,
+      copying: cache,
       checkpoint: (followsUser) => cache.checkpoint(followsUser),
       truncate: (length, cancelled) => cache.truncate(length, cancelled),
       truncateTo: (length) => cache.truncateTo(length),

@@ -41,6 +41,8 @@ export interface AddonContext {
   /** Resolves with the size of the file, which also lists `tokens`. */
   saveSequenceStateToFile(path: string, sequence: number, tokens: Uint32Array): Promise<number>;
   loadSequenceStateFromFile(path: string, sequence: number, maxTokens: number): Promise<Uint32Array>;
+  /** llama.cpp copies the KV cache's data, for the whole context, only at the start of the next batch. */
+  copySequenceStateFromOtherSequence(target: number, source: number): Promise<number>;
   /** Empties the sequence's cache. */
   disposeSequence(sequence: number): void;
 }

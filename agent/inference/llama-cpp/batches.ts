@@ -71,6 +71,11 @@ export class Batches {
     });
   }
 
+  /** Appends one token in a batch of its own. Only work that `between` runs may call this. */
+  async computeNow(sequence: number, position: number, token: number): Promise<void> {
+    await this.#resultsOf([{ sequence, position, tokens: [token], outputs: [], read: async () => {} }]);
+  }
+
   #start(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;

@@ -13,7 +13,8 @@ import { type AnswerText, createAnswerText } from './text/answer-text.ts';
 import type { MarkedPrompt } from './text/prompt-marks.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import type { LoadedModel } from './loaded-model.ts';
-import { prefill, prefillCheckpoints } from './prefill.ts';
+import { prefillExactly, prefillShared } from './prefill.ts';
+import type { PromptReader } from './prompt-reader.ts';
 import type { GenerationRounds } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
@@ -46,7 +47,7 @@ export interface RunOptions {
 export interface RunResult {
   readonly outcome: 'stop' | 'length' | 'cancelled';
   readonly completionTokens: number;
-  /** The number of prompt tokens that were reused from an earlier request. */
+  /** The number of prompt tokens that were reused from another request. */
   readonly cachedTokens: number;
   readonly drafts?: DraftCounts | undefined;
   readonly likelihoods?: readonly number[] | undefined;
@@ -68,26 +69,23 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
   const { pool, request, marked, cancelled } = options;
   const before = (request.resume?.tokens ?? []).map((token) => token as Token);
   const tokens = [...options.prompt, ...before];
+  const canWait = (request.priority ?? 0) < 0;
   const acquired = await pool.acquire(tokens, options.tenant, request.deterministic === true, {
     replyAt: marked.followsUser ? marked.replyAt : undefined,
     // The items of a batch would displace the conversations, and a deterministic request reuses nothing.
-    isWorthSaving: (request.priority ?? 0) >= 0 && request.deterministic !== true,
+    isWorthSaving: !canWait && request.deterministic !== true,
+    reading: { canWait, cancelled },
   });
-  const { sequence, cached } = acquired;
+  const { sequence, reader } = acquired;
   try {
     const { rounds } = options;
-    const reading = { rounds, cancelled, joinsPieces: request.deterministic !== true };
-    if (request.deterministic !== true) await prefillCheckpoints(acquired, marked, reading);
-    // A deterministic generation rereads its earlier tokens one by one, as they were first computed. A batch would round differently.
-    const pieces =
+    const { last, cached } =
       request.deterministic === true
-        ? [...rounds.piecesOf(options.prompt), ...before.map((token) => [token])]
-        : rounds.piecesBeforeAnswer(tokens.slice(sequence.length));
-    const last = pieces.pop() ?? [];
-    await prefill(sequence, pieces, reading, request.deterministic === true);
+        ? await prefillExactly(sequence, options.prompt, before, options)
+        : await prefillShared(acquired, marked, tokens, options);
     const result: RunOutput = cancelled.aborted
       ? { outcome: 'cancelled', completionTokens: before.length, last: undefined }
-      : await generate(sequence, { last, before }, options);
+      : await generate(sequence, { last, before, reader }, options);
     const { outcome, completionTokens, drafts } = result;
     const counts = { completionTokens, cachedTokens: Math.min(cached, options.prompt.length), ...(drafts && { drafts }) };
     const end = likelihoodTokenOf(result, options);
@@ -96,7 +94,7 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
       return { outcome, ...counts };
     }
     options.onEnding({ outcome, promptTokens: options.prompt.length, ...counts });
-    return { outcome, ...counts, likelihoods: await pool.releaseAfter(sequence, lastLikelihoods(sequence, end, rounds)) };
+    return { outcome, ...counts, likelihoods: await pool.releaseAfter(sequence, lastLikelihoods(sequence, end, rounds), canWait) };
   } catch (error) {
     await pool.discard(sequence);
     throw error;
@@ -115,6 +113,7 @@ interface Beginning {
   readonly last: readonly Token[];
   /** The completion so far, if it is resumed. */
   readonly before: readonly Token[];
+  readonly reader: PromptReader | undefined;
 }
 
 async function generate(sequence: Sequence, beginning: Beginning, options: RunOptions): Promise<RunOutput> {
@@ -145,7 +144,7 @@ interface Sources {
   readonly drafter: Drafter | undefined;
 }
 
-async function sample(sources: Sources, text: AnswerText, { last, before }: Beginning, options: RunOptions): Promise<RunOutput> {
+async function sample(sources: Sources, text: AnswerText, { last, before, reader }: Beginning, options: RunOptions): Promise<RunOutput> {
   const { loaded, request, prompt, grammar, credit, batcher, cancelled, rounds } = options;
   const { drafter } = sources;
   const room = loaded.options.contextSize - prompt.length;
@@ -193,6 +192,7 @@ async function sample(sources: Sources, text: AnswerText, { last, before }: Begi
     const { thinking } = text;
     const source = thinking ? sources.unconstrained : sources.constrained;
     if (unreported.length === 0) unreported = await nextBatch(source);
+    reader?.finish();
     if (cancelled.aborted) return settle('cancelled', false);
     const next = unreported.shift();
     if (next == null) return settle('stop', true);

@@ -5,12 +5,18 @@ import type { CheckpointLimits } from '#contract/gguf/memory-estimate.ts';
 import { type AddonContext, bindingsOf } from './addon.ts';
 import type { Batches, BatchPart } from './batches.ts';
 import { bytesOf, SavedCache, SharedCheckpoint } from './saved/saved-cache.ts';
-import type { SavedState, Saving } from './sequence.ts';
+import { commonLength, type Copying, type SavedState, type Saving } from './sequence.ts';
+
+/** A copy between sequences costs one batch, and the time to copy the cache of the whole context, however little of it is used. */
+const MIN_COPIED_TOKENS = 128;
+const MIN_COPIED_CONTEXT_SHARE = 1 / 256;
 
 export interface SequenceCacheOptions {
   readonly llama: Llama;
   readonly context: AddonContext;
   readonly batches: Batches;
+  /** Tokens per sequence. */
+  readonly contextSize: number;
   /** The model's sliding window in tokens, or 0. */
   readonly window: number;
   readonly checkpoints: CheckpointLimits;
@@ -24,7 +30,7 @@ export interface SequenceCacheOptions {
  * The tokens in one sequence of a context. A full KV cache can be cut anywhere. A sliding window reaches back only so far, and a recurrent
  * state not at all, so such a sequence returns to a checkpoint and reads the tokens after it again.
  */
-export class SequenceCache implements Saving {
+export class SequenceCache implements Saving, Copying {
   readonly #id: number;
   readonly #options: SequenceCacheOptions;
   readonly #tokens: Token[] = [];
@@ -115,6 +121,39 @@ export class SequenceCache implements Saving {
     return isRestored;
   }
 
+  get minTokens(): number {
+    return Math.max(MIN_COPIED_TOKENS, this.#options.contextSize * MIN_COPIED_CONTEXT_SHARE);
+  }
+
+  reachable(length: number): number {
+    return length === this.#tokens.length ? length : this.#returnsTo(length);
+  }
+
+  async copyFrom(source: Copying, prefix: readonly Token[]): Promise<number> {
+    if (!(source instanceof SequenceCache)) throw new Error('the source belongs to another engine');
+    const { context, batches, contextSize } = this.#options;
+    const copied = await batches.between(async () => {
+      // The source may have computed another batch since the call.
+      const end = context.getSequenceKvCacheMaxPosition(source.#id) + 1;
+      const common = Math.min(end, commonLength(source.#tokens, prefix));
+      const next = common === end ? prefix[end] : undefined;
+      if (end >= contextSize || (next === undefined ? source.#returnsTo(common) : end) <= this.#tokens.length) return 0;
+      await this.#rewind(0);
+      this.#tokens.length = 0;
+      this.#checkpoints.push(...source.#checkpoints.map((checkpoint) => checkpoint.share()));
+      this.#restored = source.#restored;
+      await context.copySequenceStateFromOtherSequence(this.#id, source.#id);
+      // A batch completes the copy. Until then, saving or restoring either sequence would mix old and new data.
+      await batches.computeNow(this.#id, end, next ?? 0);
+      const length = next === undefined ? await this.#rewind(common) : end + 1;
+      for (const token of prefix.slice(0, length)) this.#tokens.push(token);
+      return Math.min(length, end);
+    });
+    // The source was between two checkpoints, and others may soon copy this sequence.
+    if (this.#savedLength < copied && copied < this.#tokens.length) await this.checkpoint(false);
+    return copied;
+  }
+
   /** Empties the cache, also of the tokens of a failed batch. */
   async clear(): Promise<void> {
     await this.#options.batches.between(() => this.#rewind(0));
@@ -124,6 +163,12 @@ export class SequenceCache implements Saving {
   /** The number of tokens in the newest checkpoint. */
   get #savedLength(): number {
     return (this.#checkpoints.at(-1)?.native.maxPos ?? -1) + 1;
+  }
+
+  /** The least that `#rewind` keeps of `length` tokens. A window may reach further than its checkpoints. */
+  #returnsTo(length: number): number {
+    if (this.#options.checkpoints.count === 0) return length;
+    return (this.#checkpoints.findLast(({ native }) => native.maxPos < length)?.native.maxPos ?? -1) + 1;
   }
 
   /** Returns the engine's cache to `length` tokens, or to the nearest smaller number that it can reach. */

@@ -1,7 +1,8 @@
 import type { Token } from 'node-llama-cpp';
 
+import { PromptReader, type ReaderOptions } from './prompt-reader.ts';
 import { type LastPrompt, SavedStates } from './saved/saved-states.ts';
-import type { SavedState, Sequence } from './sequence.ts';
+import { commonLength, type SavedState, type Sequence } from './sequence.ts';
 
 /** A shorter common prefix is not worth evicting a cached prompt for, because nearly all prompts share their first few tokens. */
 const MIN_PREFIX_TOKENS = 16;
@@ -32,6 +33,17 @@ export interface Acquired {
   readonly cached: number;
   /** The length of the common prefix. It exceeds `cached` if the sequence had to return to a checkpoint. */
   readonly shared: number;
+  /** Present if the prompt shares its prefix with simultaneous ones. */
+  readonly reader?: PromptReader | undefined;
+}
+
+interface AcquireOptions {
+  /** Where the reply begins, if the prompt ends with a message of the user. */
+  readonly replyAt?: number | undefined;
+  /** Whether a later prompt is likely to continue this one. */
+  readonly isWorthSaving?: boolean;
+  /** Asks for a reader, which a fresh prompt and a split model do not get. */
+  readonly reading?: Pick<ReaderOptions, 'canWait' | 'cancelled'>;
 }
 
 /**
@@ -44,6 +56,8 @@ export interface Acquired {
  * 3. a sequence that has a prefix of it, such as the system message, if that sequence can be saved or loses little
  * 4. an empty sequence, or else the least recently used
  *
+ * A generation may then copy a longer prefix from any other sequence (prompt-reader.ts).
+ *
  * llama.cpp computes the rows of streams together only if their sequence ids are consecutive, and each gap costs another pass through the
  * weights. A neighbour of a running sequence is therefore preferred to the least recently used one, if it holds few tokens.
  */
@@ -53,11 +67,12 @@ export class SequencePool {
   /** Least recently used first. */
   readonly #idle = new Set<Sequence>();
   readonly #lastPrompts = new WeakMap<Sequence, LastPrompt>();
+  readonly #readers = new Map<Sequence, PromptReader>();
   /** The sequence ids, which the engine does not expose. It reuses freed ids in order, and otherwise counts up from 0. */
   readonly #ids = new Map<Sequence, number>();
   readonly #freedIds: number[] = [];
   /** Sequences whose completions have all their tokens, each with a promise that resolves when it is released or has failed. */
-  readonly #finishing = new Map<Sequence, Promise<unknown>>();
+  readonly #finishing = new Map<Sequence, { readonly released: Promise<unknown>; readonly canWait: boolean }>();
   readonly #sequences: number;
 
   constructor(open: () => Sequence, sequences: number, saved = new SavedStates()) {
@@ -66,21 +81,18 @@ export class SequencePool {
     this.#saved = saved;
   }
 
-  /**
-   * @param fresh reuses no cached tokens, because their rounding depends on how they were batched
-   * @param replyAt where the reply begins, if the prompt ends with a message of the user
-   * @param isWorthSaving whether a later prompt is likely to continue this one
-   */
+  /** @param fresh reuses no cached tokens, because their rounding depends on how they were batched */
   async acquire(
     prompt: readonly Token[],
     tenant: string | undefined,
     fresh: boolean,
-    { replyAt, isWorthSaving = false }: { readonly replyAt?: number | undefined; readonly isWorthSaving?: boolean } = {},
+    { replyAt, isWorthSaving = false, reading }: AcquireOptions = {},
   ): Promise<Acquired> {
     const bestOf = <Holder extends Sequence | SavedState>(holders: Iterable<Holder>, lastOf: Pick<Map<Holder, LastPrompt>, 'get'>) =>
       fresh ? undefined : bestMatch(prompt, tenant, holders, lastOf);
     // The next request of a chat may arrive before the sequence that it continues is released.
-    for (const [sequence, released] of this.#finishing) if (bestOf([sequence], this.#lastPrompts)?.continues === true) await released;
+    for (const [sequence, { released, canWait }] of this.#finishing)
+      if ((!canWait || reading?.canWait !== false) && bestOf([sequence], this.#lastPrompts)?.continues === true) await released;
     const idle = bestOf(this.#idle, this.#lastPrompts);
     const saved = bestOf(this.#saved.all.keys(), this.#saved.all);
     const reused = idle !== undefined && this.#mayReuse(idle) ? idle : undefined;
@@ -91,6 +103,12 @@ export class SequencePool {
     const restored = savedBeyond(held);
     const match = restored ?? held;
     this.#idle.delete(sequence);
+    this.#removeReader(sequence);
+    const { copying } = sequence;
+    const reader = fresh
+      ? undefined
+      : reading && copying && new PromptReader({ ...reading, sequence, copying, prompt, tenant }, this.#readers.values());
+    if (reader !== undefined) this.#readers.set(sequence, reader);
     try {
       if (restored !== undefined) await this.#restore(sequence, restored);
       else if (match?.continues !== true) this.#save(sequence);
@@ -100,7 +118,8 @@ export class SequencePool {
       const isSaved = isWorthSaving || (match?.continues === true && match.last.isWorthSaving);
       this.#lastPrompts.set(sequence, { tenant, length: prompt.length, replyAt: replyAt ?? earlierReplyAt, isWorthSaving: isSaved });
       await sequence.truncateTo(shared);
-      return { sequence, cached: sequence.length, shared };
+      reader?.begin();
+      return { sequence, cached: sequence.length, shared, reader };
     } catch (error) {
       await this.discard(sequence);
       throw error;
@@ -109,22 +128,33 @@ export class SequencePool {
 
   /** Returns a sequence to the pool with its cached tokens. */
   release(sequence: Sequence): void {
+    this.#readers.get(sequence)?.finish();
     this.#idle.add(sequence);
   }
 
-  /** Releases a sequence when its last work has succeeded. A prompt that continues it waits for that. */
-  async releaseAfter<T>(sequence: Sequence, work: Promise<T>): Promise<T> {
+  /**
+   * Releases a sequence when its last work has succeeded. A prompt that continues it waits for that.
+   *
+   * @param canWait the work has low priority, so no generation of normal priority waits for it
+   */
+  async releaseAfter<T>(sequence: Sequence, work: Promise<T>, canWait = false): Promise<T> {
     const released = work.then(() => this.release(sequence));
-    this.#finishing.set(sequence, Promise.allSettled([released]));
+    this.#finishing.set(sequence, { released: Promise.allSettled([released]), canWait });
     await released.finally(() => this.#finishing.delete(sequence));
     return work;
   }
 
   /** Disposes of a sequence after a failure, because its cache may be corrupt. */
   async discard(sequence: Sequence): Promise<void> {
+    this.#removeReader(sequence);
     await sequence.dispose();
     this.#freedIds.push(this.#ids.get(sequence) ?? 0);
     this.#ids.delete(sequence);
+  }
+
+  #removeReader(sequence: Sequence): void {
+    this.#readers.get(sequence)?.leave();
+    this.#readers.delete(sequence);
   }
 
   #mayReuse({ holder, last, common, lost, continues, isWorthCopying }: Match<Sequence>): boolean {
@@ -190,10 +220,4 @@ function bestMatch<Holder extends Sequence | SavedState>(
     if (best === undefined || rankOf(match) > rankOf(best)) best = match;
   }
   return best;
-}
-
-export function commonLength(a: readonly number[], b: readonly number[]): number {
-  const max = Math.min(a.length, b.length);
-  for (let i = 0; i < max; i++) if (a[i] !== b[i]) return i;
-  return max;
 }

@@ -116,6 +116,19 @@ export interface Saving {
   restore(state: SavedState): Promise<boolean>;
 }
 
+/** Copies a prefix from another sequence of the same context, which may be in use. It needs no further memory. */
+export interface Copying {
+  /** A copy takes about as long as reading this many tokens. */
+  readonly minTokens: number;
+  /** How many of the first `length` tokens a copy of this sequence would have at least. */
+  reachable(length: number): number;
+  /**
+   * Replaces the state by as much of `prefix` as `source` can give, and may compute one further token of it. `source` may be changed at
+   * once, because that runs after the copy. Resolves with the number of copied tokens, or with 0 if a copy would gain nothing.
+   */
+  copyFrom(source: Copying, prefix: readonly Token[]): Promise<number>;
+}
+
 /** The tokens of one conversation and their cache. Only one call may be pending at a time. */
 export interface Sequence {
   readonly tokens: readonly Token[];
@@ -124,8 +137,9 @@ export interface Sequence {
   readonly isRecurrent: boolean;
   /** Whether the cache needs a checkpoint to return to an earlier token. */
   readonly hasCheckpoints: boolean;
-  /** Absent for a split model, whose cache is on several machines. */
+  /** Both are absent for a split model, whose cache is on several machines. */
   readonly saving?: Saving;
+  readonly copying?: Copying;
   /**
    * Lets the sequence return to its present length, until newer checkpoints replace this one. A checkpoint after a user's message is kept
    * longer.
@@ -143,4 +157,10 @@ export interface Sequence {
   predict(rows: readonly Row[]): Promise<(Prediction | undefined)[]>;
   startRun(sampler: SamplerSettings, grammar: GrammarState | undefined): SamplerRun;
   dispose(): Promise<void>;
+}
+
+export function commonLength(a: readonly number[], b: readonly number[]): number {
+  const max = Math.min(a.length, b.length);
+  for (let i = 0; i < max; i++) if (a[i] !== b[i]) return i;
+  return max;
 }

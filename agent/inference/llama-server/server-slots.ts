@@ -1,4 +1,4 @@
-import { commonLength } from '#agent/inference/llama-cpp/sequence-pool.ts';
+import { commonLength } from '#agent/inference/llama-cpp/sequence.ts';
 
 interface Slot {
   readonly id: number;

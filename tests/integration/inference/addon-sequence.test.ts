@@ -60,7 +60,7 @@ async function setUp(write: (file: string) => void = writeTinyLlama, window = 0,
     newContext,
     seen,
     read,
-    open: addonSequences({ model, context, batches, window, checkpoints, cacheBytes: () => 0, piecesOf }),
+    open: addonSequences({ model, context, batches, contextSize: 512, window, checkpoints, cacheBytes: () => 0, piecesOf }),
   };
 }
 
@@ -188,4 +188,40 @@ it('a sequence whose batch failed is empty when it is opened again', async () =>
   await expect(failing.append([1_000_000 as Token])).rejects.toThrow('Eval has failed');
   await failing.dispose();
   expect(await likeliestAfter(open(), PROMPT)).toEqual(expected);
+});
+
+const copy = (target: Sequence, source: Sequence, prefix: readonly Token[]): Promise<number> | undefined =>
+  source.copying && target.copying?.copyFrom(source.copying, prefix);
+
+it('a copy is complete before either sequence returns to a checkpoint or is reused', async () => {
+  const { open, read } = await setUp((file) => writeSplitModel(file, 'gemma3'), SLIDING_WINDOW);
+  const [source, target, fresh] = [open(), open(), open()];
+  const prefix = tokensOf(20);
+  await read(source, prefix);
+  await source.checkpoint(false);
+  await read(source, tokensOf(400, 1));
+  await Promise.all([copy(target, source, prefix), source.truncateTo(prefix.length)]);
+  expect(target.tokens).toEqual(prefix);
+  await read(fresh, prefix);
+  const expected = await likeliestAfter(fresh, PROMPT);
+  expect([await likeliestAfter(target, PROMPT), await likeliestAfter(source, PROMPT)]).toEqual([expected, expected]);
+});
+
+it('keeps its own tokens if the source has passed the prefix without a checkpoint', async () => {
+  const { open, read } = await setUp(writeHybrid);
+  const [source, target] = [open(), open()];
+  await read(source, tokensOf(40));
+  await read(target, tokensOf(10));
+  await copy(target, source, tokensOf(30));
+  expect(target.tokens).toEqual(tokensOf(10));
+});
+
+it('copies no sequence that fills its context, because the copy needs room for a token', async () => {
+  const { open, read } = await setUp(writeTinyLlama, 0, { count: 0, bytes: 0 });
+  const [source, early, late] = [open(), open(), open()];
+  await read(source, tokensOf(511));
+  await copy(early, source, tokensOf(30));
+  await read(source, tokensOf(1));
+  await copy(late, source, tokensOf(30));
+  expect([early.length, late.length]).toEqual([30, 0]);
 });

@@ -29,9 +29,7 @@ export class SharedCheckpoint {
 }
 
 /**
- * A copy of a sequence's cache with its checkpoints. The add-on copies a whole cache only to and from a path, so the copy is an anonymous
- * file. Its `copySequenceStateFromOtherSequence` is not used: llama.cpp defers that copy to the next batch, where it would overwrite a
- * checkpoint that was restored meanwhile.
+ * A copy of a sequence's cache with its checkpoints. The add-on exports a whole cache only to a path, so the copy is an anonymous file.
  */
 export class SavedCache implements SavedState {
   readonly tokens: readonly Token[];

@@ -3,7 +3,7 @@ import type { Token } from 'node-llama-cpp';
 import type { ChatMessage } from '#contract/inference/generation.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
-import { commonLength } from '../sequence-pool.ts';
+import { commonLength } from '../sequence.ts';
 import type { PromptRequest, PromptTokens } from './prompt.ts';
 
 /** A prompt, with the positions at which later prompts are likely to differ from it. */

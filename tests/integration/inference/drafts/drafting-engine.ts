@@ -121,7 +121,9 @@ export async function draftingEngine(options: DraftingOptions = {}) {
     return gaps.splice(0);
   }
   const cancelAll = (): void => running.forEach((_, id) => generations.cancel(id));
-  return { complete, audit, cancelAll, seen, loaded, saved, savedUse };
+  /** @param index counts the open requests in their order of arrival */
+  const cancel = (index: number): void => generations.cancel([...running.keys()][index] ?? '');
+  return { complete, audit, cancel, cancelAll, seen, loaded, saved, savedUse };
 }
 
 export function countsOf({ end }: { readonly end: GenerationEnd | GenerationOutcome }): DraftCounts {

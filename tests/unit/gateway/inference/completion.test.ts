@@ -10,6 +10,7 @@ import { serveCompletion } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import { ModelRefused } from '#gateway/inference/errors.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { openReply } from '#gateway/inference/reply.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
@@ -90,6 +91,14 @@ describe('the completion core', () => {
     expect(response.json()).toEqual({ texts: ['hello<stop>', 'hello<stop>'], tokens: 10 });
     expect(response.headers['x-corpgrid-device']).toBe('device');
     expect(String(response.headers['x-corpgrid-receipt']).split(', ')).toHaveLength(2);
+  });
+
+  it('does not report a prompt as cached if one choice has computed it for the others', async () => {
+    const sink = { started() {}, text() {}, finished() {} };
+    const reply = openReply({ choices: 3, n: 3, sink, refused: () => new Error('refused') });
+    for (const [index, cachedTokens] of [9, 2, 9].entries())
+      reply.sinkOf(index).ended({ finish: 'stop', device: 'd', ...USED, cachedTokens });
+    expect((await reply.over).usage).toMatchObject({ promptTokens: 10, cachedTokens: 2 });
   });
 
   it('streams the events that the dialect renders, and nothing else', async () => {

@@ -45,6 +45,21 @@ it('only the next request of a chat waits for a sequence that computes its likel
   expect(await nextPrompt).toEqual({ sequence, cached: chat.length, shared: chat.length });
 });
 
+it('an interactive request does not wait for the likelihoods of a flex request, and a flex request does', async () => {
+  const chat = Array.from({ length: 40 }, (_, token) => token as Token);
+  const opened = [chat, [], []].map((tokens) => ({ tokens, length: tokens.length, truncateTo: async () => {} }));
+  const pool = new SequencePool(() => opened.shift() as unknown as Sequence, opened.length);
+  const acquire = (canWait: boolean) =>
+    pool.acquire(chat, 'tenant', false, { reading: { canWait, cancelled: new AbortController().signal } });
+  const { sequence } = await acquire(true);
+  const likelihoods = Promise.withResolvers<void>();
+  void pool.releaseAfter(sequence, likelihoods.promise, true);
+  const flex = acquire(true);
+  expect((await acquire(false)).sequence).not.toBe(sequence);
+  likelihoods.resolve();
+  expect((await flex).sequence).toBe(sequence);
+});
+
 it('a chat keeps its sequence when a long reply is dropped, and a chat that shares half of its prompt takes another', async () => {
   const held = Array.from({ length: 400 }, (_, token) => token as Token);
   const opened = [held, [], []].map((tokens) => ({ tokens, length: tokens.length, truncateTo: async () => {} }));
