@@ -102,7 +102,7 @@ export async function prefillShared(
   }
 }
 
-/** Reads a deterministic generation's input up to its last piece. Its earlier tokens are read one by one, because a batch rounds differently. */
+/** Reads a deterministic generation's input up to its last piece. It rereads its earlier tokens one by one, to round as before. */
 export async function prefillExactly(
   sequence: Sequence,
   prompt: readonly Token[],
