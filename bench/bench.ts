@@ -4,7 +4,7 @@ import { inspect, parseArgs } from 'node:util';
 import { GridError } from '#runtime/errors.ts';
 
 import { actors } from './actors.ts';
-import { runAgainst } from './support/against.ts';
+import { installCheckout, runAgainst } from './support/against.ts';
 import { agents } from './agents.ts';
 import { array } from './array.ts';
 import { audit } from './audit.ts';
@@ -38,6 +38,7 @@ import { longChat } from './inference/long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
 import { modelPool } from './model-pool/model-pool.ts';
+import { modelWork } from './model-work/model-work.ts';
 import { office } from './office.ts';
 import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
@@ -99,6 +100,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   machine,
   'memory-ledger': memoryLedger,
   'model-pool': modelPool,
+  'model-work': modelWork,
   office,
   partitions,
   pipeline,
@@ -117,7 +119,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
 };
 
 const USAGE =
-  'usage: npm run bench -- NAME [--save | --against CHECKOUT] [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
+  'usage: npm run bench -- NAME [--save] [--against CHECKOUT] [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
 
 function listing(): string {
   const width = Math.max(...Object.keys(BENCHMARKS).map((name) => name.length));
@@ -163,8 +165,8 @@ async function main(): Promise<number> {
     return 2;
   }
   const { quick, part, trace, machines, against } = values;
-  if (against !== undefined && values.save) {
-    process.stderr.write(`--save stores one run of one commit, so it cannot be used with --against\n${USAGE}`);
+  if (against !== undefined && values.save && benchmark.runsOtherCheckout === undefined) {
+    process.stderr.write(`--save stores one run of one commit, so ${name} cannot use it with --against\n${USAGE}`);
     return 2;
   }
   if (trace !== undefined && benchmark.readsTrace === undefined) {
@@ -180,14 +182,15 @@ async function main(): Promise<number> {
     process.stderr.write(`${name} has no part ${part}\n${USAGE}`);
     return 2;
   }
-  const context = values.save ? describeRun(name, { quick: quick || undefined, part, trace, machines }) : undefined;
+  const other = against !== undefined && benchmark.runsOtherCheckout ? installCheckout(against) : undefined;
+  const context = values.save ? describeRun(name, { quick: quick || undefined, part, trace, machines, against: other?.commit }) : undefined;
   const note = (text: string): void => void process.stderr.write(`${text}\n`);
   const repeated = Object.entries({ part, machines, trace: trace && path.resolve(trace) }).flatMap(([option, value]) =>
     value ? `--${option}=${value}` : [],
   );
   const findings =
-    against === undefined
-      ? await benchmark.run({ quick, share, trace, machines, note })
+    against === undefined || other !== undefined
+      ? await benchmark.run({ quick, share, trace, machines, other, note })
       : runAgainst(against, [name, ...(quick ? ['--quick'] : []), ...repeated], note);
   const { figures, ratios, targets } = findings;
   const missed = missedOf(findings);

@@ -12,6 +12,12 @@ export interface Findings {
   readonly absent: Readonly<Record<string, string>>;
 }
 
+export interface Checkout {
+  readonly folder: string;
+  /** Abbreviated to nine digits. */
+  readonly commit: string;
+}
+
 export interface BenchmarkOptions {
   /** Finish within 50 s, with less precision. */
   readonly quick: boolean;
@@ -19,6 +25,8 @@ export interface BenchmarkOptions {
   readonly trace?: string | undefined;
   /** The value of `--machines`, on which a trace is replayed. */
   readonly machines?: string | undefined;
+  /** The checkout of `--against`, for a benchmark that `runsOtherCheckout`. */
+  readonly other?: Checkout | undefined;
   /** Prints a progress message. */
   readonly note: (text: string) => void;
   /** Selects this run's items of a list of work: all of them, unless `--part` was given. */
@@ -31,6 +39,8 @@ export interface Benchmark {
   readonly inParts?: true;
   readonly readsTrace?: true;
   readonly takesMachines?: true;
+  /** With `--against`, it runs the other checkout's programs as one more baseline. That checkout need not have the benchmark. */
+  readonly runsOtherCheckout?: true;
   run(options: BenchmarkOptions): Promise<Findings>;
 }
 

@@ -1,13 +1,10 @@
-import { globSync, realpathSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 
-import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
-
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded, type Target } from './benchmark.ts';
 import { type Completion, withValidText } from './inference/completions-client.ts';
-import { type Contender, llamaServer, ourGrid, SEQUENCES } from './inference/contenders.ts';
+import { type Contender, llamaServer, ourGrid, sameEngineServer, SEQUENCES } from './inference/contenders.ts';
 import { embeddings } from './inference/embeddings.ts';
 import { encoderCpu } from './inference/encoder-cpu.ts';
 import { type TrainedModel, trainedModel } from './inference/trained-model.ts';
@@ -15,7 +12,6 @@ import { type TrainedModel, trainedModel } from './inference/trained-model.ts';
 /** The minimum ratio of the grid's speed to llama-server's. */
 const AT_LEAST = 0.95;
 const ROUNDS = 7;
-const BASELINE_FIX = 'set CORPGRID_LLAMA_SERVER to a build with the grid’s own libraries, as in docs/internals/testing.md';
 
 /** Concurrent completions of one size. With one token each, the speed is that of reading the prompt. */
 interface Workload {
@@ -38,7 +34,7 @@ const WARM_UP = { streams: SEQUENCES, promptTokens: 8, maxTokens: 8 };
 export const inference: Benchmark = {
   about: 'tokens per second of a grid at 1, 4 and 8 streams, on prompts and for embeddings, beside llama-server',
   async run(options) {
-    const program = LLAMA_SERVER !== undefined && hasOurKernels(LLAMA_SERVER) ? LLAMA_SERVER : undefined;
+    const { program, absent } = sameEngineServer();
     const text = await completions(program, options);
     const vectors = options.quick ? undefined : await embeddings(program, options);
     const cpu = options.quick ? undefined : await encoderCpu.run(options);
@@ -46,15 +42,10 @@ export const inference: Benchmark = {
       figures: { ...text.figures, ...vectors?.figures, ...cpu?.figures },
       ratios: { ...text.ratios, ...vectors?.ratios, ...cpu?.ratios },
       targets: { ...text.targets, ...vectors?.targets, ...cpu?.targets },
-      absent: { ...(program === undefined && { 'llama-server': BASELINE_FIX }), ...cpu?.absent },
+      absent: { ...absent, ...cpu?.absent },
     };
   },
 };
-
-/** Another build would compare matrix kernels: conda-forge's, with MKL, reads prompts much faster and generates much slower. */
-function hasOurKernels(program: string): boolean {
-  return globSync(path.join(path.dirname(program), 'libggml-cpu-*')).some((file) => realpathSync(file).includes('@node-llama-cpp'));
-}
 
 /**
  * Tokens per second of a trained model, from the requests to the end of their responses: through a real grid, and on llama-server. They

@@ -1,13 +1,16 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomInt, randomUUID } from 'node:crypto';
-import { existsSync } from 'node:fs';
+import { existsSync, globSync, realpathSync } from 'node:fs';
 import { constants, setPriority } from 'node:os';
+import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
+import type { Findings } from '#bench/benchmark.ts';
 import { untilLoaded } from '#bench/failover-stream/failover-stream-fleet.ts';
 import { startGrid } from '#tests/support/grid.ts';
+import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { pidOf } from '#tests/support/process-list.ts';
 
 import { BAN, complete, type Completion, MODEL } from './completions-client.ts';
@@ -71,6 +74,17 @@ export async function hostContender(host: InferenceHost): Promise<Contender> {
       }),
     end: () => host.unload(),
   };
+}
+
+/**
+ * The llama-server that has the grid's own libraries, or else the missing baseline. Another build would compare matrix kernels:
+ * conda-forge's, with MKL, reads prompts much faster and generates much slower.
+ */
+export function sameEngineServer(): { readonly program: string | undefined } & Pick<Findings, 'absent'> {
+  const kernels = LLAMA_SERVER === undefined ? [] : globSync(path.join(path.dirname(LLAMA_SERVER), 'libggml-cpu-*'));
+  if (kernels.some((file) => realpathSync(file).includes('@node-llama-cpp'))) return { program: LLAMA_SERVER, absent: {} };
+  const fix = 'set CORPGRID_LLAMA_SERVER to a build with the grid’s own libraries, as in docs/internals/testing.md';
+  return { program: undefined, absent: { 'llama-server': fix } };
 }
 
 /** @throws Error if the program does not exist or does not start */

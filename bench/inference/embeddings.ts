@@ -9,7 +9,7 @@ import { hubModel } from '#tests/support/hub-models.ts';
 import { MODEL } from './completions-client.ts';
 import { llamaServer, ourGrid, SEQUENCES, type Served } from './contenders.ts';
 
-const EMBEDDER = 'sentence-transformers/all-MiniLM-L6-v2';
+export const EMBEDDER = 'sentence-transformers/all-MiniLM-L6-v2';
 const SHAPE = { contextSize: 256, sequences: SEQUENCES };
 /** Each batch has this many texts, of half to one and a half times this many words. */
 const BATCHES = { Passages: { texts: 32, words: 100 }, Sentences: { texts: 256, words: 12 } };
@@ -60,11 +60,11 @@ export async function embeddings(program: string | undefined, { note }: Benchmar
   return findings;
 }
 
-/** Returns a seeded source of texts. */
-export function randomTexts(): (count: number, words: number) => string[] {
+/** Returns a seeded source of texts. @param spread the range of their lengths, as a share of the mean */
+export function randomTexts(spread = 1): (count: number, words: number) => string[] {
   const random = randomFrom(3);
   const text = (words: number): string =>
-    Array.from({ length: Math.round(words * (0.5 + random())) }, () => WORDS[Math.floor(random() * WORDS.length)]).join(' ');
+    Array.from({ length: Math.round(words * (1 + spread * (random() - 0.5))) }, () => WORDS[Math.floor(random() * WORDS.length)]).join(' ');
   return (count, words) => Array.from({ length: count }, () => text(words));
 }
 

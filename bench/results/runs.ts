@@ -18,6 +18,8 @@ export const StoredRun = z.strictObject({
     part: z.string().optional(),
     trace: z.string().optional(),
     machines: z.string().optional(),
+    /** The commit of the other checkout. */
+    against: z.string().optional(),
   }),
   machine: z.string(),
   origin: z.discriminatedUnion('kind', [

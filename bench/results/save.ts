@@ -37,6 +37,7 @@ function replaces({ bench, options }: StoredRun, earlier: StoredRun): boolean {
   if (bench !== earlier.bench) return false;
   if (options.trace !== earlier.options.trace || options.machines !== earlier.options.machines) return false;
   if (options.quick && !earlier.options.quick) return false;
+  if (options.against === undefined && earlier.options.against !== undefined) return false;
   return options.part === undefined || options.part === earlier.options.part;
 }
 

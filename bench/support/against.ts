@@ -1,13 +1,13 @@
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
-import { type Findings, median, rounded } from '../benchmark.ts';
+import { type Checkout, type Findings, median, rounded } from '../benchmark.ts';
 
-/** `--against CHECKOUT`. Each checkout runs its own benchmark, so only figures whose method has not changed are comparable. */
+/** `--against CHECKOUT`. Unless a benchmark `runsOtherCheckout`, each checkout runs its own, so only figures whose method has not changed are comparable. */
 
 type Printed = Pick<Findings, 'figures' | 'ratios' | 'targets'> & { readonly missed: readonly string[] };
 
@@ -47,13 +47,25 @@ export function compared(own: readonly Printed[], other: readonly Printed[]): Fi
   };
 }
 
+function folderOf(checkout: string): string {
+  const folder = path.resolve(process.env['INIT_CWD'] ?? '', checkout);
+  if (existsSync(path.join(folder, 'bench', 'bench.ts'))) return folder;
+  throw new GridError('BAD_SPEC', `${folder} is no checkout of CorpGrid`, { fix: 'create one with `git worktree add FOLDER COMMIT`' });
+}
+
+/** Has the checkout's launcher install its packages. @throws GridError BAD_SPEC if the folder is no checkout */
+export function installCheckout(checkout: string): Checkout {
+  const cwd = folderOf(checkout);
+  execFileSync(process.execPath, ['bin/launcher/with-node.js', 'bin/corpgrid.ts', '--version'], {
+    cwd,
+    stdio: ['ignore', 'ignore', 'inherit'],
+  });
+  return { folder: cwd, commit: execFileSync('git', ['rev-parse', 'HEAD'], { cwd, encoding: 'utf8' }).slice(0, 9) };
+}
+
 /** @throws GridError BAD_SPEC if the folder is no checkout, or a run gives no figures */
 export function runAgainst(checkout: string, args: readonly string[], note: (text: string) => void): Findings {
-  const folders = { this: ROOT, other: path.resolve(process.env['INIT_CWD'] ?? '', checkout) };
-  if (!existsSync(path.join(folders.other, 'bench', 'bench.ts')))
-    throw new GridError('BAD_SPEC', `${folders.other} is no checkout of CorpGrid`, {
-      fix: 'create one with `git worktree add FOLDER COMMIT`',
-    });
+  const folders = { this: ROOT, other: folderOf(checkout) };
   const runs: Record<'this' | 'other', Printed[]> = { this: [], other: [] };
   for (const [n, turn] of TURNS.entries()) {
     note(`run ${n + 1} of ${TURNS.length}, in ${folders[turn]}`);

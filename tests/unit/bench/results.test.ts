@@ -37,14 +37,14 @@ it('publishes a saved run with its origin and its misses, and without local path
 it('replaces only the runs whose work the new one repeats', () => {
   const save = (options: StoredRun['options']): void => saveRun({ ...context, options }, FINDINGS, file);
   const stored = (): unknown[] => readRuns(file).map(({ options }) => options);
-  const different = [{}, { part: '1/2' }, { part: '2/2' }, { trace: 'week.csv' }, { quick: true }] as const;
+  const different = [{ against: '1e7e9e61d' }, {}, { part: '1/2' }, { part: '2/2' }, { trace: 'week.csv' }, { quick: true }] as const;
   for (const options of different) save(options);
   save({ quick: true });
   expect(stored()).toEqual(different.toReversed());
   save({});
-  expect(stored()).toEqual([{}, { trace: 'week.csv' }]);
+  expect(stored()).toEqual([{}, { trace: 'week.csv' }, { against: '1e7e9e61d' }]);
   saveRun({ ...context, bench: 'sharing' }, FINDINGS, file);
-  expect(stored()).toHaveLength(3);
+  expect(stored()).toHaveLength(4);
 });
 
 it('refuses a run without a method or without figures', () => {
