@@ -19,7 +19,7 @@ async function scene(stage: Stage, shape: PoolShape) {
     rerank: async (documents: string[]) =>
       (await rerankWhole(pool.context, { by: BY, body: { model: 'm', query: 'q', documents, top_n: 2 }, requestId: 'r' })).over,
     inputs: () => pool.total(({ computed }) => computed.inputs),
-    async usage() {
+    async usage(this: void) {
       await stage.host.advance(1_000);
       return pool.store.usageSums({ tenant: null, apiKey: null, from: 0, to: Number.MAX_SAFE_INTEGER });
     },

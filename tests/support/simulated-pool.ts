@@ -185,7 +185,7 @@ export async function simulatedPool(
     replicas,
     total: (of: (replica: SimulatedReplica) => number): number => replicas.reduce((sum, replica) => sum + of(replica), 0),
     /** Advances the time until the work has ended. */
-    async finish<T>(work: Promise<T>): Promise<T> {
+    async finish<T>(this: void, work: Promise<T>): Promise<T> {
       const state = { isOver: false };
       void Promise.allSettled([work]).then(() => (state.isOver = true));
       for (let step = 0; step < 100_000 && !state.isOver; step++) await host.advance(20);
