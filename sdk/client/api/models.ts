@@ -20,7 +20,12 @@ export interface Batch {
   readonly error_file_id: string | null;
 }
 
-export const BATCH_ENDPOINTS = { chat: '/v1/chat/completions', embeddings: '/v1/embeddings', rerank: '/v1/rerank' } as const;
+export const BATCH_ENDPOINTS = {
+  chat: '/v1/chat/completions',
+  text: '/v1/completions',
+  embeddings: '/v1/embeddings',
+  rerank: '/v1/rerank',
+} as const;
 
 export interface CallableModel {
   readonly id: string;

@@ -62,6 +62,12 @@ export function questionsOf({ id, kind }: CallableModel, flags: QuestionFlags, s
     const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)] });
     return { endpoint: BATCH_ENDPOINTS.rerank, all: [{ columns: ['score'], body, cells: (text) => [{ text, json: text }] }], limits: {} };
   }
+  if (kind === 'text' && (choices.length > 0 || schema !== undefined))
+    throw badFlag(
+      choices.length > 0 ? '--choices' : '--schema',
+      `${id} has no chat template, and only continues text`,
+      'choose a chat model',
+    );
   const allowed = new Map(choices.map((text) => pairOf(text, '--choices', 'team=billing,login')));
   const asked = ask.map((text) => pairOf(text, '--ask', 'team=Which team should answer?'));
   // Without a question, the prompt itself is one.
@@ -73,11 +79,12 @@ export function questionsOf({ id, kind }: CallableModel, flags: QuestionFlags, s
   const all = asked.map(([column, question]) => {
     const text = [prompt, question].filter((part) => part !== '').join('\n\n');
     const values = allowed.get(column);
-    return values === undefined ? textQuestion(text, column) : schemaQuestion(text, choiceSchema(column, values));
+    return values === undefined ? textQuestion(text, column, kind) : schemaQuestion(text, choiceSchema(column, values));
   });
   if (schema !== undefined) all.push(schemaQuestion(prompt, parseJson(schema)));
   const repeated = all.flatMap(({ columns }) => columns).find((column, at, columns) => columns.indexOf(column) !== at);
   if (repeated !== undefined) throw badFlag('--ask', `two answers have the column "${repeated}"`, 'give each its own name');
+  if (kind === 'text') return { endpoint: BATCH_ENDPOINTS.text, all, limits: { max_tokens: maxTokens } };
   // The budget leaves a reasoning model room for its answer.
   return { endpoint: BATCH_ENDPOINTS.chat, all, limits: { max_tokens: maxTokens, thinking_token_budget: Math.ceil(maxTokens / 2) } };
 }
@@ -94,10 +101,13 @@ function choiceSchema(column: string, list: string): object {
   return { type: 'object', properties: { [column]: { type: 'string', enum: values } }, required: [column], additionalProperties: false };
 }
 
-function textQuestion(template: string, column: string): Question {
+function textQuestion(template: string, column: string, kind?: CallableModel['kind']): Question {
+  // A model without a template would not end its answer.
+  const inputOf = (content: string): object =>
+    kind === 'text' ? { prompt: content, stop: ['\n'] } : { messages: [{ role: 'user', content }] };
   return {
     columns: [column],
-    body: (fill) => ({ messages: [{ role: 'user', content: fill(template) }], temperature: 0 }),
+    body: (fill) => ({ ...inputOf(fill(template)), temperature: 0 }),
     cells: (text) => [{ text, json: JSON.stringify(text) }],
   };
 }
@@ -134,7 +144,9 @@ function vectorQuestion(template: string): Question {
 /** The answer in a response as it is stored, or why it is none. */
 export function answerOf(body: ResponseBody): string | Omit<Failure, 'where'> {
   if (isCut(body)) return { code: CUT, reason: 'the answer was cut at the limit of tokens or the end of the context' };
-  const answer = body.choices?.[0]?.message?.content?.trim() ?? body.data?.[0]?.embedding ?? body.results?.[0]?.relevance_score ?? '';
+  const [choice] = body.choices ?? [];
+  const answer =
+    (choice?.message?.content ?? choice?.text)?.trim() ?? body.data?.[0]?.embedding ?? body.results?.[0]?.relevance_score ?? '';
   return answer === '' ? { reason: 'the answer is empty' } : String(answer);
 }
 

@@ -10,7 +10,11 @@ import { readLines } from '../pack/read-lines.ts';
 /** The fields of a response that the clients read, for all endpoints. */
 export interface ResponseBody {
   readonly error?: { readonly message: string; readonly code?: string | null } | null;
-  readonly choices?: readonly { readonly finish_reason: string; readonly message?: { content: string | null; tool_calls?: unknown } }[];
+  readonly choices?: readonly {
+    readonly finish_reason: string;
+    readonly text?: string;
+    readonly message?: { content: string | null; tool_calls?: unknown };
+  }[];
   readonly incomplete_details?: { readonly reason: string } | null;
   readonly data?: readonly { readonly embedding: string }[];
   readonly results?: readonly { readonly relevance_score: number }[];

@@ -112,8 +112,8 @@ export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean):
           .map((n) => `${n};w${n}\n`)
           .join('')}`,
       },
-      `corpgrid run --csv rows.csv --table t.csv --out "$OUT" -- echo {word} >&2; corpgrid verify "$OUT" --grid-key "$GRID_KEY" &> verified; tail -n +2 t.csv | cut -d, -f2,7`,
-      'tail -n +2 rows.csv | tr ";" ,',
+      `corpgrid run --csv rows.csv --table t.csv --out "$OUT" -- echo {word} >&2; corpgrid verify "$OUT" --grid-key "$GRID_KEY" &> verified; tail -n +2 t.csv | cut -d';' -f1,7`,
+      'tail -n +2 rows.csv',
     ));
 
   it.each(isLowered ? ['tar'] : ['tar', 'find -newer and -mtime', 'links among the inputs'])(

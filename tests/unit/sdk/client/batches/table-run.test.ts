@@ -118,6 +118,19 @@ describe('the table that comes back', () => {
     expect(grid.sent.map(promptOf)).toEqual(['$a ```\ncosts {name}\n\nWho?', '$a ```\ncosts {name}\n\nIs a.txt late?']);
   });
 
+  it('has no row for a secret, unless a pattern is its name', async () => {
+    const files = { 'a.txt': 'a', 'key.txt': `-----BEGIN RSA PRIVATE KEY-----\n${'MIIEow'.repeat(11)}\n` };
+    expect((await fakeGrid().run(files, { each: ['*.txt'] })).text).not.toContain('key.txt');
+    expect((await fakeGrid().run(files, { each: ['key.txt'] })).text).toContain('key.txt');
+  });
+
+  it('has the continuation of a model without a chat template', async () => {
+    const grid = fakeGrid(() => ({ choices: [{ finish_reason: 'stop', text: ' b' }] }), 'text');
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).text).toBe('n,text,answer,error\n1,a,b,\n');
+    expect(grid.sent).toEqual([{ model: 'm', prompt: 'a', stop: ['\n'], temperature: 0, max_tokens: 1024 }]);
+    await expect(grid.run({ 't.csv': 'n,text\n1,a\n' }, { choices: ['x=a,b'] })).rejects.toThrow('no chat template');
+  });
+
   it('has vectors or scores for models of those kinds', async () => {
     const embedding = Buffer.from(Float32Array.of(0.5, -1).buffer).toString('base64');
     const vectors = await fakeGrid(() => ({ data: [{ embedding }] }), 'embeddings').run({ 't.csv': 'n,text\n1,a\n' }, {}, 'jsonl');
