@@ -7,7 +7,15 @@ import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import { main as asc } from 'assemblyscript/asc';
+interface CompilerFiles {
+  readFile(file: string, folder: string): Promise<string | null>;
+  writeFile(file: string, contents: string | Uint8Array): void;
+  listFiles(): null;
+}
+type Compile = (args: string[], files: CompilerFiles) => Promise<{ error: Error | null; stderr: { toString(): string } }>;
+
+// The package's own types would replace that of the global `console`.
+const { main: asc } = (await import(import.meta.resolve('assemblyscript/asc'))) as { main: Compile };
 
 const ROOT = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const EXAMPLES = ['word-count', 'render', 'long-walk'];
@@ -32,8 +40,6 @@ async function compile(name: string): Promise<Uint8Array> {
     },
     listFiles: () => null,
   });
-  // The compiler's stream returns its contents from `toString`.
-  // oxlint-disable-next-line typescript/no-base-to-string
   const messages = stderr.toString();
   // A warning fails the build too, because users read and copy the examples.
   if (error || messages !== '' || !module) throw new Error(`examples/${name} does not compile:\n${messages}${error?.message ?? ''}`);

@@ -1,10 +1,8 @@
-import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { mkdir, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { Readable } from 'node:stream';
 
-import { extract, ReadEntry } from 'tar';
+import { type EntryData, extract } from 'tar';
 import yauzl from 'yauzl';
 
 import { throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
@@ -30,16 +28,13 @@ export async function unpack(one: EnginePackage, file: string, cwd: string, pace
 async function untar(bytes: AsyncIterable<Uint8Array>, cwd: string, files: string | undefined): Promise<void> {
   // The library refuses a link to a link, which is how shared libraries are named.
   const links = new Map<string, string>();
-  function filter(name: string, entry: unknown): boolean {
-    if (!(entry instanceof ReadEntry) || !path.matchesGlob(path.posix.basename(name), files ?? '*')) return false;
+  function filter(name: string, entry: EntryData): boolean {
+    if (!path.matchesGlob(path.posix.basename(name), files ?? '*')) return false;
     entry.path = path.posix.basename(name);
     if (entry.type === 'SymbolicLink') links.set(entry.path, path.posix.basename(entry.linkpath ?? ''));
     return entry.type === 'File';
   }
   // Without `strict`, a full disk would only be a warning.
-  const sink = extract({ cwd, preserveOwner: false, strict: true, ...(files === undefined ? { strip: 1 } : { filter }) });
-  // `pipeline` may never end with this sink, which is not one of Node's streams.
-  const source = Readable.from(bytes).on('error', (error) => sink.emit('error', error));
-  await once(source.pipe(sink.on('error', () => undefined)), 'close').finally(() => source.destroy());
+  await extract({ input: bytes, cwd, preserveOwner: false, strict: true, ...(files === undefined ? { strip: 1 } : { filter }) });
   for (const [name, target] of links) await symlink(target, path.join(cwd, name));
 }

@@ -30,7 +30,7 @@ function perform(operation: keyof Operations, args: readonly unknown[]): Reply {
     return { value: Reflect.apply(operations[operation], undefined, args) };
   } catch (error) {
     const { name, message, code } = error as NodeJS.ErrnoException;
-    return { error: { name, message, code } };
+    return { error: { name, message, ...(code !== undefined && { code }) } };
   }
 }
 

@@ -1,6 +1,5 @@
 import { makeZip } from 'client-zip';
-import { Header } from 'tar/header';
-import { Pax } from 'tar/pax';
+import { Header, Pax } from 'tar';
 
 /** The file formats of an archive. Both stream, and an archive that was not ended lacks its end mark. */
 

@@ -55,7 +55,7 @@ function oggCheck(): CutCheck {
     },
     isCut() {
       const tail = window.subarray(0, filled).subarray(-MAX_OGG_PAGE_BYTES);
-      const at = tail.lastIndexOf('OggS\0', undefined, 'latin1');
+      const at = tail.lastIndexOf('OggS\0', 'latin1');
       const count = tail[at + 26];
       if (at < 0 || count === undefined) return true;
       return tail.subarray(at + 27, at + 27 + count).reduce((sum, length) => sum + length, at + 27 + count) > tail.length;

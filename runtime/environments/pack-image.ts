@@ -1,11 +1,9 @@
-import { createHash } from 'node:crypto';
-
-import { Parser } from 'tar/parse';
-import type { ReadEntry } from 'tar/read-entry';
+import type { EntryData } from 'tar';
 
 import { GridError } from '../errors.ts';
 import { sortEntries } from '../files/file-set.ts';
 import { Spool } from '../files/spool.ts';
+import { TarReader } from '../files/tar-reader.ts';
 import { compressionOf, layerStream } from './layer-stream.ts';
 import { type Addition, LayeredTree } from './layered-tree.ts';
 import { type Description, entryError, EnvironmentError, MAX_TREE_BYTES, totalSize } from './manifest.ts';
@@ -15,9 +13,6 @@ import { type ArchiveTarget, type PackedEnvironment, writeArchive } from './writ
 /** An image is a decompression bomb if its layers expand to more than both this size and this multiple of their own size. */
 const BOMB_BYTES = 1024 ** 3;
 const BOMB_RATIO = 100;
-
-const BLOCK_BYTES = 512;
-const FILE_TYPES: ReadonlySet<string> = new Set(['File', 'OldFile', 'ContiguousFile']);
 
 export interface ImageToPack extends ArchiveTarget {
   /** A folder in the OCI image layout. */
@@ -50,7 +45,7 @@ export async function packImage({ ociLayout, platform, ...target }: ImageToPack)
   }
 }
 
-/** Merges layers into one tree. The tar parser is synchronous on uncompressed input, so `write` throws its listeners' errors. */
+/** Merges layers into one tree. */
 class Flattener {
   readonly tree = new LayeredTree();
   readonly #spool = new Spool();
@@ -58,7 +53,6 @@ class Flattener {
   readonly #starts = new Map<string, number>();
   readonly #maxBytes: number;
   #expandedBytes = 0;
-  #unfinished: ReadEntry | null = null;
 
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
@@ -66,36 +60,24 @@ class Flattener {
 
   async addLayer(archive: AsyncIterable<Buffer>): Promise<void> {
     this.tree.startLayer();
-    const parser = new Parser({ strict: true, brotli: false, zstd: false });
-    let hasStarted = false;
-    let hasEnded = false;
-    let rest: Buffer = Buffer.alloc(0);
-    parser.on('entry', (entry: ReadEntry) => this.#add(entry));
-    parser.on('eof', () => void (hasEnded = true));
-    parser.on('ignoredEntry', ({ path }: ReadEntry) => {
-      throw entryError(path, 'it is a sparse file, has an unknown type, or has an oversized header');
+    const reader = new TarReader(this.#spool, {
+      onEntry: (entry, kind) => {
+        if (kind === 'unreadable') throw entryError(entry.path, 'it is a sparse file, or has an unknown type');
+        this.#checkSize(this.#spool.size + entry.size);
+        if (kind === 'other') this.tree.add(entry.path, additionOf(entry));
+      },
+      onFile: ({ path, size, mode = 0 }, { start, sha256 }) => {
+        this.#starts.set(sha256, start);
+        this.tree.add(path, { type: 'file', size, sha256, executable: (mode & 0o111) !== 0 });
+      },
     });
-    parser.on('meta', (text: string) => {
-      if (/^\d+ GNU\.sparse\./m.test(text)) throw new EnvironmentError('it contains a sparse file');
-    });
+    const before = this.#expandedBytes;
     for await (const chunk of archive) {
+      if (this.#expandedBytes === before && compressionOf(chunk) !== null) throw new Error('compressed twice');
       this.#checkSize((this.#expandedBytes += chunk.length));
-      if (hasEnded) continue;
-      // The parser gets whole blocks, so that `remain` below does not depend on how the data was split.
-      const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
-      const blocks = bytes.subarray(0, bytes.length - (bytes.length % BLOCK_BYTES));
-      rest = bytes.subarray(blocks.length);
-      if (blocks.length === 0) continue;
-      // The parser would decompress a second level of compression by itself, without a size limit.
-      if (!hasStarted && compressionOf(blocks) !== null) throw new Error('compressed twice');
-      hasStarted = true;
-      parser.write(blocks);
+      reader.write(chunk);
     }
-    if (hasEnded) return;
-    // Some tools write neither the end mark nor the padding of the last file.
-    const { remain = 0 } = this.#unfinished ?? {};
-    if (remain > rest.length || (remain === 0 && rest.length > 0)) throw new Error('cut off');
-    if (remain > 0) parser.write(Buffer.concat([rest], BLOCK_BYTES));
+    if (!reader.isWhole) throw new Error('cut off');
   }
 
   contentsOf(sha256: string, size: number): AsyncIterable<Uint8Array> {
@@ -112,33 +94,9 @@ class Flattener {
     const limit = this.#maxBytes < MAX_TREE_BYTES ? `over ${BOMB_RATIO} times their own size` : 'the limit of an environment';
     throw new EnvironmentError(`the layers expand to more than ${Math.floor(this.#maxBytes / 1024 ** 2)} MiB, ${limit}`);
   }
-
-  #add(entry: ReadEntry): void {
-    const { path, size, mode = 0 } = entry;
-    if (!Number.isSafeInteger(size) || size < 0) throw entryError(path, 'its size is not valid');
-    this.#checkSize(this.#spool.size + size);
-    if (!FILE_TYPES.has(entry.type)) {
-      this.tree.add(path, additionOf(entry));
-      entry.resume();
-      return;
-    }
-    const start = this.#spool.size;
-    const hash = createHash('sha256');
-    this.#unfinished = entry;
-    entry.on('end', () => {
-      const sha256 = hash.digest('hex');
-      this.#unfinished = null;
-      this.#starts.set(sha256, start);
-      this.tree.add(path, { type: 'file', size, sha256, executable: (mode & 0o111) !== 0 });
-    });
-    entry.on('data', (chunk: Buffer) => {
-      hash.update(chunk);
-      this.#spool.write(chunk);
-    });
-  }
 }
 
-function additionOf({ type, linkpath: target = '' }: ReadEntry): Addition {
+function additionOf({ type, linkpath: target = '' }: EntryData): Addition {
   if (type === 'Directory' || type === 'GNUDumpDir') return { type: 'folder' };
   if (type === 'SymbolicLink') return { type: 'link', target };
   return type === 'Link' ? { type: 'hard-link', target } : { type: 'special' };

@@ -38,15 +38,15 @@ export async function allKoffiBinaries(): Promise<KoffiBinaries> {
   const timer = setTimeout(() => void cache.close(), DOWNLOAD_MS);
   await cache.fetch(packages).finally(() => clearTimeout(timer));
   const { list } = await import('tar');
-  const binaries = new Map<string, Promise<Buffer>>();
+  const binaries = new Map<string, Buffer>();
   for (const { sha512 } of packages) {
     await list({
       file: cache.find(sha512) ?? '',
       filter: (name) => name.endsWith('/koffi.node'),
-      onReadEntry: (entry) => void binaries.set(entry.path.replace(/^package\//, ''), entry.concat()),
+      onEntry: async (entry) => void binaries.set(entry.path.replace(/^package\//, ''), Buffer.from(await entry.arrayBuffer())),
     });
   }
-  return new Map(await Promise.all([...binaries].map(async ([name, bytes]) => [name, await bytes] as const)));
+  return binaries;
 }
 
 /** The binaries that npm installed for this machine. */

@@ -15,12 +15,12 @@ export async function nodeFiles(os: string, cpu: string, places: Readonly<Record
   const packages = await lockedPackages(path.join(ROOT, 'runtime/programs/node/package-lock.json'), { os, cpu });
   const cache = new PackageCache(path.join(CACHE_FOLDER, 'node-packages'));
   await cache.fetch(packages);
-  const found = new Map<string, Promise<Buffer>>();
+  const found = new Map<string, Buffer>();
   await list({
     file: cache.find(packages[0]?.sha512 ?? '') ?? '',
     filter: (name) => name in places,
-    onReadEntry: (entry) => void found.set(places[entry.path] ?? '', entry.concat()),
+    onEntry: async (entry) => void found.set(places[entry.path] ?? '', Buffer.from(await entry.arrayBuffer())),
   });
   if (found.size !== Object.keys(places).length) throw new Error(`the package of Node lacks one of ${Object.keys(places).join(', ')}`);
-  return new Map(await Promise.all([...found].map(async ([name, bytes]) => [name, await bytes] as const)));
+  return found;
 }

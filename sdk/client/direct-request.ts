@@ -18,7 +18,7 @@ export async function directRequest(url: URL, init: NodeRequestInit): Promise<Re
     // A request that still waits for its connection reports an abort only when that attempt has ended.
     const abort = (): void => reject(signal?.reason);
     signal?.addEventListener('abort', abort);
-    void request(url, { ...given, method, signal, ...(dispatcher && { dispatcher }) })
+    void request(url, { ...given, method, signal: signal ?? null, ...(dispatcher && { dispatcher }) })
       .then(resolve, reject)
       .finally(() => signal?.removeEventListener('abort', abort));
   });

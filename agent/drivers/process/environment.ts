@@ -1,4 +1,4 @@
-import nodePath, { type PlatformPath } from 'node:path';
+import nodePath from 'node:path';
 
 import { GPU_LIBRARY_PATH, GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
@@ -46,7 +46,7 @@ export function relocated(
   variables: Readonly<Record<string, string>>,
   { work, environment }: NonNullable<ProcessTree['places']>,
   programs?: string,
-  paths: PlatformPath = nodePath,
+  paths: typeof nodePath.posix = nodePath,
 ): Record<string, string> {
   const start = new RegExp(`^(/work|${ENVIRONMENT_PATH})(?=/|$)`);
   const place = (entry: string): string => paths.normalize(entry.replace(start, (found) => (found === '/work' ? work : environment)));

@@ -58,7 +58,8 @@ const pool = new Piscina({
 const controlChannel = new MessageChannel();
 const streamChannel = new MessageChannel();
 const ports: WorkerPorts = { control: controlChannel.port2, stream: streamChannel.port2, busy: newBusyFlag() };
-const served = pool.run(ports, { transferList: [ports.control, ports.stream] });
+// Piscina takes the type of this list from the wrong overload of `postMessage`.
+const served = pool.run(ports, { transferList: [ports.control, ports.stream] as never });
 const stream = streamChannel.port1;
 // Node's ports are event targets, which is all that comlink uses.
 const control: Remote<WorkerControl> = wrap<WorkerControl>(controlChannel.port1);

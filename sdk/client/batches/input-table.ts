@@ -10,7 +10,8 @@ import { columnNameOf, linesOf, usedWidthOf } from '../pack/csv-layout.ts';
 import { checkRecord, type CsvRecord, delimiterOf, headerOf, readRecords } from '../pack/csv-table.ts';
 import { findEach, placeOf } from '../pack/find-inputs.ts';
 import { parseLine } from '../pack/jsonl-table.ts';
-import { leftOutLines, type Packing, TOOL_FILE, unreadableReason, withPath } from '../pack/packing.ts';
+import { unreadableReason } from '../pack/left-out.ts';
+import { leftOutLines, type Packing, TOOL_FILE, withPath } from '../pack/packing.ts';
 import { lineError, MAX_LINE_BYTES, readWhole, type TextSource, type WholeText } from '../pack/read-lines.ts';
 import { withholdSecrets } from '../pack/workdir/withhold.ts';
 

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { posix } from 'node:path';
@@ -6,7 +5,7 @@ import { pipeline, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { createGunzip } from 'node:zlib';
 
-import { Parser, type ReadEntry } from 'tar';
+import type { EntryData } from 'tar';
 
 import { cutEntries } from '#contract/data/cut-tree.ts';
 import { type ByteFile, bytesFile, concatFiles, sliceFile } from '#contract/gguf/gguf-writer.ts';
@@ -16,6 +15,7 @@ import type { Entry } from '#runtime/files/file-entry.ts';
 import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import type { Spool } from '#runtime/files/spool.ts';
+import { TarReader } from '#runtime/files/tar-reader.ts';
 
 import { isPackageSource, isSecretFile, START_BYTES, textOf } from '../file-rules/secrets.ts';
 import { counted, sizeText } from './amounts.ts';
@@ -32,7 +32,6 @@ import { REASONS } from './walk-files.ts';
 const BOMB_BYTES = 100 * MIB;
 const BOMB_RATIO = 200;
 
-const FILE_TYPES: ReadonlySet<string> = new Set(['File', 'OldFile', 'ContiguousFile']);
 const REPACK = 'create the archive with `tar -czf FILE -C FOLDER .` from regular files, or name the folder itself';
 
 export interface PackedArchive {
@@ -72,6 +71,7 @@ export async function packArchive(packing: Packing, location: string, name: stri
   } catch (error) {
     if (error instanceof FileSetError) throw archive.refusal(`has the entry ${error.message}`);
     if ((error as NodeJS.ErrnoException).code?.startsWith('Z_') === true) throw archive.refusal('is damaged or cut off');
+    if (error instanceof Error && 'tarCode' in error) throw archive.refusal(`is damaged or not a tar archive (${error.message})`);
     throw error;
   }
 }
@@ -93,30 +93,24 @@ class Archive {
   readonly #name: string;
   readonly #spool: Spool;
   readonly #maxBytes: number;
-  readonly #parser = new Parser({ strict: true, brotli: false, zstd: false });
+  readonly #reader: TarReader;
   readonly #entries = new Map<string, Entry>();
   /** Where the contents of each file start in the spool. */
   readonly #starts = new Map<string, number>();
-  #head = Buffer.alloc(0);
   #readBytes = 0;
   #declaredBytes = 0;
-  #hasEnded = false;
 
   constructor(name: string, spool: Spool, maxBytes: number) {
     this.#name = name;
     this.#spool = spool;
     this.#maxBytes = maxBytes;
-    // The parser is synchronous on uncompressed input, so what these listeners throw comes out of `write`.
-    this.#parser.on('entry', (entry: ReadEntry) => this.#add(entry));
-    this.#parser.on('eof', () => void (this.#hasEnded = true));
-    this.#parser.on('ignoredEntry', ({ path }: ReadEntry) => {
-      throw this.#entryRefusal(path, 'it is a sparse file, has an unknown type, or has an oversized header');
-    });
-    this.#parser.on('meta', (text: string) => {
-      if (/^\d+ GNU\.sparse\./m.test(text)) throw this.refusal('contains a sparse file');
-    });
-    this.#parser.on('error', ({ message }: Error) => {
-      throw this.refusal(`is damaged or not a tar archive (${message})`);
+    this.#reader = new TarReader(spool, {
+      onEntry: (entry, kind) => this.#add(entry, kind),
+      onFile: ({ path: given, size, mode = 0 }, { start, sha256 }) => {
+        const path = normalised(given);
+        this.#starts.set(path, start);
+        this.#entries.set(path, { type: 'file', path, size, sha256, executable: (mode & 0o100) !== 0 });
+      },
     });
   }
 
@@ -125,17 +119,11 @@ class Archive {
   }
 
   write(chunk: Buffer): void {
-    if (this.#head.length < 4) {
-      this.#head = Buffer.concat([this.#head, chunk.subarray(0, 4)]);
-      // The parser would decompress gzip and zstd by itself, without a bound.
-      if (/^(1f8b|28b52ffd)/.test(this.#head.toString('hex'))) throw this.refusal('is compressed twice, or not with gzip');
-    }
+    if (this.#readBytes === 0 && /^(1f8b|28b52ffd)/.test(chunk.toString('hex', 0, 4)))
+      throw this.refusal('is compressed twice, or not with gzip');
     this.#readBytes += chunk.length;
     this.#checkSize(this.#readBytes);
-    // Block by block, so that the parser gets nothing after the end mark.
-    let at = 0;
-    for (; at < chunk.length && !this.#hasEnded; at += 512) this.#parser.write(chunk.subarray(at, at + 512));
-    if (chunk.subarray(at).some((byte) => byte !== 0)) throw this.refusal('has data after its end');
+    if (this.#reader.write(chunk).some((byte) => byte !== 0)) throw this.refusal('has data after its end');
   }
 
   /** Removes what the job excludes, and the files that look secret. */
@@ -154,7 +142,7 @@ class Archive {
 
   /** The sorted entries. A folder that has contents needs no entry. */
   finish(): Entry[] {
-    if (!this.#hasEnded) throw this.refusal('is cut off or not a tar archive');
+    if (!this.#reader.hasEnded) throw this.refusal('is cut off or not a tar archive');
     const parents = new Set([...this.#entries.keys()].flatMap(parentsOf));
     return sortEntries([...this.#entries.values()].filter(({ type, path }) => type !== 'folder' || !parents.has(path)));
   }
@@ -175,24 +163,24 @@ class Archive {
     });
   }
 
-  #add(entry: ReadEntry): void {
+  #add(entry: EntryData, kind: 'file' | 'other' | 'unreadable'): void {
     const path = normalised(entry.path);
     const refuse = (problem: string): GridError => this.#entryRefusal(entry.path, problem);
     const { type, size, linkpath: target = '' } = entry;
     const isFolder = type === 'Directory';
-    if (path === '' && isFolder) return entry.resume();
+    if (kind === 'unreadable') throw refuse('it is a sparse file, or has an unknown type');
+    if (path === '' && isFolder) return;
     const problem = outputPathProblem(path) ?? (type === 'SymbolicLink' ? linkProblem(path, target) : null);
     if (problem !== null) throw refuse(problem);
     const earlier = this.#entries.get(path);
     if (earlier !== undefined && !(isFolder && earlier.type === 'folder')) throw refuse('the path is repeated');
-    if (!Number.isSafeInteger(size) || size < 0) throw refuse('its size is not valid');
     if (this.#entries.size === MAX_FILE_SET_ENTRIES) {
       const message = `${this.#name} has more than ${counted(MAX_FILE_SET_ENTRIES, 'file')} and folders, the limit of a bundle`;
       throw new GridError('TOO_LARGE', message, { fix: 'leave out what the job does not need' });
     }
     this.times.set(path, entry.mtime?.getTime() || 0);
-    if (FILE_TYPES.has(type)) return this.#addFile(path, entry);
-    if (isFolder) this.#entries.set(path, { type: 'folder', path });
+    if (kind === 'file') this.#checkSize((this.#declaredBytes += size));
+    else if (isFolder) this.#entries.set(path, { type: 'folder', path });
     else if (type === 'SymbolicLink') this.#entries.set(path, { type: 'link', path, target });
     else if (type === 'Link') {
       const original = this.#entries.get(normalised(target));
@@ -201,21 +189,6 @@ class Archive {
       this.#entries.set(path, { ...original, path });
       this.#starts.set(path, this.#starts.get(original.path) ?? 0);
     } else throw refuse('it is a device, a FIFO or another special file');
-    entry.resume();
-  }
-
-  #addFile(path: string, entry: ReadEntry): void {
-    const { size, mode = 0 } = entry;
-    this.#checkSize((this.#declaredBytes += size));
-    this.#starts.set(path, this.#spool.size);
-    const hash = createHash('sha256');
-    entry.on('end', () =>
-      this.#entries.set(path, { type: 'file', path, size, sha256: hash.digest('hex'), executable: (mode & 0o100) !== 0 }),
-    );
-    entry.on('data', (chunk: Buffer) => {
-      hash.update(chunk);
-      this.#spool.write(chunk);
-    });
   }
 }
 

@@ -34,7 +34,7 @@ async function scene() {
   await writeFile(path.join(cwd, 'build/a.so.1.0'), LIBRARY);
   for (const [target, link] of Object.entries({ 'a.so.1.0': 'a.so.1', 'a.so.1': 'a.so' }))
     await symlink(target, path.join(cwd, 'build', link));
-  const archive = await create({ cwd, gzip: true }, ['build']).concat();
+  const archive = Buffer.concat(await Array.fromAsync(create({ cwd, gzip: true }, ['build'])));
   const server = await serveFile(archive);
   const archives = [{ url: `${server.url}/a.tar.gz`, sha256: sha256Hex(archive), size: archive.length, files: '*' }];
   for (const engine of ENGINES) await cp(pinsOf(engine, path.resolve(import.meta.dirname, '../../..')), pinsOf(engine, cwd));

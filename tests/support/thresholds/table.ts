@@ -68,7 +68,7 @@ export const COMPARED: readonly Compared[] = [
 
 const PYTHON = 'sdk/python/src/corpgrid';
 const TABLES = 'tests/unit/gateway/tables/table-builder.test.ts › reports a result with too many %s';
-const TIMES = 'tests/unit/sdk/client/pack/file-attributes.test.ts › keeps the times of %i files';
+const TIMES = 'tests/unit/sdk/client/pack/time-limits.test.ts › keeps the times of %i files';
 const LOGS = 'tests/unit/agent/attempt/attempt-reporter.test.ts › keeps the head and the tail of a stream';
 const WASM = 'tests/unit/agent/drivers/wasm/warm-runner.slow.test.ts';
 const OVERLAY = 'tests/unit/agent/drivers/process/regular-inputs.test.ts › give the local result of %s';

@@ -1,6 +1,6 @@
 import { readFile, writeFile } from 'node:fs/promises';
 
-import { Parser } from 'tar/parse';
+import { entriesSync } from 'tar';
 import { describe, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
@@ -40,19 +40,13 @@ async function firstArchive(bytes: Buffer, damagedAt: number | null, outputPatte
   ];
   const jobs = { shardReports: async () => reports, receipts: async () => [] };
   const job = { id: 'job', name: 'job', state: 'done', shards: 2, reasons: [], hasOutputs: outputPatterns !== undefined };
-  const files: Record<string, string> = {};
-  const parser = new Parser({
-    onReadEntry(entry) {
-      const name = entry.path.slice('job-results/'.length);
-      entry.on('data', (chunk: Buffer) => (files[name] = (files[name] ?? '') + chunk.toString()));
-    },
-  });
+  const chunks: Buffer[] = [];
   await new ResultsArchive(
     { jobs, objects: withVerifiedReads(disk, { error() {} }) } as unknown as ArchiveSource,
     job as unknown as JobSummary,
-    async (chunk) => void parser.write(Buffer.from(chunk)),
+    async (chunk) => void chunks.push(Buffer.from(chunk)),
   ).write();
-  return files;
+  return Object.fromEntries(Array.from(entriesSync(chunks), (entry) => [entry.path.slice('job-results/'.length), entry.text()]));
 }
 
 describe.each([MAX_BUFFERED_BYTES, MAX_BUFFERED_BYTES + 1])('the first archive with an output of %i bytes', (size) => {

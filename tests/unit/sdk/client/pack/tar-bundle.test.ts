@@ -53,7 +53,7 @@ describe('a tar archive as the working directory', () => {
     ['has the entry "c": it is a device', archive(entry({ path: 'c', type: 'CharacterDevice' }))],
     ['has the entry "f": it is a device, a FIFO', archive(entry({ path: 'f', type: 'FIFO' }))],
     ['it is a sparse file', archive(entry({ path: 'a', type: 'SparseFile' }))],
-    ['contains a sparse file', archive(entry({ path: 'p', type: 'ExtendedHeader' }, '22 GNU.sparse.major=1\n'), file('a'))],
+    ['it is a sparse file', archive(entry({ path: 'p', type: 'ExtendedHeader' }, '22 GNU.sparse.major=1\n'), file('a'))],
     ['the path is repeated', archive(file('a'), file('./a'))],
     ['expands to more than 100 MiB, over 200 times its own size', archive(entry({ path: 'a', size: 2 * 1024 ** 3 }))],
     ['is compressed twice', gzipSync(good)],
