@@ -39,6 +39,7 @@ describe('a tar archive as the working directory', () => {
   });
 
   const good = archive(file('a', 'x'.repeat(2000)));
+  const SPARSE_FIELDS = '22 GNU.sparse.major=1\n22 GNU.sparse.minor=0\n25 GNU.sparse.realsize=1\n';
   const flipped = file('a').fill('b', 0, 1);
   it.each<[string, Buffer]>([
     ['has the entry "../a": the path contains ".."', archive(file('../a'))],
@@ -53,7 +54,7 @@ describe('a tar archive as the working directory', () => {
     ['has the entry "c": it is a device', archive(entry({ path: 'c', type: 'CharacterDevice' }))],
     ['has the entry "f": it is a device, a FIFO', archive(entry({ path: 'f', type: 'FIFO' }))],
     ['it is a sparse file', archive(entry({ path: 'a', type: 'SparseFile' }))],
-    ['it is a sparse file', archive(entry({ path: 'p', type: 'ExtendedHeader' }, '22 GNU.sparse.major=1\n'), file('a'))],
+    ['it is a sparse file', archive(entry({ path: 'p', type: 'ExtendedHeader' }, SPARSE_FIELDS), file('a', '0\n'))],
     ['the path is repeated', archive(file('a'), file('./a'))],
     ['expands to more than 100 MiB, over 200 times its own size', archive(entry({ path: 'a', size: 2 * 1024 ** 3 }))],
     ['is compressed twice', gzipSync(good)],
