@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
@@ -131,7 +131,7 @@ beforeAll(async () => {
 afterAll(() => grid.end());
 
 it('every captured run prints what the local run prints, without a warning', LONG, async () => {
-  const property = fc.asyncProperty(scenario, async (generated) => {
+  const property = fc.property(scenario, async (generated) => {
     for await (const { code, stdout, warnings, local, stderr } of runsOf(generated, grid, '--capture'))
       expect({ code, stdout, warnings }, stderr).toEqual({ code: 0, stdout: local, warnings: [] });
   });
@@ -149,7 +149,7 @@ it('every plain run prints what the local run prints or fails, and few fail', LO
   let runs = 0;
   // A plain job has no caches of the home folder, and asks before it sends other hidden paths of it.
   const visible = scenario.map((generated): Scenario => JSON.parse(JSON.stringify(generated).replaceAll(HIDDEN_IN_HOME, 'dot-')));
-  const property = fc.asyncProperty(visible, async (generated) => {
+  const property = fc.property(visible, async (generated) => {
     for await (const { code, stdout, warnings, local, stderr } of runsOf(generated, grid, '')) {
       runs += 1;
       if (code === 1) failures.push(stderr);

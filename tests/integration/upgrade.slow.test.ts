@@ -247,7 +247,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     const message = objectOf(fc.oneof(scalar, fc.uint8Array(), fc.array(objectOf(scalar, 3)), objectOf(scalar, 100)), 5);
     // One connection, so that record ids are reused. Its peer either has the release's own encoder, or the current one.
     const [current, own, ofCurrent, ofOwn] = [createCodec(), release.createCodec(), release.createCodec(), release.createCodec()];
-    for (const batch of fc.sample(fc.array(message), { seed: 1, numRuns: 200 }))
+    for (const batch of await fc.sample(fc.array(message), { seed: 1, numRuns: 200 }))
       assert.deepStrictEqual(ofCurrent.decode(current.encode(batch)), ofOwn.decode(own.encode(batch)));
   });
 

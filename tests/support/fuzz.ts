@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { z } from 'zod';
 
 /** Generators of bad input for property tests. None of them produces a URL, so no test reaches another host. */

@@ -18,4 +18,4 @@ accessSuite(() => scene);
 rolesSuite(() => scene);
 errorsSuite(() => scene);
 badInputSuite(() => scene, 3);
-linkSuite(() => scene, 1);
+await linkSuite(() => scene, 1);

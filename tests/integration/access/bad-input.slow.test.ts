@@ -11,4 +11,4 @@ beforeAll(async () => {
 afterAll(() => scene.end());
 
 badInputSuite(() => scene, 60);
-linkSuite(() => scene, 10);
+await linkSuite(() => scene, 10);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 
 import { MAX_JSON_DEPTH } from '#contract/json-depth.ts';
@@ -91,7 +91,7 @@ export function badInputSuite(sceneOf: () => Scene, runs: number): void {
       const scene = sceneOf();
       const valid = await requestOf(scene, route, route === 'POST /api/jobs' ? { ...row, body: submission } : row);
       const key = row.access === 'admin' || row.access === 'wholeTenant' ? scene.keys.admin : scene.keys.owner;
-      const property = fc.asyncProperty(await variantsOf(valid, row), async ({ body, ...request }) => {
+      const property = fc.property(await variantsOf(valid, row), async ({ body, ...request }) => {
         expectNoFailure(await send(scene, key, { ...request, body: typeof body === 'string' ? renamed(body, valid.body) : body }));
       });
       await fc.assert(property, runsFor(valid.body));
@@ -101,7 +101,7 @@ export function badInputSuite(sceneOf: () => Scene, runs: number): void {
       const scene = sceneOf();
       const socket = await scene.connect(scene.keys.owner);
       const valid = await bodyOf(scene, row);
-      const property = fc.asyncProperty(mutated(valid), async (payload) =>
+      const property = fc.property(mutated(valid), async (payload) =>
         expectNoFailure(await emit(socket, event, renamed(toJson(payload), valid))),
       );
       await fc.assert(property, runsFor(valid));

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 
@@ -104,8 +104,8 @@ async function faultyAgent(scene: Scene, givenHello?: unknown) {
 }
 
 /** @param rounds sessions per type of message; each gets a few messages */
-export function linkSuite(sceneOf: () => Scene, rounds: number): void {
-  const seeds = fc.sample(fc.integer(), rounds);
+export async function linkSuite(sceneOf: () => Scene, rounds: number): Promise<void> {
+  const seeds = await fc.sample(fc.integer(), { numRuns: rounds });
 
   describe('a faulty agent', () => {
     afterEach(() => expect(sceneOf().errors.splice(0), 'errors in the coordinator’s log').toEqual([]));
@@ -116,18 +116,18 @@ export function linkSuite(sceneOf: () => Scene, rounds: number): void {
       onTestFinished(agent.close);
       await agent.settle();
       const work = await agent.work();
-      const messages = fc.sample(acceptedBy(schema, work.known), { numRuns: 8, seed });
+      const messages = await fc.sample(acceptedBy(schema, work.known), { numRuns: 8, seed });
       for (const message of messages) agent.send(message);
       await agent.settle();
       // A malformed message ends the session, so it goes last.
-      for (const message of fc.sample(mutated(messages[0]), { numRuns: 1, seed })) agent.send({ ...(message as object) });
+      for (const message of await fc.sample(mutated(messages[0]), { numRuns: 1, seed })) agent.send({ ...(message as object) });
       await agent.settle();
       await work.end();
     });
 
     it.each(seeds)('cannot crash the coordinator with its hello (seed %i)', async (seed) => {
       const scene = sceneOf();
-      for (const hello of fc.sample(acceptedBy(AgentHello), { numRuns: 4, seed })) {
+      for (const hello of await fc.sample(acceptedBy(AgentHello), { numRuns: 4, seed })) {
         const agent = await faultyAgent(scene, hello);
         onTestFinished(agent.close);
         for (const path of ['/api/devices', '/api/cluster', '/api/models', '/v1/models']) await scene.admin.get(path);

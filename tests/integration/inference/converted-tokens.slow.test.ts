@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { getLlama, type Llama, LlamaLogLevel, readGgufFileInfo } from 'node-llama-cpp';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
@@ -32,7 +32,7 @@ let texts: string[] = [];
 beforeAll(async () => {
   llama = await getLlama({ gpu: false, build: 'never', skipDownload: true, progressLogs: false, logLevel: LlamaLogLevel.error });
   const read = (file: string): string => readFileSync(path.join(llamaCppModels(), file), 'utf8');
-  const generated = fc.sample(fc.array(fc.constantFrom(...PIECES), { minLength: 1, maxLength: 12 }), { seed: 1, numRuns: 1_000 });
+  const generated = await fc.sample(fc.array(fc.constantFrom(...PIECES), { minLength: 1, maxLength: 12 }), { seed: 1, numRuns: 1_000 });
   texts = [
     ...read('ggml-vocab-llama-spm.gguf.inp').split('\n__ggml_vocab_test__\n'),
     ...read('templates/Qwen-Qwen3-0.6B.jinja').split('\n'),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
@@ -15,8 +15,8 @@ it('keeps the spelling of numbers, and leaves numbers in names and strings alone
   ]);
 });
 
-it('gives back any JSON', () => {
-  fc.assert(
+it('gives back any JSON', async () => {
+  await fc.assert(
     fc.property(fc.json(), (text) => {
       expect(spelledText(parseSpelled(`[${text}]`))).toBe(`[${text}]`);
     }),

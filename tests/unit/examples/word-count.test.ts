@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { exampleModule, framed, runModule } from '#tests/support/run-module.ts';
@@ -47,8 +47,8 @@ function prose(size: number): string {
 }
 
 describe('count', () => {
-  it('agrees with plain JavaScript on any text', () => {
-    fc.assert(
+  it('agrees with plain JavaScript on any text', async () => {
+    await fc.assert(
       fc.property(TEXT, (text) => count(text).toString() === expected(text)),
       { numRuns: 200, seed: 11 },
     );
@@ -87,8 +87,8 @@ describe('count', () => {
 });
 
 describe('merge', () => {
-  it('merges the counts of parts into the count of the whole, for any split', () => {
-    fc.assert(
+  it('merges the counts of parts into the count of the whole, for any split', async () => {
+    await fc.assert(
       fc.property(fc.array(TEXT, { maxLength: 6 }), (texts) => merge(...texts.map(count)).equals(count(texts.join('\n')))),
       { numRuns: 100, seed: 12 },
     );

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { gzipSync } from 'node:zlib';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 
@@ -83,33 +83,33 @@ const { schema: anySchema } = fc.letrec<{ schema: unknown }>((tie) => {
 
 export function parsersSuite(numRuns: number): void {
   describe('on damaged input', () => {
-    it('the GGUF parser returns a usable header or refuses the model', () => {
+    it('the GGUF parser returns a usable header or refuses the model', async () => {
       const model = encodeGguf(tinyLlama());
       const property = fc.property(fc.oneof(corrupted(model, 700), corrupted(model, 12_000)), (bytes) =>
         acceptsOrRefuses(BadGguf, () => {
           expect(estimateModelMemory(parseGgufHeader(sourceOf(bytes)), { contextSize: 64, sequences: 1 })).toBeGreaterThan(0);
         }),
       );
-      fc.assert(property, { numRuns, endOnFailure: true });
+      await fc.assert(property, { numRuns, endOnFailure: true });
     });
 
-    it('the GGUF parser accepts or refuses an adapter', () => {
+    it('the GGUF parser accepts or refuses an adapter', async () => {
       const base = readGgufFrame(sourceOf(encodeGguf(tinyLlama())));
       const adapter = encodeGguf(randomAdapter([{ name: 'blk.0.attn_q.weight', shape: [64, 64] }]));
       expect(() => checkAdapter(readGgufFrame(sourceOf(adapter)), base)).not.toThrow();
       const property = fc.property(corrupted(adapter, 400), (bytes) =>
         acceptsOrRefuses(BadGguf, () => checkAdapter(readGgufFrame(sourceOf(bytes)), base)),
       );
-      fc.assert(property, { numRuns, endOnFailure: true });
+      await fc.assert(property, { numRuns, endOnFailure: true });
     });
 
-    it('the WebAssembly parser returns a valid module or a reason', () => {
+    it('the WebAssembly parser returns a valid module or a reason', async () => {
       const module = readFileSync(path.join(import.meta.dirname, '../../../examples/word-count/word-count.wasm'));
       const property = fc.property(fc.oneof(corrupted(module, 400), corrupted(module)), (bytes) => {
         const verdict = validateModule(bytes, { memoryMiB: 256 });
         expect(verdict.ok ? WebAssembly.validate(verdict.module) : verdict.reason !== '').toBe(true);
       });
-      fc.assert(property, { numRuns });
+      await fc.assert(property, { numRuns });
     });
 
     it('the export reader returns the lines that were written or BAD_EXPORT', async () => {
@@ -130,7 +130,7 @@ export function parsersSuite(numRuns: number): void {
         await checkDump(file);
         return (await Array.fromAsync(readDump(file))).map(({ json }) => parseLine(z.string(), json));
       }
-      const property = fc.asyncProperty(files, async (bytes) => {
+      const property = fc.property(files, async (bytes) => {
         writeFileSync(file, bytes);
         const outcome = await read().catch((error: unknown) => (error instanceof GridError ? error.code : error));
         expect([['jobs'], 'BAD_EXPORT']).toContainEqual(outcome);
@@ -138,25 +138,25 @@ export function parsersSuite(numRuns: number): void {
       await fc.assert(property, { numRuns });
     });
 
-    it('the grammar compiler returns a grammar or refuses the schema', () => {
+    it('the grammar compiler returns a grammar or refuses the schema', async () => {
       const withinLimit = anySchema.map((schema): unknown => JSON.parse(toJson(schema))).filter((schema) => !isTooDeep(schema));
       const property = fc.property(withinLimit, fc.boolean(), (schema, isStrict) =>
         acceptsOrRefuses(UnsupportedAnswer, () => expect(answerGrammar({ schema, isStrict, toolSchemas: [] })).toContain('root ::=')),
       );
-      fc.assert(property, { numRuns: 5 * numRuns });
+      await fc.assert(property, { numRuns: 5 * numRuns });
     });
 
     it.each([
       ['the coordinator', FromAgent, readFromAgent],
       ['an agent', ToAgent, readToAgent],
-    ] as const)('%s reads a link message exactly when its schema accepts it', (_reader, schema, read) => {
+    ] as const)('%s reads a link message exactly when its schema accepts it', async (_reader, schema, read) => {
       const messages = fc.oneof(...schema.options.map((option) => acceptedBy(option))).chain((message) => mutated(message));
       const property = fc.property(messages, (message) => {
         const { success, data } = schema.safeParse(message);
         if (success) expect(read(message)).toEqual(data);
         else expect(() => read(message)).toThrow(z.ZodError);
       });
-      fc.assert(property, { numRuns });
+      await fc.assert(property, { numRuns });
     });
   });
 }

@@ -21,20 +21,23 @@ describe('admissible', () => {
   });
   const assignments = array(record({ shardId: nat(6), device }), { maxLength: 40 });
 
-  it.each([[[]], [['job']]])('admits what a shard needs and nothing that is barred, with these jobs accepting any machine: %j', (any) => {
-    assert(
-      property(candidates, uniqueArray(device), assignments, (open, offered, asked) => {
-        const rows = open.map((row) => ({ ...row, job: 'job', partition: 0, index: row.shardId, priority: 0 }));
-        const taken = admitAssignments(rows, { devices: offered, takeAny: new Set<string>(any), quotas: NO_QUOTAS }, asked);
-        for (const row of rows) {
-          const devices = taken.filter(({ candidate }) => candidate.shardId === row.shardId).map((each) => each.device);
-          const may = new Set(asked.filter(({ shardId }) => shardId === row.shardId).map((each) => each.device));
-          const able = [...may].filter((each) => (any.length > 0 || offered.includes(each)) && !row.barred.includes(each));
-          // The first requested devices, each once, up to the number needed.
-          expect(devices).toEqual(able.slice(0, row.wanted));
-        }
-        expect(taken.every(({ candidate }) => rows.some((row) => row === candidate))).toBe(true);
-      }),
-    );
-  });
+  it.each([[[]], [['job']]])(
+    'admits what a shard needs and nothing that is barred, with these jobs accepting any machine: %j',
+    async (any) => {
+      await assert(
+        property(candidates, uniqueArray(device), assignments, (open, offered, asked) => {
+          const rows = open.map((row) => ({ ...row, job: 'job', partition: 0, index: row.shardId, priority: 0 }));
+          const taken = admitAssignments(rows, { devices: offered, takeAny: new Set<string>(any), quotas: NO_QUOTAS }, asked);
+          for (const row of rows) {
+            const devices = taken.filter(({ candidate }) => candidate.shardId === row.shardId).map((each) => each.device);
+            const may = new Set(asked.filter(({ shardId }) => shardId === row.shardId).map((each) => each.device));
+            const able = [...may].filter((each) => (any.length > 0 || offered.includes(each)) && !row.barred.includes(each));
+            // The first requested devices, each once, up to the number needed.
+            expect(devices).toEqual(able.slice(0, row.wanted));
+          }
+          expect(taken.every(({ candidate }) => rows.some((row) => row === candidate))).toBe(true);
+        }),
+      );
+    },
+  );
 });

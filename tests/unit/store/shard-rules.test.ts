@@ -91,8 +91,8 @@ const change = oneof(
 const history = array(oneof(change, constant('lease' as const)), { maxLength: 60 });
 
 describe('the rules of a shard', () => {
-  it('keep enough attempts outstanding while it is open, and none afterwards, for any history', () => {
-    assert(
+  it('keep enough attempts outstanding while it is open, and none afterwards, for any history', async () => {
+    await assert(
       property(history, (steps) => {
         const scene = new OneShard();
         for (const step of steps) {
@@ -112,8 +112,8 @@ describe('the rules of a shard', () => {
     );
   });
 
-  it('are idempotent, and a change that is not applied changes nothing', () => {
-    assert(
+  it('are idempotent, and a change that is not applied changes nothing', async () => {
+    await assert(
       property(history, change, (steps, last) => {
         const scene = new OneShard();
         for (const step of steps) {
@@ -134,10 +134,10 @@ describe('the rules of a shard', () => {
     );
   });
 
-  it('never move an attempt or a shard backwards', () => {
+  it('never move an attempt or a shard backwards', async () => {
     const rank = { leased: 0, suspect: 1, expired: 2, voted: 3, refused: 3, failed: 3, released: 3 };
     const shardRank = { blocked: 0, pending: 0, leased: 1, voting: 2, provisional: 3, sealed: 4, failed: 4 };
-    assert(
+    await assert(
       property(history, (steps) => {
         const scene = new OneShard();
         for (const step of steps) {

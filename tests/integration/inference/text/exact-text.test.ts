@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
@@ -12,7 +12,7 @@ it.each(['llama', 'gemma4', 'llama-bpe', 'falcon', 'qwen2'])(
   'a vocabulary of the kind %s returns every text, whole and streamed',
   async (kind) => {
     const loaded = await open(smallVocabulary(kind));
-    fc.assert(
+    await fc.assert(
       fc.property(texts, (part) => {
         // SentencePiece adds a space after an added token.
         const text = kind === 'llama' ? part.replaceAll('é!', 'é') : part;

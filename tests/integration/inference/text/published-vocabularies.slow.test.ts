@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
@@ -31,7 +31,7 @@ const TOKENS_AT_ONCE = 2_000;
 
 it.each([...COMPARED, ...OTHERS])('the vocabulary %s returns every text, whole and streamed', async (name) => {
   const loaded = await open(await publishedVocabulary(name));
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (text) => {
       const tokens = loaded.model.tokenize(text);
       expect(loaded.exactText.textOf(tokens)).toBe(text);
@@ -47,7 +47,7 @@ it.skipIf(LLAMA_SERVER === undefined).each(COMPARED)('every token of %s has the 
   const { model: server } = await modelOnTrial(loaded.modelPath, { engine });
   await server.load();
   const all = [...loaded.model.iterateAllTokens()];
-  const lists = fc.sample(texts, { seed: 1, numRuns: 50 }).map((text) => loaded.model.tokenize(text));
+  const lists = (await fc.sample(texts, { seed: 1, numRuns: 50 })).map((text) => loaded.model.tokenize(text));
   for (let from = 0; from < all.length; from += TOKENS_AT_ONCE) lists.push(all.slice(from, from + TOKENS_AT_ONCE));
   const isText = (token: Token): boolean => {
     const { control, unknown } = loaded.model.getTokenAttributes(token);

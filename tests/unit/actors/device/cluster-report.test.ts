@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { clusterReport } from '#actors/device/cluster-report.ts';
@@ -33,7 +33,7 @@ describe('the cluster report', () => {
     ]);
   });
 
-  it('is the sum over its devices', () => {
+  it('is the sum over its devices', async () => {
     const backend = fc.constantFrom('cuda' as const, 'metal' as const, 'vulkan' as const);
     const machine = fc.record({
       cores: fc.integer({ min: 1, max: 64 }),
@@ -41,7 +41,7 @@ describe('the cluster report', () => {
       gpus: fc.array(backend, { maxLength: 4 }),
       taken: fc.nat(3),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(machine, { maxLength: 12 }), (machines) => {
         const ledgers = machines.map(({ cores, slots, gpus, taken }, n) => {
           const gpu = gpus.map((of) => ({ name: of, backend: of, memoryBytes: 8 * GIB }));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { Autoscale, type PoolLoad, TIMES } from '#actors/model-pool/autoscale.ts';
@@ -61,7 +61,7 @@ describe('the number of replicas', () => {
     expect(scale.decide({ ...LOAD, active: 0, now: started + TIMES.shrinkAfterMs })).toBeNull();
   });
 
-  it('never shrinks within a full quiet period after growing', () => {
+  it('never shrinks within a full quiet period after growing', async () => {
     const moment = fc.record({
       pause: fc.integer({ min: 0, max: 60_000 }),
       waiting: fc.integer({ min: 0, max: 20 }),
@@ -69,7 +69,7 @@ describe('the number of replicas', () => {
       coming: fc.integer({ min: 0, max: 1 }),
       share: fc.double({ min: 0, max: 1, noNaN: true }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(moment, { maxLength: 200 }), (moments) => {
         const scale = new Autoscale();
         let now = 0;

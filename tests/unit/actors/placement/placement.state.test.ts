@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { jainIndex } from '#tests/support/jain-index.ts';
@@ -237,10 +237,10 @@ describe('placement', () => {
     expect(state.freeSlots()).toBe(0);
   });
 
-  it('never gives a device more than its slots, a shard two attempts on one device, or a barred device anything', () => {
+  it('never gives a device more than its slots, a shard two attempts on one device, or a barred device anything', async () => {
     const device = fc.constantFrom('a', 'b', 'c', 'd');
     const wants = fc.array(fc.record({ wanted: fc.integer({ min: 1, max: 4 }), barred: fc.uniqueArray(device) }), { maxLength: 20 });
-    fc.assert(
+    await fc.assert(
       fc.property(wants, fc.dictionary(device, fc.integer({ min: 0, max: 5 })), (shards, slots) => {
         const state = stateOf(...Object.entries(slots).map(([id, n]) => node(id, { slots: n })));
         state.openJob(job('j'));

@@ -26,8 +26,8 @@ describe('belief in a result', () => {
     expect(mostBelieved([voice('a', 0.7, 'ann')])).toEqual({ group: 'a', belief: 0.7 });
   });
 
-  it('follows the formula for different principals', () => {
-    assert(
+  it('follows the formula for different principals', async () => {
+    await assert(
       property(array(opinion, { minLength: 1, maxLength: 9 }), (some) => {
         const opinions = some.map((o, n) => ({ ...o, principal: `p${n}` }));
         const best = mostBelieved(opinions);
@@ -37,8 +37,8 @@ describe('belief in a result', () => {
     );
   });
 
-  it('ignores the order of votes, and repeated equal votes of one principal', () => {
-    assert(
+  it('ignores the order of votes, and repeated equal votes of one principal', async () => {
+    await assert(
       property(array(opinion, { minLength: 2, maxLength: 9 }), (opinions) => {
         const best = mostBelieved(opinions);
         const again = mostBelieved([...opinions.toReversed(), ...opinions]);
@@ -47,10 +47,10 @@ describe('belief in a result', () => {
     );
   });
 
-  it('falls when a voter disagrees', () => {
+  it('falls when a voter disagrees', async () => {
     const sure = [voice('a', 0.9, 'ann'), voice('a', 0.9, 'ben')];
     const before = mostBelieved(sure)?.belief ?? 0;
-    assert(
+    await assert(
       property(shuffledSubarray([0.3, 0.5, 0.8], { minLength: 1 }), (credits) => {
         const others = credits.map((p, n) => voice('b', p, `other ${n}`));
         const after = mostBelieved([...sure, ...others]);

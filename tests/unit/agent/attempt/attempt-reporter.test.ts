@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { createAttemptReporter, progressIn } from '#agent/attempt/attempt-reporter.ts';
@@ -23,10 +23,10 @@ function reporting(resultLogBytes?: number) {
   return { reporter, sent, tick: runAll(timers), take: runAll(waiting) };
 }
 
-it('keeps the head and the tail of a stream at their offsets, however it is written and taken', () => {
+it('keeps the head and the tail of a stream at their offsets, however it is written and taken', async () => {
   const stream = Buffer.from(Array.from({ length: 3_000_000 }, (_, n) => n % 251));
   const steps = fc.array(fc.record({ size: fc.oneof(fc.nat(100), fc.nat(700_000)), takes: fc.boolean() }), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (writes) => {
       const buffer = new LogBuffer('stdout');
       const chunks: LogChunk[] = [];

@@ -184,10 +184,10 @@ describe('the strict reader of model files', () => {
     for (let length = 0; length < tensorsAt + 2000; length += 37) expect(refusal(sound.subarray(0, length)).code).toBe('MODEL_FAILED');
   });
 
-  it('never fails in any other way, whatever is wrong with the header', () => {
+  it('never fails in any other way, whatever is wrong with the header', async () => {
     const headerBytes = sound.subarray(0, tensorsAt + 2000);
     const change = fc.tuple(fc.integer({ min: 0, max: headerBytes.length - 8 }), fc.uint8Array({ minLength: 1, maxLength: 8 }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(change, { minLength: 1, maxLength: 4 }), (changes) => {
         const bytes = Buffer.from(sound);
         for (const [at, value] of changes) bytes.set(value, at);

@@ -44,13 +44,13 @@ describe('the output of a reasoning model', () => {
     [GPT_OSS, 'open', `${ANALYSIS}a${NEXT}fin`, '<think>a'],
   ];
 
-  it.each(CASES)('is converted to the common format, wherever it is split (%#)', (source, place, text, common) => {
+  it.each(CASES)('is converted to the common format, wherever it is split (%#)', async (source, place, text, common) => {
     const read = (pieces: readonly string[]): string => {
       const translator = formOf(source).translate(place);
       return pieces.map((piece) => translator.push(piece)).join('') + translator.end();
     };
     expect(read([text])).toBe(common);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.nat(text.length), { maxLength: 20 }), (cuts) => {
         const places = [0, ...cuts.toSorted((a, b) => a - b), text.length];
         expect(read(places.slice(1).map((end, index) => text.slice(places[index], end)))).toBe(common);

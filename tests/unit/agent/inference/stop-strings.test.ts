@@ -46,9 +46,9 @@ describe('stop strings', () => {
     expect(run(['\ude00'], ['\u{1F600}'])).toEqual({ text: '\u{1F600}', stopped: false });
   });
 
-  it('find what a search of the whole text finds', () => {
+  it('find what a search of the whole text finds', async () => {
     const letters = fc.string({ unit: fc.constantFrom('a', 'b', '\u{1F600}'), maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(
           letters.filter((stop) => stop !== ''),

@@ -3,7 +3,7 @@ import { cpSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -95,7 +95,7 @@ const STEP = fc.oneof(
 const SCRIPT = fc.array(STEP, { minLength: 1, maxLength: 4 }).map((steps) => steps.join('; '));
 
 it('continued sessions and --apply give the files of the same steps done locally', async () => {
-  const property = fc.asyncProperty(fc.array(fc.tuple(SCRIPT, fc.boolean()), { minLength: 2, maxLength: 3 }), async (days) => {
+  const property = fc.property(fc.array(fc.tuple(SCRIPT, fc.boolean()), { minLength: 2, maxLength: 3 }), async (days) => {
     const project = await projectOf(FILES);
     const local = await projectOf(FILES);
     for (const [script, applies] of days) {
@@ -112,7 +112,7 @@ it('continued sessions and --apply give the files of the same steps done locally
 });
 
 it('a merge with local edits loses no new contents of either side', async () => {
-  const property = fc.asyncProperty(SCRIPT, SCRIPT, async (remote, local) => {
+  const property = fc.property(SCRIPT, SCRIPT, async (remote, local) => {
     const project = await projectOf(FILES);
     const contentsOf = (folder: string) => Object.values(describeTree(folder));
     const original = contentsOf(project.folder);

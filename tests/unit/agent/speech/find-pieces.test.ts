@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { findPieces, levelsOf } from '#agent/speech/find-pieces.ts';
@@ -20,7 +20,7 @@ const piecesOf = (audio: Int16Array): number[][] =>
   findPieces(levelsOf([audio], audio.length), audio.length).map((span) => span.map((sample) => sample / SAMPLE_RATE));
 
 describe('the pieces of a recording', () => {
-  it('have every sentence whole and once, and at most 30 s', () => {
+  it('have every sentence whole and once, and at most 30 s', async () => {
     const sentence = fc.tuple(fc.constantFrom(0.3, 0.6, 2, 7), fc.integer({ min: 1, max: 9 }));
     const property = fc.property(fc.array(sentence, { minLength: 8, maxLength: 14 }), fc.constantFrom(0, 500), (timing, noise) => {
       let time = 0;
@@ -29,7 +29,7 @@ describe('the pieces of a recording', () => {
       for (const [start, end] of sentences) expect(pieces.filter(([from, to]) => from <= start && end <= to + 1e-9)).toHaveLength(1);
       expect(pieces.filter(([from, to], n) => to - from > 30.001 || from < (pieces[n - 1]?.[1] ?? 0))).toEqual([]);
     });
-    fc.assert(property, { numRuns: 6 });
+    await fc.assert(property, { numRuns: 6 });
   });
 
   it('lose nothing of speech without a pause', () => {

@@ -39,9 +39,9 @@ function changed(value: unknown): fc.Arbitrary<unknown> {
 
 it.each(CASES.map(([schema, read, sound]) => ({ schema, read, sound })))(
   'validates variations of a $sound.type as its schema does',
-  ({ schema, read, sound }) => {
+  async ({ schema, read, sound }) => {
     expect(read(sound)).toEqual(sound);
-    fc.assert(
+    await fc.assert(
       fc.property(changed(sound), (message) => {
         const { success, data } = schema.safeParse(message);
         if (success) expect(read(message)).toStrictEqual(data);

@@ -30,12 +30,12 @@ function joined<T extends { readonly type: string }>(parts: readonly T[], textOf
 }
 
 describe('reasoning markers in the text of an untrusted model', () => {
-  it('are parsed the same wherever the text is split, and no text is lost', () => {
+  it('are parsed the same wherever the text is split, and no text is lost', async () => {
     const read = (pieces: readonly string[]): ReasoningPart[] => {
       const splitter = new ReasoningSplitter();
       return [...pieces.flatMap((piece) => splitter.push(piece)), ...splitter.end()];
     };
-    fc.assert(
+    await fc.assert(
       fc.property(hostile, fc.array(fc.nat(), { maxLength: 30 }), (text, cuts) => {
         const parts = read(cutAt(text, cuts));
         expect(parts.map((part) => part.text).join('')).toBe(text);
@@ -45,13 +45,13 @@ describe('reasoning markers in the text of an untrusted model', () => {
     );
   });
 
-  it('are rendered the same wherever the text is split, as are the calls after them', () => {
+  it('are rendered the same wherever the text is split, as are the calls after them', async () => {
     const read = (pieces: readonly string[]): [string, string][] => {
       const reader = new AnswerReader({ thoughts: true, calls: true });
       const parts = [...pieces.flatMap((piece) => reader.push(piece)), ...reader.end()];
       return joined(parts, (part) => (part.type === 'call' ? part.name : part.text));
     };
-    fc.assert(
+    await fc.assert(
       fc.property(hostile, fc.array(fc.nat(), { maxLength: 30 }), (text, cuts) => {
         expect(read(cutAt(text, cuts))).toEqual(read([text]));
       }),

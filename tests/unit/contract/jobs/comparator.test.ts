@@ -60,12 +60,12 @@ describe('two outputs are the same', () => {
     expect(same(f32, single(1), single(1 + 2 ** -22))).toBe(false);
   });
 
-  it('never for bytes that the comparator cannot read, and reading fails in no other way', () => {
+  it('never for bytes that the comparator cannot read, and reading fails in no other way', async () => {
     const deep = `${'['.repeat(50_000)}${']'.repeat(50_000)}`;
     for (const text of ['', '{', 'NaN', '{"a":1', deep]) expect(same(absolute, text, `${text} `)).toBe(false);
     expect(readComparable(absolute, new Uint8Array([0xff, 0xfe]))).toBeNull();
     expect(readComparable(absolute, new Uint8Array(COMPARABLE_BYTES + 1).fill(0x31))).toBeNull();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array(), fc.constantFrom(json, absolute, relative, ulp), (bytes, comparator) => {
         readComparable(comparator, bytes);
       }),
@@ -88,10 +88,10 @@ describe('votes are grouped', () => {
     expect(groupsOf(absolute, [a, b, c])).toEqual([a.sha256, a.sha256, c.sha256]);
   });
 
-  it('the same way in any order, with every member near the first', () => {
+  it('the same way in any order, with every member near the first', async () => {
     const ballots = fc.uniqueArray(fc.integer({ min: 0, max: 40 }), { minLength: 1, maxLength: 9 });
-    fc.assert(
-      fc.property(ballots, fc.infiniteStream(fc.nat()), (steps, order) => {
+    await fc.assert(
+      fc.property(ballots, fc.iterator(fc.nat(), { minLength: Infinity }), (steps, order) => {
         const votes = steps.map((step, n) => vote(n + 1, (step / 250).toFixed(3)));
         const groups = new Map(votes.map((one, n) => [one, groupsOf(absolute, votes)[n]]));
         const shuffled = votes.map((one) => ({ one, at: order.next().value })).sort((x, y) => (x.at ?? 0) - (y.at ?? 0));

@@ -90,8 +90,8 @@ describe('ProvingTree', () => {
 });
 
 describe('hex', () => {
-  it('round-trips bytes, and rejects other text', () => {
-    fc.assert(
+  it('round-trips bytes, and rejects other text', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         expect(toHex(bytes)).toBe(Buffer.from(bytes).toString('hex'));
         expect(fromHex(toHex(bytes))).toEqual(new Uint8Array(bytes));
@@ -156,8 +156,8 @@ describe('an inclusion proof', () => {
     }
   });
 
-  it('fails when it is shortened, lengthened, reordered or altered', () => {
-    fc.assert(
+  it('fails when it is shortened, lengthened, reordered or altered', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 2, max: 200 }), fc.nat(), fc.nat(), (size, at, where) => {
         const hashes = leavesOf(size);
         const index = at % size;

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { MAX_MODULE_BYTES, validateModule } from '#contract/wasm/wasm-module.ts';
@@ -201,10 +201,10 @@ describe('damage', () => {
     expect(reasonFor(bytes)).toMatch(reason);
   });
 
-  it('never throws and never disagrees with the engine, whatever bytes are changed', () => {
+  it('never throws and never disagrees with the engine, whatever bytes are changed', async () => {
     const whole = exampleModule('word-count');
     const change = fc.tuple(fc.nat(whole.length - 1), fc.nat(255));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(change, { minLength: 1, maxLength: 4 }), (changes) => {
         const damaged = whole.slice();
         for (const [at, byte] of changes) damaged[at] = byte;

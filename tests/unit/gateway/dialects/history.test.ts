@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { type ImageInput, MAX_IMAGES } from '#contract/inference/chat-image.ts';
@@ -87,14 +87,14 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     expect([messagesOf(parsed).map(({ content }) => content), parsed.ignored]).toEqual([['Go.', '', '1', '', '2'], []]);
   });
 
-  it('always has each call followed by one result, and loses none', () => {
+  it('always has each call followed by one result, and loses none', async () => {
     const id = fc.constantFrom('a', 'b', '');
     const message = fc.oneof(
       id.map((each) => api.call(each)),
       id.map((each) => api.result(each, 'RESULT')),
       fc.constantFrom(user('u'), REPLY),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(message), (given) => {
         const messages = messagesOf(api.parse([...given, user('End.')]));
         let open: string[] = [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { createStopStrings } from '#agent/inference/stop-strings.ts';
@@ -21,7 +21,7 @@ describe('the stop reader', () => {
     expect(read(['END'], ['<think>END'], 'length')).toEqual({ text: '<think>END', stop: null });
   });
 
-  it('gives the text that the agent would have sent without the stop string', () => {
+  it('gives the text that the agent would have sent without the stop string', async () => {
     const letters = (minLength: number) => fc.string({ unit: fc.constantFrom('a', 'b', '😀'), minLength, maxLength: 3 });
     const property = fc.property(fc.array(letters(1), { maxLength: 3 }), fc.array(letters(0)), (stops, pieces) => {
       const sent = (included: readonly string[]): { texts: string[]; stopped: boolean } => {
@@ -37,6 +37,6 @@ describe('the stop reader', () => {
       const [without, { text, stop }] = [sent([]), read(stops, sent(stops).texts)];
       expect([text, stop !== null]).toEqual([without.texts.join(''), without.stopped]);
     });
-    fc.assert(property, { numRuns: 300 });
+    await fc.assert(property, { numRuns: 300 });
   });
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { MIB } from '#contract/primitives.ts';
@@ -44,7 +44,7 @@ describe('cutting by content', () => {
       fc.nat(bytes.length),
       fc.tuple(nearCuts, fc.integer({ min: -70, max: 70 })).map(([at, by]) => Math.max(0, at + by)),
     );
-    const property = fc.asyncProperty(fc.array(place, { maxLength: 30 }), async (places) => {
+    const property = fc.property(fc.array(place, { maxLength: 30 }), async (places) => {
       const borders = [0, ...places.toSorted((a, b) => a - b)];
       const divided = await describeChunks(borders.map((at, n) => bytes.subarray(at, borders[n + 1])));
       expect(divided.list.bytes.equals(list.bytes)).toBe(true);

@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { type ChunkList, ChunkListWriter } from '#runtime/chunks/chunk-list.ts';
@@ -60,7 +60,7 @@ describe('fetching chunks', () => {
       place.map((at) => sourceOf(BYTES.subarray(0, at))),
       place.map((at) => sourceOf(BYTES, at)),
     );
-    const property = fc.asyncProperty(fc.array(copy, { maxLength: 3 }), place, place, async (copies, a, b) => {
+    const property = fc.property(fc.array(copy, { maxLength: 3 }), place, place, async (copies, a, b) => {
       const [start, end] = [Math.min(a, b), Math.max(a, b)];
       expect((await fetched(sourceOf(BYTES), copies, start, end)).equals(BYTES.subarray(start, end))).toBe(true);
     });

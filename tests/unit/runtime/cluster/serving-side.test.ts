@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { type LinkFailure, type Reach, statusWith } from '#runtime/cluster/cluster-store.ts';
@@ -41,7 +41,7 @@ const anyOwn = fc.record({
 const anyRowsWithOwn = fc
   .tuple(anyRows, fc.record(Object.fromEntries(IDS.map((id) => [id, anyOwn]))))
   .map(([rows, own]) => withOwn(rows, own));
-const holds = (check: (rows: ReachRow[]) => void, rows = fc.oneof(anyRows, anyRowsWithOwn)): void =>
+const holds = (check: (rows: ReachRow[]) => void, rows = fc.oneof(anyRows, anyRowsWithOwn)): Promise<void> =>
   fc.assert(fc.property(rows, check), { numRuns: 500 });
 
 describe('the serving side', () => {

@@ -307,7 +307,7 @@ it('every change of a random history is committed once, in order, and gets its o
     maxLength: 20,
   });
   await fc.assert(
-    fc.asyncProperty(history, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 0, max: 25 }), async (steps, maxBatch, maxDelayMs) => {
+    fc.property(history, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 0, max: 25 }), async (steps, maxBatch, maxDelayMs) => {
       const { host, commitQueue, commits } = commitQueueUnderTest({ maxBatch, maxDelayMs });
       const answers: Promise<number>[] = [];
       for (const { waitMs, count } of steps) {

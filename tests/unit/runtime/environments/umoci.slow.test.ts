@@ -3,7 +3,7 @@ import { linkSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { zstdCompressSync } from 'node:zlib';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
@@ -107,7 +107,7 @@ it('random layers add up to the tree that umoci unpacks', { timeout: 300_000 }, 
       )
       .map((parts) => parts.flat());
   let images = 0;
-  const property = fc.asyncProperty(fc.array(folderAt('', 2), { minLength: 3, maxLength: 4 }), async (entries) => {
+  const property = fc.property(fc.array(folderAt('', 2), { minLength: 3, maxLength: 4 }), async (entries) => {
     const [image, output] = [`image-${(images += 1)}`, path.join(parent, 'archive')];
     const expected = withUmoci(parent, image, entries.map(tarOf));
     const { id } = await packImage({ ociLayout: path.join(parent, image), platform: PLATFORM, output });

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { withMode } from '#runtime/files/file-entry.ts';
@@ -106,7 +106,7 @@ it('detects every changed, missing or added byte that does not give another vali
       return reader.entries.map((entry) => entry.path);
     });
   await fc.assert(
-    fc.asyncProperty(fc.nat(good.length - 1), fc.integer({ min: 1, max: 255 }), fc.nat(2), async (at, flip, how) => {
+    fc.property(fc.nat(good.length - 1), fc.integer({ min: 1, max: 255 }), fc.nat(2), async (at, flip, how) => {
       const flipped = Buffer.from(good.map((byte, n) => (n === at ? byte ^ flip : byte)));
       const bad = [flipped, good.subarray(0, at), Buffer.concat([good, Buffer.of(flip)])][how] ?? flipped;
       const outcome = await read(bad).catch((error: unknown) => error);
@@ -115,9 +115,9 @@ it('detects every changed, missing or added byte that does not give another vali
   );
 });
 
-it('orders paths by their UTF-8 bytes', () => {
+it('orders paths by their UTF-8 bytes', async () => {
   const text = fc.string({ unit: fc.constantFrom('a', '/', 'ü', '\uff5e', '😀', '😁') });
-  fc.assert(fc.property(text, text, (a, b) => Math.sign(comparePaths(a, b)) === Buffer.compare(Buffer.from(a), Buffer.from(b))));
+  await fc.assert(fc.property(text, text, (a, b) => Math.sign(comparePaths(a, b)) === Buffer.compare(Buffer.from(a), Buffer.from(b))));
 });
 
 it('does not take a private folder above an input for that input', () => {

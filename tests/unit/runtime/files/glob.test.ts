@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
@@ -20,11 +20,11 @@ it('can ignore letter case in the parts that have wildcards', () => {
   expect(['in/A.JPG', 'IN/a.jpg'].filter(globMatcher(['in/*.jpg'], { ignoresCase: true }))).toEqual(['in/A.JPG']);
 });
 
-it('matches an escaped path exactly, whatever characters it has', () => {
+it('matches an escaped path exactly, whatever characters it has', async () => {
   const name = fc
     .string({ unit: fc.constantFrom(...Array.from('ab.*?[]{},!\\/ ü')), minLength: 1 })
     .filter((text) => pathProblem(text) === null);
-  fc.assert(
+  await fc.assert(
     fc.property(name, name, (one, other) => {
       expect(literalOf(escapeGlob(one))).toBe(one);
       expect([one, other].map(globMatcher([escapeGlob(one)]))).toEqual([true, one === other]);

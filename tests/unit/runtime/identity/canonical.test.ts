@@ -113,8 +113,8 @@ describe('what JSON cannot carry', () => {
   });
 });
 
-it('keeps every JSON value, whatever order its members had', () => {
-  fc.assert(
+it('keeps every JSON value, whatever order its members had', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ stringUnit: 'binary' }), (value) => {
       const canonical = canonicalJson(value);
       expect(JSON.parse(canonical)).toEqual(JSON.parse(JSON.stringify(value)));

@@ -241,12 +241,12 @@ describe('encodings', () => {
   });
 });
 
-it('both verifiers agree on mutated signatures, keys and messages', () => {
+it('both verifiers agree on mutated signatures, keys and messages', async () => {
   const seed = fc.uint8Array({ minLength: 32, maxLength: 32 });
   const flips = fc.array(fc.tuple(fc.constantFrom('R', 'S', 'A', 'M'), fc.nat(255)), { maxLength: 2 });
   const replacement = fc.constantFrom('none', 'R', 'A');
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(seed, fc.uint8Array({ maxLength: 80 }), flips, replacement, fc.nat(7), (secret, message, flipped, replaced, order) => {
       const pair = generateKeyPair(() => secret);
       const signed = Uint8Array.from(pair.sign(message));
@@ -272,8 +272,8 @@ it('both verifiers agree on mutated signatures, keys and messages', () => {
   expect(accepted).toBeGreaterThan(0);
 });
 
-it('both verifiers reject random bytes', () => {
-  fc.assert(
+it('both verifiers reject random bytes', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 64, maxLength: 64 }), fc.uint8Array({ minLength: 32, maxLength: 32 }), (signature, key) => {
       expect(verdict(signature, utf8('noise'), hex(key))).toBe(false);
     }),

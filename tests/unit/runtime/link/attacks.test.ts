@@ -288,8 +288,8 @@ describe('a hostile peer that lies about what it received', () => {
 });
 
 describe('hostile bytes', () => {
-  it('in a valid conversation end it once as a protocol violation, or change a value', () => {
-    fc.assert(
+  it('in a valid conversation end it once as a protocol violation, or change a value', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { maxLength: 4 }), fc.nat(30), (changes, broken) => {
         const v = victim();
         const large = openLargeMessage({ n: 2, body: new Uint8Array(30_000) }, 0);

@@ -176,12 +176,12 @@ describe('a channel', () => {
     expect(replies().map((reply) => reply.kind)).toEqual([KIND.close]);
   });
 
-  it('survives whatever bytes come, in any number of frames', () => {
+  it('survives whatever bytes come, in any number of frames', async () => {
     const anyFrame = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
       fc.tuple(fc.constantFrom(...Object.values(KIND)), fc.uint8Array({ maxLength: 300 })).map(([kind, body]) => ({ kind, body })),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(anyFrame, { maxLength: 10 }), (frames) => {
         const { channel, downs, host } = setUp();
         frames.forEach((one, i) => channel.receive(one instanceof Uint8Array ? one : frame(i + 1, one.kind, { first: 1 }, one.body)));

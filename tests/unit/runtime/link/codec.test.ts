@@ -42,8 +42,8 @@ const message: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown }>((tie) => ({
 })).value;
 
 describe('the codec', () => {
-  it('carries every message that messageSize accepts, over one connection, within the predicted size', () => {
-    fc.assert(
+  it('carries every message that messageSize accepts, over one connection, within the predicted size', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.array(message, { minLength: 1, maxLength: 5 }), { minLength: 1, maxLength: 12 }), (batches) => {
         const sender = createCodec();
         const receiver = createCodec();
@@ -170,8 +170,8 @@ describe('messageSize', () => {
 });
 
 describe('hostile bytes', () => {
-  it('end in a LinkViolation or in a value, never in anything else', () => {
-    fc.assert(
+  it('end in a LinkViolation or in a value, never in anything else', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 5 }), (inputs) => {
         const codec = createCodec();
         for (const input of inputs) expectHarmless(() => codec.decode(input));
@@ -180,9 +180,9 @@ describe('hostile bytes', () => {
     );
   });
 
-  it('do no harm when they are valid messages with some bytes changed, cut or repeated', () => {
+  it('do no harm when they are valid messages with some bytes changed, cut or repeated', async () => {
     const damage = fc.array(fc.record({ at: fc.nat(), to: fc.integer({ min: 0, max: 255 }) }), { minLength: 1, maxLength: 6 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(message, { minLength: 1, maxLength: 4 }), damage, fc.nat(), (batch, changes, cut) => {
         const encoded = Uint8Array.from(createCodec().encode(batch));
         expect(() => decode(encoded.subarray(0, cut % encoded.length))).toThrow(LinkViolation);

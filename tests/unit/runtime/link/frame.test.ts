@@ -20,8 +20,8 @@ const header = fc.record({
 });
 
 describe('frames', () => {
-  it('round-trip', () => {
-    fc.assert(
+  it('round-trip', async () => {
+    await fc.assert(
       fc.property(header, fc.uint8Array({ maxLength: 200 }), (full, body) => {
         const read = readFrame(writeFrame(full, body), 200);
         expect(read.header).toEqual(full);

@@ -78,8 +78,8 @@ describe('signatures of the handshake', () => {
 });
 
 describe('hostile handshake frames', () => {
-  it('are refused by every reader, whatever the bytes', () => {
-    fc.assert(
+  it('are refused by every reader, whatever the bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.constantFrom(16, 19, 20, 21), (body, kind) => {
         const frame = Buffer.concat([Uint8Array.of(kind), body]);
         for (const read of [readHello, (bytes: Uint8Array) => readWelcome(bytes, asked, serverKey.publicKey), readRefused, readPayload]) {

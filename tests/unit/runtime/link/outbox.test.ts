@@ -76,14 +76,14 @@ describe('Outbox', () => {
     expect(outbox.take(100, 10)).toMatchObject({ first: 1, messages: [9] });
   });
 
-  it('behaves as a plain list would, whatever the order of calls', () => {
+  it('behaves as a plain list would, whatever the order of calls', async () => {
     const step = fc.oneof(
       fc.record({ do: fc.constant('offer' as const), amount: fc.integer({ min: 1, max: 30 }) }),
       fc.record({ do: fc.constant('take' as const), amount: fc.integer({ min: 1, max: 60 }) }),
       fc.record({ do: fc.constant('acknowledge' as const), amount: fc.integer({ min: 0, max: 20 }) }),
       fc.record({ do: fc.constant('rewind' as const), amount: fc.integer({ min: 0, max: 20 }) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 300, size: 'max' }), (steps) => {
         const outbox = new Outbox<number>({ bytes: 200, messages: 50 });
         const all: { n: number; bytes: number }[] = [];

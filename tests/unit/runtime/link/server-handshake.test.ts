@@ -167,7 +167,7 @@ describe('the handshake of the server', () => {
   it('survives whatever bytes come first', async () => {
     const pair = await openServer();
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 400 }), async (noise) => {
+      fc.property(fc.uint8Array({ maxLength: 400 }), async (noise) => {
         const client = await connectRawClient(pair);
         await client.send(noise);
         expect([pair.sessions.length, client.closed]).toEqual([0, true]);

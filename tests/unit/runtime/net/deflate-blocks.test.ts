@@ -1,6 +1,6 @@
 import { deflateRawSync, gzipSync } from 'node:zlib';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { BLOCK_BYTES, decodedBody, toBlocks } from '#runtime/net/deflate-blocks.ts';
@@ -22,7 +22,7 @@ describe('a compressed body', () => {
   it('gives its bytes back, however they and the blocks are cut', async () => {
     const size = fc.oneof(fc.nat(10_000), fc.integer({ min: BLOCK_BYTES - 1, max: BLOCK_BYTES + 1 }));
     const parts = fc.array(fc.tuple(size, fc.boolean()), { maxLength: 4 });
-    const property = fc.asyncProperty(parts, fc.integer({ min: 101, max: 70_000 }), async (sizes, piece) => {
+    const property = fc.property(parts, fc.integer({ min: 101, max: 70_000 }), async (sizes, piece) => {
       const source = sizes.map(([bytes, isText]) => (isText ? text(bytes) : seededBytes(bytes)));
       const whole = Buffer.concat(source);
       expect((await joinChunks(decoded(await joinChunks(toBlocks(source)), whole.length, piece))).equals(whole)).toBe(true);

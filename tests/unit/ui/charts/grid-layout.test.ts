@@ -46,8 +46,8 @@ describe('layoutGrid', () => {
     expect(layout.pitch).toBeLessThanOrEqual(30);
   });
 
-  it('always fits, shows every shard once, and finds its cells again', () => {
-    fc.assert(
+  it('always fits, shows every shard once, and finds its cells again', async () => {
+    await fc.assert(
       fc.property(anyRoom, (given) => {
         const layout = layoutGrid(given);
         expect(layout.cells).toBeLessThanOrEqual(MAX_CELLS);

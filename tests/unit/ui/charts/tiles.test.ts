@@ -18,9 +18,9 @@ describe('tileOf', () => {
     expect(tileOf(view, -1)).toBeNull();
   });
 
-  it('covers every pixel once', () => {
+  it('covers every pixel once', async () => {
     const size = fc.integer({ min: 1, max: 3_000 });
-    fc.assert(
+    await fc.assert(
       fc.property(size, size, fc.integer({ min: 50, max: 4_096 }), (width, height, tile) => {
         const any = { kind: 'tiles', width, height, tile } as const;
         let pixels = 0;

@@ -1,5 +1,5 @@
 import { parse } from 'csv-parse/sync';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { type CsvValue, toCsv } from '../../../../ui/src/parts/csv.ts';
@@ -17,9 +17,9 @@ describe('toCsv', () => {
     expect(csvOf('x;=1')).toBe('a,b\r\n"x;=1",1\r\n');
   });
 
-  it('writes text that a CSV parser reads back', () => {
+  it('writes text that a CSV parser reads back', async () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'é', '"', ',', ';', '\n', '\r', ' ', '=') }).map((rest) => `x${rest}`);
-    fc.assert(
+    await fc.assert(
       fc.property(text, (value) => {
         expect(readBack(value)).toBe(value);
       }),

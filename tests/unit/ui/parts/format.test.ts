@@ -50,8 +50,8 @@ describe('format', () => {
     expect(duration(value)).toBe(text);
   });
 
-  it('never writes a part that should have carried over', () => {
-    fc.assert(fc.property(fc.integer({ min: 0, max: 100 * 24 * HOUR }), (ms) => !/\b(60s|60m|24h)\b/.test(duration(ms))));
+  it('never writes a part that should have carried over', async () => {
+    await fc.assert(fc.property(fc.integer({ min: 0, max: 100 * 24 * HOUR }), (ms) => !/\b(60s|60m|24h)\b/.test(duration(ms))));
   });
 
   it('formats ages, also when the clock of the grid is ahead', () => {
@@ -110,14 +110,14 @@ describe('windowRows', () => {
     expect(windowRows({ count: 5, rowHeight: 35, scrolled: -200, seen: 900 })).toEqual({ from: 0, to: 5, above: 0, below: 0 });
   });
 
-  it('keeps the total height at every scroll position', () => {
+  it('keeps the total height at every scroll position', async () => {
     const any = {
       count: fc.nat(20_000),
       rowHeight: fc.integer({ min: 10, max: 60 }),
       scrolled: fc.integer({ min: -5_000, max: 2_000_000 }),
       seen: fc.nat(4_000),
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.record(any), (room) => {
         const { from, to, above, below } = windowRows(room);
         expect(above + (to - from) * room.rowHeight + below).toBe(room.count * room.rowHeight);

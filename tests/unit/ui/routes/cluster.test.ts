@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import type { MapCell, MapDevice } from '#contract/api/cluster-map.ts';
@@ -21,8 +21,8 @@ const layoutOf = (sizes: readonly number[], width: number) =>
   );
 
 describe('the map', () => {
-  it('gives every device a cell of its own inside the map', () => {
-    fc.assert(
+  it('gives every device a cell of its own inside the map', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.integer({ min: 1, max: 30 }), { minLength: 1, maxLength: 70, size: 'max' }),
         fc.integer({ min: 100, max: 1_700 }),

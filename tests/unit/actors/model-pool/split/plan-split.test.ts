@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { planNew, planRepair } from '#actors/model-pool/split/choose-plan.ts';
@@ -54,8 +54,8 @@ const anyRequest = fc.record({
 });
 
 describe('any plan', () => {
-  it('covers each layer once, at permitted cuts, on different machines that have the memory', () => {
-    fc.assert(
+  it('covers each layer once, at permitted cuts, on different machines that have the memory', async () => {
+    await fc.assert(
       fc.property(anyRequest, (request) => {
         const { model, machines, count } = request;
         const { stages, sequences } = planSplit(request) ?? {};
@@ -73,9 +73,9 @@ describe('any plan', () => {
     );
   });
 
-  it('has the fewest machines that can hold equal layers, and exists whenever they can', () => {
+  it('has the fewest machines that can hold equal layers, and exists whenever they can', async () => {
     const rooms = fc.array(fc.nat(90), { maxLength: 7 });
-    fc.assert(
+    await fc.assert(
       fc.property(rooms, fc.nat(25), (free, headBytes) => {
         const holds = (some: readonly number[]): boolean =>
           some.some((_, head) => {
@@ -94,8 +94,8 @@ describe('any plan', () => {
     );
   });
 
-  it('is repaired without a change to the stages that remain', () => {
-    fc.assert(
+  it('is repaired without a change to the stages that remain', async () => {
+    await fc.assert(
       fc.property(anyRequest, fc.nat(), (request, choice) => {
         const plan = planSplit(request);
         const lost = plan?.stages[choice % plan.stages.length];

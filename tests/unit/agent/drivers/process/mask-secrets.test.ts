@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { createMasker, maskText } from '#agent/drivers/process/mask-secrets.ts';
@@ -41,9 +41,9 @@ describe('masking', () => {
     expect(maskText(String.raw`"p\u00e4ss word!" key=p%C3%A4ss+word%21`, ['päss word!'])).toBe('"***" key=***');
   });
 
-  it('gives the same result however the stream is split', () => {
+  it('gives the same result however the stream is split', async () => {
     const word = (minLength: number) => fc.string({ unit: fc.constantFrom('a', 'b'), minLength, maxLength: 6 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(word(4), { minLength: 1, maxLength: 3 }), fc.array(word(0), { maxLength: 10 }), (values, chunks) => {
         const masked = maskChunks(chunks, values).join('');
         expect(masked).toBe(maskText(chunks.join(''), values));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { encodeFrame, FRAME, frameDecoder } from '#agent/drivers/wasm/attempt-protocol.ts';
@@ -20,7 +20,7 @@ function threads(): { main: StreamOutbox; io: StreamOutbox; received: (type: num
 }
 
 describe('the outbox', () => {
-  it('delivers stdout unchanged, whenever the other thread flushes', () => {
+  it('delivers stdout unchanged, whenever the other thread flushes', async () => {
     const write = fc.record({ size: fc.oneof(fc.nat(10), fc.nat(200_000), fc.constant(65_536)), flush: fc.boolean() });
     const property = fc.property(fc.array(write, { maxLength: 12 }), (writes) => {
       const { main, io, received } = threads();
@@ -36,7 +36,7 @@ describe('the outbox', () => {
       expect(stdout.flush()).toBe(at);
       expect(received(FRAME.stdout).equals(PATTERN.subarray(0, at))).toBe(true);
     });
-    fc.assert(property, { numRuns: 40 });
+    await fc.assert(property, { numRuns: 40 });
   });
 
   it('keeps the head and the tail of a flood on stderr, and counts the rest, in each attempt', () => {
@@ -63,7 +63,7 @@ describe('the outbox', () => {
 });
 
 describe('the frame decoder', () => {
-  it('finds the same frames however the stream is split', () => {
+  it('finds the same frames however the stream is split', async () => {
     const frames = fc.array(fc.tuple(fc.nat(255), fc.string()));
     const property = fc.property(frames, fc.integer({ min: 1, max: 40 }), (sent, chunkBytes) => {
       const stream = Buffer.concat(sent.map(([type, payload]) => encodeFrame(type, payload)));
@@ -72,7 +72,7 @@ describe('the frame decoder', () => {
       for (let at = 0; at < stream.length; at += chunkBytes) decode(stream.subarray(at, at + chunkBytes));
       expect(received).toEqual(sent);
     });
-    fc.assert(property);
+    await fc.assert(property);
   });
 
   it('refuses an oversized frame at its header, and everything after it', () => {

@@ -14,11 +14,11 @@ function byteByByte(bytes: readonly number[]): string {
 }
 
 describe('overlong forms', () => {
-  it('decode to their characters, and nothing is emitted until they are complete', () => {
+  it('decode to their characters, and nothing is emitted until they are complete', async () => {
     const written = (max: number, write: (code: number) => number[]) =>
       fc.integer({ min: 0x80, max }).map((code) => ({ text: String.fromCodePoint(code), bytes: write(code) }));
     const proper = fc.string({ unit: 'binary' }).map((text) => ({ text, bytes: [...Buffer.from(text)] }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.oneof(proper, written(0x7ff, inThree), written(0xd7ff, inFour))), (parts) => {
         expect(byteByByte(parts.flatMap(({ bytes }) => bytes))).toBe(parts.map(({ text }) => text).join(''));
       }),

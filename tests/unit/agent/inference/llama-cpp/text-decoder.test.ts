@@ -26,10 +26,10 @@ describe('the text decoder', () => {
     expect(decode([0xe2, 0x82])).toEqual(['', '', '\uFFFD']);
   });
 
-  it('writes the same text as all tokens at once, and never half a character', () => {
+  it('writes the same text as all tokens at once, and never half a character', async () => {
     const byte = fc.integer({ min: 0, max: TOKENS.length - 1 });
     const text = fc.string({ unit: 'grapheme' }).map((value) => [...Buffer.from(value)]);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(
           fc.oneof(

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { CLIENT_JSON, parseExactJson } from '#contract/inference/exact-json.ts';
@@ -18,27 +18,27 @@ const long = fc.bigInt(-(2n ** 70n), 2n ** 70n);
 const grammarOf = (schema: string): string => jsonSchemaGrammar(parseExactJson(schema));
 
 describe('a grammar changes no valid value:', () => {
-  it('any JSON, with or without escapes', () => {
+  it('any JSON, with or without escapes', async () => {
     const grammar = grammarOf('{}');
     const property = fc.property(fc.jsonValue({ stringUnit: 'binary', maxDepth: 2 }), double, long, (value, real, integer) => {
       const text = `[${JSON.stringify(value)},${real},${integer}]`;
       return matches(grammar, text) && matches(grammar, withEscapes(text));
     });
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   });
 
-  it('exactly the integers and multiples between 64-bit bounds', () => {
+  it('exactly the integers and multiples between 64-bit bounds', async () => {
     const property = fc.property(long, fc.bigInt(25n, 2n ** 70n), long, fc.constantFrom(1n, 2n, 25n), (min, span, other, step) => {
       const max = min + span;
       const grammar = grammarOf(`{"type":"integer","minimum":${min},"allOf":[{"exclusiveMaximum":${max}}],"multipleOf":${step}}`);
       for (const n of [min - 1n, min, max - 1n, max, other, other - (other % step)])
         expect(matches(grammar, String(n)), String(n)).toBe(n >= min && n < max && n % step === 0n);
     });
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   });
 
-  it('exactly the doubles between two bounds, in both notations', () => {
-    const draws = fc.infiniteStream(fc.noBias(fc.nat(999)));
+  it('exactly the doubles between two bounds, in both notations', async () => {
+    const draws = fc.iterator(fc.noBias(fc.nat(999)), { minLength: Infinity });
     const property = fc.property(double, double, double, draws, (min, max, other, random) => {
       fc.pre(min < max);
       const grammar = jsonSchemaGrammar({ type: 'number', exclusiveMinimum: min, maximum: max });
@@ -47,10 +47,10 @@ describe('a grammar changes no valid value:', () => {
         for (const text of n === 0 ? ['0'] : [String(n), n.toExponential()]) expect(matches(grammar, text), text).toBe(isValid(n));
       expect(Number(wordOf(grammar, () => Number(random.next().value) / 1_000))).toSatisfy(isValid);
     });
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   });
 
-  it.each([undefined, '^[^aé]*$', '^[a-zà-ÿ]+$', String.raw`^\S.?$`])('exactly the short strings of the pattern %s', (pattern) => {
+  it.each([undefined, '^[^aé]*$', '^[a-zà-ÿ]+$', String.raw`^\S.?$`])('exactly the short strings of the pattern %s', async (pattern) => {
     const grammar = jsonSchemaGrammar({ type: 'string', pattern, maxLength: 2 });
     const unit = fc.constantFrom('a', 'b', 'é', 'ÿ', 'Ā', '한', '🙂', '\u001b', '\u007f', '\b', '\n', '"');
     const property = fc.property(fc.array(unit, { maxLength: 3 }), (characters) => {
@@ -58,7 +58,7 @@ describe('a grammar changes no valid value:', () => {
       const isValid = characters.length <= 2 && new RegExp(pattern ?? '', 'u').test(characters.join(''));
       expect([matches(grammar, json), matches(grammar, withEscapes(json))]).toEqual([isValid, isValid]);
     });
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
     for (const broken of ['"\\ud83d"', '"\\ude42"', '"\\u00e"', '"\u001b"']) expect(matches(grammar, broken), broken).toBe(false);
   });
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
@@ -69,9 +69,9 @@ it.each(
   expect(jsonSchemaGrammar(schema)).toMatch(/^root ::= /);
 });
 
-it('a long enum with shared prefixes allows its values and no others', () => {
+it('a long enum with shared prefixes allows its values and no others', async () => {
   const value = fc.oneof(fc.nat(200), fc.string({ unit: fc.constantFrom('a', 'b', '"', '\\', '😀', '😁'), maxLength: 4 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value, { minLength: 40, maxLength: 80 }), fc.array(value), (listed, others) => {
       const grammar = jsonSchemaGrammar({ enum: listed });
       for (const one of [...listed, ...others]) expect(matches(grammar, JSON.stringify(one))).toBe(listed.includes(one));

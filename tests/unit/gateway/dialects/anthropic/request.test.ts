@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { GenerationRequest } from '#contract/inference/generation.ts';
@@ -168,7 +168,7 @@ describe('a request of the Messages API', () => {
     );
   });
 
-  it('is refused or becomes a valid request for an agent, whatever is changed in it', () => {
+  it('is refused or becomes a valid request for an agent, whatever is changed in it', async () => {
     const property = fc.property(mutated(claudeCodeRequest('m', { tools: 1 })), (changed) => {
       const body: unknown = JSON.parse(toJson(changed) || 'null');
       // The gateway refuses it before any dialect sees it.
@@ -180,7 +180,7 @@ describe('a request of the Messages API', () => {
         expect(['BAD_REQUEST', 'TOO_LARGE']).toContain(error.code);
       }
     });
-    fc.assert(property, { numRuns: 100 });
+    await fc.assert(property, { numRuns: 100 });
   });
 
   it('has only fields that its page describes', () => {

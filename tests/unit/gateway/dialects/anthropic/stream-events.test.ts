@@ -1,5 +1,5 @@
 import { MessageStream } from '@anthropic-ai/sdk/lib/MessageStream';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { callsAsText } from '#contract/inference/tool-text.ts';
@@ -105,7 +105,7 @@ describe('its stream', () => {
   it('gives the SDK the whole message, wherever the text is cut', async () => {
     const texts = fc.constantFrom(TEXT, `\n ${call('{}')} \nafter`, '<think>END</think> \n one END', ' \n');
     const thinking = fc.constantFrom('shown', 'omitted', 'none' as const);
-    const property = fc.asyncProperty(texts, thinking, fc.array(fc.nat(TEXT.length), { size: 'medium' }), async (text, shown, cuts) => {
+    const property = fc.property(texts, thinking, fc.array(fc.nat(TEXT.length), { size: 'medium' }), async (text, shown, cuts) => {
       const at = [0, ...cuts.toSorted((a, b) => a - b)];
       const pieces = at.map((from, index) => text.slice(from, at[index + 1]));
       const lines = dataOf(render(eventsOf({ ...FORMAT, thinking: shown }), pieces)).map((data) => `${JSON.stringify(data)}\n`);

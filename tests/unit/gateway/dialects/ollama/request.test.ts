@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
@@ -133,9 +133,9 @@ describe('/api/generate', () => {
     expect(generate({ suffix: '', system: '', template: '', options: null }).request.messages).toEqual([user]);
   });
 
-  it('keeps any conversation in a context', () => {
+  it('keeps any conversation in a context', async () => {
     const turn = fc.record({ role: fc.constantFrom('system', 'user', 'assistant'), content: fc.string({ unit: 'binary' }) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(turn), (turns) => {
         expect(messagesOfContext(contextOf(turns))).toEqual(turns);
       }),

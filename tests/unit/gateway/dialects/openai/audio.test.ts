@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { bytesFile } from '#contract/gguf/gguf-writer.ts';
@@ -27,7 +27,7 @@ describe('a streamed form', () => {
   it('has the same parts wherever its chunks end', async () => {
     const content = fc.string({ unit: fc.constantFrom('\r\n', '--', '-', '\r', 'a') });
     await fc.assert(
-      fc.asyncProperty(content, fc.integer({ min: 1, max: 80 }), async (text, chunkBytes) => {
+      fc.property(content, fc.integer({ min: 1, max: 80 }), async (text, chunkBytes) => {
         const form = new FormData();
         form.set('file', new Blob([text]), 'a.wav');
         form.set('prompt', '');

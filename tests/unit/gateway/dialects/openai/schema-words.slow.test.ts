@@ -41,10 +41,10 @@ const { schema } = fc.letrec<{ schema: object }>((tie) => ({
   ),
 })); // prettier-ignore
 
-it('strings that a strict schema’s grammar generates are valid for another validator', () => {
+it('strings that a strict schema’s grammar generates are valid for another validator', async () => {
   let written = 0;
-  fc.assert(
-    fc.property(schema, fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })), (drawn, chances) => {
+  await fc.assert(
+    fc.property(schema, fc.iterator(fc.double({ min: 0, max: 0.999, noNaN: true }), { minLength: Infinity }), (drawn, chances) => {
       const given = JSON.parse(JSON.stringify(drawn)) as object;
       let grammar: string;
       try {

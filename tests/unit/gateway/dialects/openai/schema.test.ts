@@ -327,8 +327,8 @@ describe('a chat request', () => {
     expect(error.message).toMatch(message);
   });
 
-  it('ignores and reports an extra field, whatever it is called', () => {
-    fc.assert(
+  it('ignores and reports an extra field, whatever it is called', async () => {
+    await fc.assert(
       fc.property(fc.string({ minLength: 1, maxLength: 200 }), fc.jsonValue(), (key, value) => {
         fc.pre(!Object.hasOwn(parsedKeys, key));
         const body = Object.fromEntries([...Object.entries(minimal), [key, value]]);
@@ -339,7 +339,7 @@ describe('a chat request', () => {
     );
   });
 
-  it('becomes a valid request for an agent or is refused, for any input', () => {
+  it('becomes a valid request for an agent or is refused, for any input', async () => {
     const known = fc.constantFrom(...Object.keys(parsedKeys), 'tools', 'x');
     const near = fc.dictionary(known, fc.oneof(fc.jsonValue({ maxDepth: 3 }), fc.double(), fc.constantFrom('tiny', 1, 0, null, true)));
     const message = fc.record({
@@ -360,7 +360,7 @@ describe('a chat request', () => {
       fc.tuple(near, fc.array(message, { maxLength: 3 })).map(([rest, messages]) => ({ ...rest, model: 'tiny', messages })),
     );
     let taken = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(bodies, (body) => {
         try {
           const request = parse(body);

@@ -26,9 +26,9 @@ const body = fc.oneof(
 );
 
 describe('a schema that checks only the given fields', () => {
-  it('gives the same result as the full schema, whatever it checked before', () => {
+  it('gives the same result as the full schema, whatever it checked before', async () => {
     const parse = givenFields(Body);
-    fc.assert(
+    await fc.assert(
       fc.property(body, (given) => {
         const { success, data, error } = Body.safeParse(given);
         const narrow = parse(given);

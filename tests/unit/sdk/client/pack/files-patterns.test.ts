@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { ifPossible } from '#runtime/errors.ts';
@@ -25,10 +25,10 @@ it.each(['**', '**/*.md', '**/.*/**/*.md', 'a/**', '**/a*/**', String.raw`a\*.md
   expectAsNode,
 );
 
-it('any supported pattern selects the same files as in Node’s glob', () => {
+it('any supported pattern selects the same files as in Node’s glob', async () => {
   const part = fc.oneof(fc.constantFrom('**', '*'), fc.string({ unit: fc.constantFrom(...PIECES), minLength: 1, maxLength: 3 }));
   const patterns = fc.array(part, { minLength: 1, maxLength: 3 }).map((parts) => parts.join('/'));
-  fc.assert(
+  await fc.assert(
     fc.property(
       patterns.filter((pattern) => ifPossible(() => filesPatterns([pattern])) !== undefined),
       expectAsNode,

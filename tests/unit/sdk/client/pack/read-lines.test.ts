@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { readLines } from '#sdk/client/pack/read-lines.ts';
@@ -29,7 +29,7 @@ describe('the text reader', () => {
     const lines = Array.from({ length: 30 }, (_, n) => (n % 7 === 3 ? '' : `row ${n}, Zürich € 東京 😀`));
     const ends = fc.constantFrom('\n', '\r\n', '\r');
     await fc.assert(
-      fc.asyncProperty(ends, fc.boolean(), fc.integer({ min: 1, max: 40 }), async (end, endsLastLine, chunkBytes) => {
+      fc.property(ends, fc.boolean(), fc.integer({ min: 1, max: 40 }), async (end, endsLastLine, chunkBytes) => {
         expect(await read(encode(lines.join(end) + (endsLastLine ? end : '')), chunkBytes)).toEqual({ lines, warnings: [] });
       }),
       { numRuns: 20 },

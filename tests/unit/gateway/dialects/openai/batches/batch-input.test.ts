@@ -30,7 +30,7 @@ describe('the input of a batch', () => {
       fc.constantFrom(0, 1, 9_000, 30_000).map((length) => '’'.repeat(length)),
       { minLength: 1 },
     );
-    const property = fc.asyncProperty(
+    const property = fc.property(
       inputs,
       fc.constantFrom('\n', '\r\n', '\n \n'),
       fc.integer({ min: 100, max: 99_999 }),
