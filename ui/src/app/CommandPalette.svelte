@@ -108,7 +108,7 @@
       <div role="group" aria-label={group.name}>
         <p class="footnote" aria-hidden="true">{group.name}</p>
         {#each group.items as item}
-          {@const index = items.indexOf(item)}
+          {const index = $derived(items.indexOf(item))}
           <button class="beside" type="button" role="option" id="{id}-{index}" tabindex="-1" aria-selected={index === selected} onclick={() => pick(item)}><span class="truncated">{item.label}</span> {#if item.detail}<small class="caption">{item.detail}</small>{/if}</button>
         {/each}
       </div>

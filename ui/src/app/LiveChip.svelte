@@ -13,7 +13,7 @@
 </script>
 
 {#if state.phase !== 'forbidden'}
-  <span class="live beside caption" class:slow class:offline={state.phase !== 'connected'} title="Round trip of the last request to the grid">
+  <span class={['live beside caption', { slow, offline: state.phase !== 'connected' }]} title="Round trip of the last request to the grid">
     <i></i>
     {#if state.phase === 'connected'}
       <span class="word">Live</span>{#if state.lagMs !== null}<span class="lag">&nbsp;· {duration(state.lagMs)}</span>{/if}

@@ -158,7 +158,7 @@
     </Notice>
   </aside>
 {/if}
-<main id="main" bind:this={main} class:stale={connection.current.phase === 'lost'}>
+<main id="main" bind:this={main} class={{ stale: connection.current.phase === 'lost' }}>
   {#key path}<PageView {match} {path} {onshown} />{/key}
 </main>
 

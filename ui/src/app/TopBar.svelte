@@ -40,7 +40,7 @@
 <header class="beside">
   <a class="brand" href="/" aria-label="CorpGrid, start page"><Logo /><b>CorpGrid</b></a>
   <button type="button" class="menu caption" bind:this={menuButton} aria-expanded={isMenuOpen} aria-controls={id} onclick={() => (isMenuOpen = !isMenuOpen)}>Menu</button>
-  <nav {id} aria-label="Pages" class:open={isMenuOpen}>
+  <nav {id} aria-label="Pages" class={{ open: isMenuOpen }}>
     {#each pages as page (page.path)}
       {#if page.nav && !page.nav.isDiagnostic}<a href={page.path} aria-current={current && isWithin(current, page) ? 'page' : undefined}>{page.nav.label}</a>{/if}
     {/each}

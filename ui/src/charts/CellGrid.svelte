@@ -103,7 +103,7 @@
 <!-- The frames are elements, so that moving one repaints no cell. -->
 {#snippet frame(cell: number | null, kind: 'selected' | 'cursor')}
   {#if layout && cell !== null && cell < layout.cells}
-    {@const [x, y] = cornerOf(layout, cell)}
+    {const [x, y] = $derived(cornerOf(layout, cell))}
     <i class={kind} style:left="{x / ratio}px" style:top="{y / ratio}px" style:width="{layout.side / ratio}px"></i>
   {/if}
 {/snippet}

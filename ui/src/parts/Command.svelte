@@ -20,7 +20,7 @@
 </script>
 
 <div class="well">
-  <code class:folded={isFolded} {oncopy}>{#if !isLink}<span aria-hidden="true">$&nbsp;</span>{/if}{#each shown.split(' ') as word, n}{n === 0 ? '' : ' '}<b>{word}</b>{/each}</code>
+  <code class={{ folded: isFolded }} {oncopy}>{#if !isLink}<span aria-hidden="true">$&nbsp;</span>{/if}{#each shown.split(' ') as word, n}{n === 0 ? '' : ' '}<b>{word}</b>{/each}</code>
   {#if isFolded}<button type="button" class="caption" aria-label="Show the whole command" onclick={() => (isUnfolded = true)}>Show</button>{/if}
   <CopyButton {text} what="the {isLink ? 'link' : 'command'}: {shown}" bind:failed />
 </div>

@@ -27,7 +27,7 @@
   const close = (): void => dialog?.close();
 </script>
 
-<dialog class="raised" bind:this={dialog} aria-labelledby={id} class:large={wide} {onclose} onclick={(event) => dismissible && event.target === dialog && close()}>
+<dialog class={['raised', { large: wide }]} bind:this={dialog} aria-labelledby={id} {onclose} onclick={(event) => dismissible && event.target === dialog && close()}>
   <div class="stack">
     <h2 {id}>{title}</h2>
     {@render children(close)}

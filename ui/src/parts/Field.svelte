@@ -13,7 +13,7 @@
   const id = $props.id();
 </script>
 
-<div class="stack" class:inline>
+<div class={['stack', { inline }]}>
   <label class="caption" for={id}>{label}</label>
   {@render children({ id, 'aria-describedby': hint ? `${id}-hint` : undefined })}
   {#if hint}<p class="footnote" id="{id}-hint">{hint}</p>{/if}

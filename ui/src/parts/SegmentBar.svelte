@@ -5,7 +5,7 @@
   const { segments, label, slim = false }: { segments: readonly Segment[]; label: string; slim?: boolean } = $props();
 </script>
 
-<div class="bar" class:slim role="img" aria-label={label}>
+<div class={['bar', { slim }]} role="img" aria-label={label}>
   {#each segments as segment (segment.kind)}<i class="fill {segment.kind}" style:flex-grow={segment.cells}></i>{/each}
 </div>
 

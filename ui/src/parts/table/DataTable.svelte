@@ -15,7 +15,7 @@
   const { rows, key, stacked = true, columns }: Props = $props();
 </script>
 
-<table class="data-table" class:stacked>
+<table class={['data-table', { stacked }]}>
   <TableHead>{#each rows.slice(0, 1) as row}{@render columns(row, 0)}{/each}</TableHead>
   <tbody>
     {#each rows as row, index (key?.(row) ?? index)}<tr>{@render columns(row, index)}</tr>{/each}

@@ -22,7 +22,7 @@
   {#snippet children(close)}
     {#if polled.problem}<Problem problem={polled.problem} />{/if}
     {#if polled.value}
-      {@const { report, recent } = polled.value}
+      {const { report, recent } = $derived(polled.value)}
       <dl class="properties">
         <dt>Kind</dt><dd>{nameOfKind(report.protocol)}</dd>
         <dt>Purpose</dt><dd>{orDash(purposeOfKind(report.protocol))}</dd>

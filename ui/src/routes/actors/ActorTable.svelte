@@ -13,7 +13,7 @@
 
 <DataTable rows={actors} key={(actor) => actor.path} stacked={false}>
   {#snippet columns(actor)}
-    {@const alias = aliasOfPath(actor.path)}
+    {const alias = $derived(aliasOfPath(actor.path))}
     <Column name="Path" kind="header" class="row-link" title={actor.path}><a href={href(actor.path)}>{actor.path}</a>{#if alias !== null}&ensp;<span class="quiet">{alias}</span>{/if}</Column>
     <Column name="State" width="96px"><Cell kind={ACTOR_GLYPHS[actor.state]} />{actor.state}</Column>
     <Column name="Mailbox" kind="number" width="130px" desktopOnly>{count(actor.mailbox.depth)} <span>of {count(actor.mailbox.capacity)}</span></Column>

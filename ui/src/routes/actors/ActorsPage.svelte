@@ -43,7 +43,7 @@
     <Section title="Supervision tree" hint="One row per kind of actor. Select a kind to list its actors.">
       <KindTree kinds={summary.kinds} selected={kind} href={(next) => query.href({ kind: next })} onselect={() => list?.scrollIntoView({ block: 'center' })} />
     </Section>
-    {@const shown = summary.matching > summary.actors.length ? `The first ${summary.actors.length} of ${count(summary.matching)}. ` : ''}
+    {const shown = $derived(summary.matching > summary.actors.length ? `The first ${summary.actors.length} of ${count(summary.matching)}. ` : '')}
     <Section title={kind === '' ? 'All actors' : `Actors of the kind ${nameOfKind(kind)}`} hint="{shown}Sorted by restarts, then by mailbox depth.">
       {#snippet controls()}
         <div class="toolbar" bind:this={list}>

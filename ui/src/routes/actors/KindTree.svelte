@@ -31,8 +31,8 @@
   </thead>
   <tbody>
     {#each kinds as row (row.kind)}
-      {@const protocols = row.kind.split('/')}
-      {@const states = statesOf(row)}
+      {const protocols = $derived(row.kind.split('/'))}
+      {const states = $derived(statesOf(row))}
       <tr aria-current={row.kind === selected ? 'true' : undefined}>
         <th scope="row" class="row-link">
           {#if protocols.length > 1}<i style:margin-left="{(protocols.length - 2) * 16 + 3}px"></i>{/if}<a href={href(row.kind)} aria-label={protocols.map(nameOfKind).join('/')} onclick={onselect}>{nameOfKind(row.kind)}</a>
@@ -43,7 +43,7 @@
         <td class="n">{count(row.queued)}</td>
         <td class="n desktop-only">{count(row.maxQueued)}</td>
         <td class="n desktop-only">{count(row.handled)}</td>
-        <td class="n" class:restarted={row.restarts > 0}>{count(row.restarts)}</td>
+        <td class={['n', { restarted: row.restarts > 0 }]}>{count(row.restarts)}</td>
         <td class="desktop-only">{orDash(row.lastError)}</td>
       </tr>
     {/each}

@@ -52,7 +52,7 @@
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="deployment" verb="is" rows={6} />
   {:else}
-    {@const { owner, version, versions, kinds, entities, stateBytes, limits, queued, timers, workers, usage, waiting, warning } = polled.value}
+    {const { owner, version, versions, kinds, entities, stateBytes, limits, queued, timers, workers, usage, waiting, warning } = $derived(polled.value)}
     {#if versions[0]?.state === 'failed'}<Notice tone="bad"><p><b>Version {versions[0].version} did not load.</b></p><p>{versions[0].reason}</p></Notice>{/if}
     {#if waiting !== undefined}<Notice tone="warn" role="status"><p><b>The deployment is waiting.</b></p><p><Sentence text={waiting} /></p></Notice>{/if}
     {#if warning !== undefined}<Notice tone="warn"><p><Sentence text={warning} /></p></Notice>{/if}

@@ -24,7 +24,7 @@
   {:else}
     <DataTable rows={polled.value} key={({ name, tenant }) => `${name} ${tenant}`}>
       {#snippet columns({ name, tenant, owner, version, versions, kinds, usage })}
-        {@const newest = versions[0]}
+        {const newest = $derived(versions[0])}
         <Column name="Name" kind="header" class="row-link"><a href={deploymentHref({ name, tenant })}>{name}</a></Column>
         <Column name="Tenant" width="12%">{tenant}</Column>
         <Column name="Owner" width="12%">{owner}</Column>

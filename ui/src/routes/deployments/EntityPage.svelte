@@ -68,7 +68,7 @@
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="entity" verb="is" rows={6} />
   {:else}
-    {@const { turns, activeAt, device, deviceName, crashes, lastCrash, state, stateBytes, queued, mailbox, timers, setAside } = polled.value}
+    {const { turns, activeAt, device, deviceName, crashes, lastCrash, state, stateBytes, queued, mailbox, timers, setAside } = $derived(polled.value)}
     <dl class="properties">
       <dt>Device</dt>
       <dd>{#if device === null}{DASH}{:else}<a href={deviceHref(device)}>{deviceName ?? device}</a>{/if}</dd>

@@ -33,7 +33,7 @@
     {#if may('PUT /api/devices/:id')}<Button onclick={() => (isEditing = true)}>Edit</Button>{/if}
     {#if may('POST /api/devices/:id/drain')}
       <!-- One button for both, so that it keeps the focus. -->
-      {@const drains = device.drainOrdered === true}
+      {const drains = $derived(device.drainOrdered === true)}
       <Button busy={action.busy} onclick={() => (drains ? action.run(() => send('undrain')) : drainDialog.open())}>{drains ? 'Resume work' : 'Drain'}</Button>
     {/if}
     {#if may('POST /api/devices/:id/revoke')}<Button onclick={() => revokeDialog.open()}>Revoke</Button>{/if}

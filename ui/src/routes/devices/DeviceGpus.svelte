@@ -19,7 +19,7 @@
 <Section title="GPUs" hint="claimed: reserved for the grid’s jobs and models; used: measured, over all programs">
   <DataTable rows={gpus}>
     {#snippet columns(gpu, index)}
-      {@const forJobs = jobBytes[index]}
+      {const forJobs = $derived(jobBytes[index])}
       <Column name="GPU" kind="header" width="28%">{index}: {gpu.name}</Column>
       <Column name="Memory">{bytes(gpu.memoryBytes)}{#if gpu.unified}<span>&nbsp;shared</span>{/if}</Column>
       {@render memory('Claimed', forJobs === undefined ? null : forJobs + gpu.modelBytes, gpu.memoryBytes)}

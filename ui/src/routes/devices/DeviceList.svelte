@@ -115,11 +115,11 @@
       <thead>
         <tr>
           {#each columns as column (column.name)}
-            <th scope="col" class={column.className} class:n={column.number} style:width={column.width} aria-sort={column.sort === sort ? (descending ? 'descending' : 'ascending') : undefined}>
+            <th scope="col" class={[column.className, { n: column.number }]} style:width={column.width} aria-sort={column.sort === sort ? (descending ? 'descending' : 'ascending') : undefined}>
               {#if column.sort}
                 <a href={sortHref(column.sort)}>{column.name}{#if column.sort === sort}<span aria-hidden="true">&nbsp;{descending ? '↓' : '↑'}</span>{/if}</a>
               {:else}
-                <span class:hidden={column.hidden}>{column.name}</span>
+                <span class={{ hidden: column.hidden }}>{column.name}</span>
               {/if}
             </th>
           {/each}

@@ -25,7 +25,7 @@
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="environments" rows={6} />
   {:else}
-    {@const [environments, builders] = polled.value}
+    {const [environments, builders] = $derived(polled.value)}
     {#if environments.length === 0}
       <Empty title="No environments yet" {session} commands={['corpgrid run --no-workdir --pip cowsay -- cowsay -t hello']}>A builder installs the packages or the image that a job asks for, once for each tenant.</Empty>
     {:else}

@@ -28,7 +28,7 @@
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="erasure" verb="is" rows={6} />
   {:else}
-    {@const { orderedAt, confirmed, machines } = polled.value}
+    {const { orderedAt, confirmed, machines } = $derived(polled.value)}
     <div>
       <p role="status">{machines.length === 0 ? 'No device had its data.' : `Confirmed by ${count(confirmed)} of ${counted(machines.length, 'device')}.`}</p>
       <p class="quiet">Ordered {clock(orderedAt, now.current, 'seconds')}. Reason: {reasonWords(polled.value)}.</p>

@@ -37,7 +37,7 @@
   {:else}
     <DataTable rows={polled.value} key={(erasure) => erasure.id}>
       {#snippet columns(erasure)}
-        <Column name="Job or erasure" kind="header" class="row-link"><a class:mono={!names.has(erasure.id)} title={erasure.id} href={erasureHref(erasure.id)}>{names.get(erasure.id) ?? erasure.id}</a></Column>
+        <Column name="Job or erasure" kind="header" class="row-link"><a class={{ mono: !names.has(erasure.id) }} title={erasure.id} href={erasureHref(erasure.id)}>{names.get(erasure.id) ?? erasure.id}</a></Column>
         <Column name="Ordered" width="132px">{clock(erasure.orderedAt, now.current, 'seconds')}</Column>
         <Column name="Tenant" width="12%">{erasure.tenant || DASH}</Column>
         <Column name="Reason" width="15%">{reasonWords(erasure)}</Column>

@@ -35,7 +35,7 @@
   </thead>
   <tbody>
     {#each acts as act (act.event.id)}
-      {@const { event, who, did, name, rest, details } = act}
+      {const { event, who, did, name, rest, details } = $derived(act)}
       <tr>
         <td class="time wrap" title={dateTime(event.at)}><span>{clock(event.at, now.current, 'seconds')}</span></td>
         <td class="wrap" title="{event.action}, status {event.status}, request {event.requestId}">
@@ -43,7 +43,7 @@
           {did}
           {#if name !== null}<a href={nameHref(act)}><b>{name}</b></a>{/if}
           {rest}
-          {#if details !== ''}<small class="footnote" class:fault={event.status >= 400}>{details}</small>{/if}
+          {#if details !== ''}<small class={['footnote', { fault: event.status >= 400 }]}>{details}</small>{/if}
         </td>
         {#if showsTenant}<td class="desktop-only">{#if event.tenant !== null}<a href={href({ tenant: event.tenant })}>{event.tenant}</a>{/if}</td>{/if}
         <td class="desktop-only" title={event.address}><span>{event.address}</span></td>

@@ -81,7 +81,7 @@
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="audit log" verb="is" rows={6} />
   {:else}
-    {@const older = polled.value.before}
+    {const older = $derived(polled.value.before)}
     {#if acts.length > 0}
       <EventTable {acts} href={(only) => query.href({ ...only, before: null })} />
     {:else if older !== null}

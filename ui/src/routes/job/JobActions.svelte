@@ -156,7 +156,7 @@
 </Dialog>
 <Dialog bind:this={eraseDialog} title="Delete or erase {summary.name}?">
   {#snippet children(close)}
-    {@const choose = (route: (id: string) => Promise<unknown>): void => {
+    {const choose = (route: (id: string) => Promise<unknown>): void => {
       close();
       void action.run(() => erase(route));
     }}

@@ -29,7 +29,7 @@
   <div class="heading">
     <p class="trail"><a href="/jobs">Jobs</a>{#if summary}&nbsp;/ <span title={summary.id}>{summary.id.slice(0, 8)}</span>{/if}</p>
     <div class="title flow">
-      <h1 tabindex="-1" class:hidden={!summary && !refused}>{summary?.name ?? (refused ? 'This job cannot be shown' : 'Job')}</h1>
+      <h1 tabindex="-1" class={{ hidden: !summary && !refused }}>{summary?.name ?? (refused ? 'This job cannot be shown' : 'Job')}</h1>
       {#if summary}
         <p class="flow">
           <span class="state {summary.state}"><Cell kind={glyphOfJob(jobStatus(summary))} />{jobStatus(summary)}</span>

@@ -167,7 +167,7 @@
   {:else if summary?.shards === 0}
     <p class="quiet">Its client has appended no shards{summary.finishedAt === null ? ' yet' : ''}.</p>
   {:else if summary && selected !== null}
-    <div class="shards" class:columns={summary.shards > 1} bind:this={shardPanel}>
+    <div class={['shards', { columns: summary.shards > 1 }]} bind:this={shardPanel}>
       <div class="column stack">
         {#if summary.view?.kind === 'tiles'}
           <TilePicture job={id} name={summary.name} picture={summary.view} tiles={summary.shards - (summary.hasMerge ? 1 : 0)} view={view.current} onchoose={choose} />

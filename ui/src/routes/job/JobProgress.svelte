@@ -68,7 +68,7 @@
     {#if !isGrowing(summary)}<SegmentBar {segments} label={segmentsText(segments, labels)} />{/if}
     <p class="figures flow">
       <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} done</span>
-      {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
+      {#each figures as figure (figure.label)}<span class={{ bad: figure.label === 'failed' }}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
       <span>{summary.finishedAt === null ? `${took} so far` : (timingText(summary) ?? `took ${took}`)}</span>
       {#if interruptions}<span>{interruptions}</span>{/if}
       {#if progress && progress.fraction > 0}
@@ -77,7 +77,7 @@
     </p>
   {/if}
   {#if summary.waiting}
-    {@const { status, text, ahead, lacks, queue } = summary.waiting}
+    {const { status, text, ahead, lacks, queue } = $derived(summary.waiting)}
     <Notice tone={status === 'unplaceable' ? 'warn' : 'note'} role="status">
       <p>{#if ahead}Waiting behind <a href={jobHref(ahead.id)}>{ahead.name}</a>{text.slice(`behind ${ahead.name}`.length).replaceAll('`', '')}.{:else}<Sentence {text} />{/if}</p>
       {#if queue}<QueueFacts {queue} />{/if}

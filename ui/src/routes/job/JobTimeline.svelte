@@ -40,14 +40,14 @@
     </p>
     <ol aria-label="Attempts by device">
       {#each timeline.lanes as lane (lane.device)}
-        {@const height = lane.tracks > 4 ? 8 : 22}
+        {const height = $derived(lane.tracks > 4 ? 8 : 22)}
         <li>
           <a class="truncated" href={deviceHref(lane.device)}>{lane.deviceName}</a>
           <div style:height="{lane.tracks * height}px">
             {#each lane.bars as bar}
-              {@const text = `shard ${count(bar.shard)}, ${duration(bar.milliseconds)}, ${bar.label}`}
+              {const text = $derived(`shard ${count(bar.shard)}, ${duration(bar.milliseconds)}, ${bar.label}`)}
               <!-- The keyboard selects shards in the grid and the list: hundreds of tab stops here would not help. -->
-              <button type="button" tabindex="-1" class="attempt-bar {bar.kind}" class:selected={bar.shard === selected} title={text} aria-label={text} style:left="{bar.from * 100}%" style:width="{(bar.to - bar.from) * 100}%" style:top="{bar.track * height}px" style:height="{height - 2}px" onclick={() => onchoose(bar.shard)}>
+              <button type="button" tabindex="-1" class={['attempt-bar', bar.kind, { selected: bar.shard === selected }]} title={text} aria-label={text} style:left="{bar.from * 100}%" style:width="{(bar.to - bar.from) * 100}%" style:top="{bar.track * height}px" style:height="{height - 2}px" onclick={() => onchoose(bar.shard)}>
                 {#if height > 8}<span>shard {count(bar.shard)}{bar.kind === 'bad' ? ' ✕' : ''}{bar.note ? `, ${bar.note}` : ''}</span>{/if}
               </button>
             {/each}

@@ -28,7 +28,7 @@
 {#if onlyFaults && !keyChanged && (proof.phase !== 'checked' || proof.check.valid)}
   <!-- The Verification tab has the rest. -->
 {:else if proof.phase === 'checked'}
-  {@const valid = proof.check.votes.filter((vote) => vote.valid).length}
+  {const valid = $derived(proof.check.votes.filter((vote) => vote.valid).length)}
   {#if keyChanged && gridKey !== null}
     <Notice tone="bad" role="alert">
       <p><b>The signing key of this grid has changed.</b></p>

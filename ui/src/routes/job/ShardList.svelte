@@ -45,8 +45,8 @@
     </thead>
     <tbody>
       {#each page.shards as shard (shard)}
-        {@const report = reports?.get(shard)}
-        {@const kind = kindOfState(stateOfByte(view.states[shard]) ?? 'pending', isStopped(summary.state))}
+        {const report = $derived(reports?.get(shard))}
+        {const kind = $derived(kindOfState(stateOfByte(view.states[shard]) ?? 'pending', isStopped(summary.state)))}
         <tr aria-current={shard === selected ? 'true' : undefined}>
           <td class="n"><span>{count(shard)}</span></td>
           <td><button type="button" onclick={() => onchoose(shard)}>{nameOf(shard, report)}</button></td>

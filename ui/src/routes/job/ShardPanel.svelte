@@ -51,8 +51,8 @@
 
 {#snippet controls()}
   {#if detail}
-    {@const kind = kindOfState(detail.state, stopped)}
-    {@const glyph = stopped && OPEN.has(detail.state) ? kind : glyphOfShard(detail, kind)}
+    {const kind = $derived(kindOfState(detail.state, stopped))}
+    {const glyph = $derived(stopped && OPEN.has(detail.state) ? kind : glyphOfShard(detail, kind))}
     <p class="facts flow caption">
       <span class="state">{#if report?.suspended}<Cell kind="retrying" />suspended{:else}<Cell kind={glyph} />{labelsOf(summary.state)[glyph]}{/if}</span>
       {#if report?.device}<span>on <a href={deviceHref(report.device)}>{report.deviceName}</a></span>{/if}

@@ -25,7 +25,7 @@
 {#if detail === null}
   {#if view.phase === 'loading'}<Skeleton label="The votes are loading" rows={3} />{/if}
 {:else}
-  {@const receiptName = `receipt-${detail.job.slice(0, 8)}-${detail.index}.json`}
+  {const receiptName = $derived(`receipt-${detail.job.slice(0, 8)}-${detail.index}.json`)}
   <ProofNotice {proof} {detail} />
   {#if detail.votes.length > 0}
     <ul aria-label="Votes">

@@ -51,16 +51,16 @@
       <div class="graph" style:width="{layout.width}px" style:height="{layout.height}px">
         <svg width={layout.width} height={layout.height} aria-hidden="true">
           <marker id={arrow} viewBox="0 0 8 8" refX="8" refY="4" markerWidth="6" markerHeight="6" orient="0"><path class="tip" d="M0 0L8 4L0 8z" /></marker>
-          {#each layout.edges as { key, path, hasFiles } (key)}<path class="edge" class:waits={!hasFiles} d={path} marker-end="url(#{arrow})" />{/each}
+          {#each layout.edges as { key, path, hasFiles } (key)}<path class={['edge', { waits: !hasFiles }]} d={path} marker-end="url(#{arrow})" />{/each}
         </svg>
         <ol aria-label="Steps">
           {#each layout.steps as { job, x, y } (job.id)}
-            {@const before = stepsBefore(job, jobs).map(({ name }) => name).join(', ')}
-            {@const isBlocked = blockerOf(job, jobs) !== undefined}
+            {const before = $derived(stepsBefore(job, jobs).map(({ name }) => name).join(', '))}
+            {const isBlocked = $derived(blockerOf(job, jobs) !== undefined)}
             <li style:left="{x}px" style:top="{y}px" style:width="{BOX.width}px" style:height="{BOX.height}px">
               <a href={jobHref(job.id)} aria-current={!steps && job.id === summary.id ? 'page' : undefined} title={before === '' ? job.name : `${job.name}, after ${before}`}>
                 <b class="truncated"><Cell kind={isBlocked ? 'blocked' : glyphOfJob(jobStatus(job))} /> {job.name}</b>
-                <span class="truncated caption" class:fault={job.state === 'failed' && !isBlocked}>{statusOf(job)}</span>
+                <span class={['truncated caption', { fault: job.state === 'failed' && !isBlocked }]}>{statusOf(job)}</span>
                 {#if noteOf(job) !== ''}<span class="truncated caption">{noteOf(job)}</span>{/if}
               </a>
             </li>

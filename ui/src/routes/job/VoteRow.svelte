@@ -20,8 +20,8 @@
     {#if vote.reason}<p class="fault">{vote.reason}</p>{/if}
   </div>
   <div class="status">
-    <p class:fault={verdict.glyph === 'failed'}>{verdict.status}</p>
-    <p class="signature caption" class:fault={verdict.signature === 'invalid'} title={vote.signature}>{SIGNATURE_LABELS[verdict.signature]}</p>
+    <p class={{ fault: verdict.glyph === 'failed' }}>{verdict.status}</p>
+    <p class={['signature caption', { fault: verdict.signature === 'invalid' }]} title={vote.signature}>{SIGNATURE_LABELS[verdict.signature]}</p>
   </div>
 </li>
 

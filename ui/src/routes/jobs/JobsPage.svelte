@@ -91,8 +91,8 @@
 </script>
 
 {#snippet heading(text: string, column: JobSort, isNumber = false)}
-  {@const descends = isNumber !== reverse}
-  <th scope="col" class:n={isNumber} aria-sort={column === sort ? (descends ? 'descending' : 'ascending') : undefined}>
+  {const descends = $derived(isNumber !== reverse)}
+  <th scope="col" class={{ n: isNumber }} aria-sort={column === sort ? (descends ? 'descending' : 'ascending') : undefined}>
     {#if column === 'name' && maySelect}<input type="checkbox" aria-label="Select all shown jobs" bind:checked={() => selectable.length > 0 && selectable.every(isSelected), (on) => select(selectable, on)} />{/if}<a href={query.href({ sort: column, reverse: column === sort && !reverse })}>{text}{#if column === sort}<span aria-hidden="true">&nbsp;{descends ? '↓' : '↑'}</span>{/if}</a>
   </th>
 {/snippet}
@@ -161,15 +161,15 @@
         </thead>
         <tbody>
           {#each shown as job (job.steps[0]?.id)}
-            {@const segments = segmentsOf(job.counts, isStopped(job.state))}
-            {@const status = jobStatus(job)}
-            {@const note = job.finishedAt === null ? jobStatusNote(job) : null}
+            {const segments = $derived(segmentsOf(job.counts, isStopped(job.state)))}
+            {const status = $derived(jobStatus(job))}
+            {const note = $derived(job.finishedAt === null ? jobStatusNote(job) : null)}
             <tr>
               <td class="row-link">
                 {#if maySelect}<input type="checkbox" aria-label="Select {job.name}" disabled={!isSelectable(job)} bind:checked={() => isSelected(job), (on) => select([job], on)} />{/if}<a href={runHref(job.steps.map(({ id }) => id))} title={job.steps.length > 1 ? job.name : job.commandLine}>{job.name}</a>
                 <span class="id">{job.steps.length > 1 ? `${job.steps.length} steps` : job.id.slice(0, 8)}{job.inherited ? ' · retry' : ''}{job.priority ? ` · priority ${job.priority}` : ''}</span>
               </td>
-              <td class="state" class:unplaceable={status === 'unplaceable'}><Cell kind={glyphOfJob(status)} />{status}</td>
+              <td class={['state', { unplaceable: status === 'unplaceable' }]}><Cell kind={glyphOfJob(status)} />{status}</td>
               <td class="progress">
                 {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note"><Sentence text={note.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/g, '$1')} isFragment /></p>{/if}
               </td>

@@ -51,7 +51,7 @@
     <StepGraph summary={whole} steps={jobs} />
     <DataTable rows={whole.steps} key={(step) => step.id}>
       {#snippet columns(step)}
-        {@const note = step.finishedAt === null ? jobStatusNote(step) : step.failure?.message}
+        {const note = $derived(step.finishedAt === null ? jobStatusNote(step) : step.failure?.message)}
         <Column name="Step" kind="header" width="18%" class="row-link"><a href={jobHref(step.id)}>{step.name}</a></Column>
         <Column name="Command" class="wrap"><code>{step.commandLine ?? DASH}</code></Column>
         <Column name="State" class="wrap"><span><Sentence text={heldBySteps(step, jobs) ?? `${jobStatus(step)}${note ? `: ${note}` : ''}`} isFragment /></span></Column>

@@ -44,7 +44,7 @@
     {#if download.problem}<Problem problem={download.problem} title="The file could not be downloaded." />{/if}
     <DataTable rows={batches} key={({ id }) => id}>
       {#snippet columns(batch)}
-        {@const { id, status, request_counts: counts, output_file_id: output, error_file_id: errors } = batch}
+        {const { id, status, request_counts: counts, output_file_id: output, error_file_id: errors } = $derived(batch)}
         <Column name="Batch" kind="header" title={id}>{nameOf(batch)}</Column>
         {#if !names}<Column name="For">{batch.metadata?.['model'] ?? batch.endpoint}</Column>{/if}
         <Column name="Started" width="96px" desktopOnly>{clock(batch.created_at * 1_000, now.current)}</Column>

@@ -71,8 +71,8 @@
     <div class="toolbar">
       <h1 tabindex="-1">{name}</h1>
       {#if model}
-        {@const { kind, text } = modelState(model)}
-        {@const loaded = model.replicas.some(isLoaded) || Boolean(model.server?.jobs?.length)}
+        {const { kind, text } = $derived(modelState(model))}
+        {const loaded = $derived(model.replicas.some(isLoaded) || Boolean(model.server?.jobs?.length))}
         <p role="status"><Cell {kind} /> {text}</p>
         <div class="end">
           {#if mayLoad}<Button busy={action.busy} onclick={() => act(loaded ? 'unload' : 'load')}>{loaded ? 'Unload' : 'Load'}</Button>{/if}
@@ -90,7 +90,7 @@
   {#if action.problem}<Problem problem={action.problem} />{/if}
   {#if report.problem}<Problem problem={report.problem} again={!isGone} />{/if}
   {#if model}
-    {@const { facts, adapter, projector, server } = model}
+    {const { facts, adapter, projector, server } = $derived(model)}
     {#if !isSpeech}<FigureBand figures={figuresOf(model)} />{/if}
     {#if model.waiting}<Notice tone="note" role="status"><p><Sentence text="{count(model.waiting.requests)} queued, because {model.waiting.reason}" /></p></Notice>{/if}
     <div class="columns">

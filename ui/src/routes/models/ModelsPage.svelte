@@ -102,7 +102,7 @@
       </thead>
       <tbody>
         {#each found as model (`${model.name} ${model.sha256}`)}
-          {@const { kind, text } = modelState(model)}
+          {const { kind, text } = $derived(modelState(model))}
           <tr>
             <td class="row-link"><a href={modelHref(model.name)}>{model.name}</a></td>
             <td data-label="State"><Cell {kind} />{text}</td>

@@ -93,7 +93,7 @@
       {#if reading.problem}<Problem problem={reading.problem} title="The preview failed." />{/if}
       <div class="stack" aria-live="polite">
         {#if preview}
-          {@const { architecture, contextLength } = preview.facts}
+          {const { architecture, contextLength } = $derived(preview.facts)}
           <p><b>{preview.file ?? preview.name}</b>: {bytes(preview.size)} to download{preview.isConverted ? ' and convert' : ''}, {kindOf(preview.facts)} ({architecture}){contextLength === null ? '' : `, trained for ${counted(contextLength, 'token')}`}</p>
           {#if preview.engineNote}<p class="quiet">{preview.engineNote}</p>{/if}
           {#if preview.contextCost}<p class="quiet"><Sentence text={contextNote(preview.name, preview) ?? ''} /></p>{/if}

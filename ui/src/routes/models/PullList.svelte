@@ -60,7 +60,7 @@
     {#if cancelling.problem}<Problem problem={cancelling.problem} title="The pull could not be cancelled." />{/if}
     <ul>
       {#each shown as pull (pull.id)}
-        {@const { kind, text } = stateOf(pull)}
+        {const { kind, text } = $derived(stateOf(pull))}
         <li>
           <p>
             <b>{#if pull.state === 'done'}<a href={modelHref(pull.name)}>{pull.name}</a>{:else}{pull.name}{/if}</b>

@@ -27,8 +27,8 @@
   </thead>
   <tbody>
     {#each sorted as replica, index (index)}
-      {@const { kind, text } = replicaState(replica)}
-      {@const placed = placementText(replica.placement)}
+      {const { kind, text } = $derived(replicaState(replica))}
+      {const placed = $derived(placementText(replica.placement))}
       <tr>
         <td class="wraps">
           <ol>

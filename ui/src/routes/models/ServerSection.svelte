@@ -16,7 +16,7 @@
       <p><a href={jobHref(id)}>Job {id.slice(0, 8)}</a> is {state}. {#if reason}<Sentence text={reason} />{/if}</p>
     {/each}
     {#if server.failure}
-      {@const { job, reason, log } = server.failure}
+      {const { job, reason, log } = $derived(server.failure)}
       <Notice tone="bad" role="status">
         <p><Sentence text={reason} /> {#if job}<a href={jobHref(job)}>Job {job.slice(0, 8)}</a> has its log.{/if}</p>
       </Notice>

@@ -94,7 +94,7 @@
         <p class="quiet">If you leave, the batch continues. Run the same form again to get its table.</p>
       </Notice>
     {:else if result !== null}
-      {@const { name, content, rows, failed, reused, notes } = result}
+      {const { name, content, rows, failed, reused, notes } = $derived(result)}
       <Notice tone={failed === 0 ? 'good' : 'bad'} role="status">
         <p><b>{count(rows - failed)} of {counted(rows, 'row')} answered</b>{reused === 0 ? '' : ` (${counted(reused, 'answer')} reused)`}</p>
         {#each notes as note, at (at)}<p>{note}</p>{/each}

@@ -17,7 +17,7 @@
   <Section title="Coordinators">
     <DataTable rows={coordinators} key={(coordinator) => coordinator.id}>
       {#snippet columns(coordinator)}
-        {@const { reaches, misses } = reachWords(coordinator)}
+        {const { reaches, misses } = $derived(reachWords(coordinator))}
         <Column name="Address" kind="header" width="24%">{coordinator.address}</Column>
         <Column name="State" width="120px"><span>{#if coordinator.state === 'standby'}<Cell kind="failed" />{/if}{coordinator.state}</span></Column>
         <Column name="Reaches" width="24%" class="wrap">{reaches || 'none'}</Column>

@@ -27,7 +27,7 @@
     {#if polled.problem}<Problem problem={polled.problem} title="These figures could not be updated." again />{/if}
     <DataTable {rows}>
       {#snippet columns({ tenant, person, cores, gpus, running, suspended, waitingJobs, longestWaitSeconds })}
-        {@const own = jobs.filter((job) => isSamePerson(ownerOf(job), { tenant, name: person ?? '' }))}
+        {const own = $derived(jobs.filter((job) => isSamePerson(ownerOf(job), { tenant, name: person ?? '' })))}
         <Column name="Person" kind="header" width="13%" title={person}>{#if person === undefined}<span class="secondary">{waitingJobs === undefined ? 'Everyone else' : `All of ${tenant}`}</span>{:else}<a href={openJobsHref(person, tenant)}>{person}</a>{/if}</Column>
         <Column name="Tenant">{tenant}</Column>
         <Column name="Running jobs" width="15%">{#each own.slice(0, MAX_NAMED) as { id, name }, n (id)}{n === 0 ? '' : ', '}<a href={jobHref(id)}>{name}</a>{:else}–{/each}{own.length > MAX_NAMED ? ', …' : ''}</Column>

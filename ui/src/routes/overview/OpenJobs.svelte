@@ -22,13 +22,13 @@
 <Section {title}>
   <ul class="divided">
     {#each groups.slice(0, MAX_LISTED) as { job, all } (job.id)}
-      {@const note = jobStatusNote(job)}
-      {@const status = jobStatus(job)}
-      {@const secondsLeft = job.progress?.secondsLeft ?? null}
+      {const note = $derived(jobStatusNote(job))}
+      {const status = $derived(jobStatus(job))}
+      {const secondsLeft = $derived(job.progress?.secondsLeft ?? null)}
       <li>
         <span>{#each all.slice(0, MAX_NAMED) as { id, name }, n (id)}{n === 0 ? '' : ', '}<a href={jobHref(id)}>{name}</a>{/each}{#if all.length > MAX_NAMED}{' '}and <a href="/jobs?state=waiting">{count(all.length - MAX_NAMED)} more</a>{/if}{#if all.length === 1}{' '}<span class="small">by {job.submittedBy}</span>{/if}</span>
         {#if status === 'running' || status === 'sealing'}
-          {@const segments = segmentsOf(job.counts)}
+          {const segments = $derived(segmentsOf(job.counts))}
           <span>{count(acceptedOf(job.counts))} of {counted(job.shards, 'shard')}{soFar(job)}{secondsLeft === null ? '' : `, ${duration(secondsLeft * 1_000)} left`}</span>
           {#if !isGrowing(job)}<div><SegmentBar slim {segments} label={segmentsText(segments)} /></div>{/if}
         {:else}

@@ -20,7 +20,7 @@
 <Section title="Conversations">
   <ul>
     {#each saved as conversation (conversation.id)}
-      {@const title = titleOf(conversation)}
+      {const title = $derived(titleOf(conversation))}
       <li>
         <a href="/playground?chat={encodeURIComponent(conversation.id)}" aria-current={conversation.id === current ? 'true' : undefined}>
           <b class="truncated">{title}</b>

@@ -58,7 +58,7 @@
   {#if phase === 'streaming'}
     <p class="facts flow footnote"><span><Cell kind="running" /> {reply.firstTokenMs === null ? `${wait ?? 'Waiting for the model. The first request loads it, which can take minutes'}…` : 'Generating…'}</span></p>
   {:else}
-    {@const { completion, receipt } = reply}
+    {const { completion, receipt } = $derived(reply)}
     {#if ENDS[reply.end]}<p class="end secondary">{ENDS[reply.end]}</p>{/if}
     <p class="facts flow footnote">
       <span>{reply.model}{#if reply.device}&nbsp;on <DeviceLink device={reply.device} />{/if}</span>
@@ -68,7 +68,7 @@
       {#if phase === 'verifying'}
         <span>Verifying the receipt</span>
       {:else if receipt !== null}
-        {@const [kind, text] = RECEIPTS[receipt.state]}
+        {const [kind, text] = $derived(RECEIPTS[receipt.state])}
         <span class={receipt.state}><Cell {kind} /> {text}{receipt.cause && `: ${receipt.cause}`}</span>
         {#if completion !== null && receipt.state !== 'none'}<button type="button" onclick={() => download.run(() => save(completion))}>Save receipt</button>{/if}
       {:else if completion !== null && (reply.end === 'complete' || reply.end === 'length')}

@@ -126,7 +126,7 @@
   </header>
   {#if list.problem}<Problem problem={list.problem} title="The list of models could not be read." again />{/if}
 
-  <div class="columns" class:has-options={showsOptions}>
+  <div class={['columns', { 'has-options': showsOptions }]}>
     {#if showsOptions}
       <div class="options">
         <Section title="Options">
@@ -136,11 +136,11 @@
       </div>
     {/if}
 
-    <section class="chat" class:empty={exchanges.length === 0} aria-label={conversation.mode === 'chat' ? 'Chat' : 'Text completion'}>
+    <section class={['chat', { empty: exchanges.length === 0 }]} aria-label={conversation.mode === 'chat' ? 'Chat' : 'Text completion'}>
       <div class="log stack" role="log" aria-label="Messages" aria-busy={pending !== null}>
         {#key conversation.id}
           {#each exchanges as exchange, index (index)}
-            {@const isVerifying = view.current.verifying.includes(exchange.reply.completion ?? '')}
+            {const isVerifying = $derived(view.current.verifying.includes(exchange.reply.completion ?? ''))}
             <ExchangeView {exchange} isMarkdown={conversation.mode === 'chat'} phase={exchange === pending ? 'streaming' : isVerifying ? 'verifying' : 'ended'} wait={chosen?.wait} onverify={playground.verify} />
           {/each}
         {/key}

@@ -109,7 +109,7 @@
           {#if action.problem}<Problem problem={action.problem} />{/if}
           {#each transcript?.warnings ?? [] as warning (warning)}<Notice tone="note" role="status"><p><Sentence text={warning} isFragment /></p></Notice>{/each}
           {#if transcript?.text}
-            {@const done = transcript}
+            {const done = $derived(transcript)}
             <div class="row flow">
               <p role="status">{capitalized(done.language)}, {clockOf(done.duration)} <CopyButton text={done.text} what="the text" /></p>
               {#each DOWNLOADS as [label, format, extension] (format)}

@@ -41,7 +41,7 @@
   <header class="toolbar">
     <h1 tabindex="-1">Schedule {name}</h1>
     {#if polled.value && polled.value.state !== 'stopped' && may('POST /api/schedules/:name/run', polled.value.key.name)}
-      {@const isPaused = polled.value.state === 'paused'}
+      {const isPaused = $derived(polled.value.state === 'paused')}
       <div class="end">
         <Button onclick={() => polled.value && edit(polled.value)}>Edit</Button>
         <Button busy={action.busy} onclick={() => control(isPaused ? 'resume' : 'pause')}>{isPaused ? 'Resume' : 'Pause'}</Button>
@@ -52,7 +52,7 @@
   {#if polled.problem}<Problem problem={polled.problem} title="The schedule could not be read." again />{/if}
   {#if action.problem}<Problem problem={action.problem} title="The request failed." />{/if}
   {#if polled.value}
-    {@const { cron, timeZone, state, nextAt, missed, overlap, keep, reason, warnings, steps, runs, key } = polled.value}
+    {const { cron, timeZone, state, nextAt, missed, overlap, keep, reason, warnings, steps, runs, key } = $derived(polled.value)}
     <p><code>{cron}</code> in {timeZone}. {state === 'active' ? `Next run: ${dueText(nextAt, timeZone)}` : `It is ${state}`}. Missed times: {missed}. Overlap: {overlap}. Runs kept: {keep ?? 'all'}. Owner: {key.name}.</p>
     {#each [reason ?? [], warnings].flat() as text, n (n)}<Notice tone="warn"><p><Sentence {text} /></p></Notice>{/each}
     <Section title="Steps">

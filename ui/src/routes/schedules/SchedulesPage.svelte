@@ -31,7 +31,7 @@
   {#if polled.value?.length}
     <DataTable rows={polled.value} key={(schedule) => `${schedule.name} ${schedule.tenant}`}>
       {#snippet columns(schedule)}
-        {@const { name, tenant, cron, timeZone, state, reason, nextAt, lastRun, key } = schedule}
+        {const { name, tenant, cron, timeZone, state, reason, nextAt, lastRun, key } = $derived(schedule)}
         <Column name="Name" kind="header" width="26%" class="wrap"><a href={scheduleHref(name, tenant)}>{name}</a>{#if reason}<p class="quiet"><Sentence text={reason} isFragment /></p>{/if}{#each schedule.warnings as text, n (n)}<p class="quiet">Warning: <Sentence {text} isFragment /></p>{/each}</Column>
         <Column name="Times" class="wrap"><span><code>{cron}</code> {timeZone}</span></Column>
         <Column name="Next run" title="Missed times: {schedule.missed}. Overlap: {schedule.overlap}.">{state === 'active' ? dueText(nextAt, timeZone) : state}</Column>

@@ -31,7 +31,7 @@
 </script>
 
 {#if identity.current}
-  {@const { name, tenant, role, keyId, models, gridKey, pin, expiresAt } = identity.current}
+  {const { name, tenant, role, keyId, models, gridKey, pin, expiresAt } = $derived(identity.current)}
   <dl class="properties">
     <dt>Signed in as</dt><dd>{name}</dd>
     <dt>Role</dt><dd>{role}. <span class="quiet">{ROLE_DESCRIPTIONS[role]}</span></dd>
@@ -45,8 +45,8 @@
 {/if}
 <div><SelectField label="Theme" hint="Stored in this browser." options={THEMES} bind:value={() => preference.current, (value) => themes.prefer(value)} /></div>
 {#if identity.current && source.value}
-  {@const isSession = identity.current.session === true}
-  {@const sso = isSession && source.value.hasSso}
+  {const isSession = $derived(identity.current.session === true)}
+  {const sso = $derived(isSession && source.value.hasSso)}
   {#snippet about()}
     <p class="quiet">
       This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. {sso ? 'Run it within 20 minutes.' : `It works once, within ${LOGIN_CODE_DAYS} days. Do not share it.`}

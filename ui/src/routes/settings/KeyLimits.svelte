@@ -33,7 +33,7 @@
 </script>
 
 {#if limits}
-  {@const edited = limits}
+  {const edited = $derived(limits)}
   <Form submit="Save" onsubmit={() => save(edited)} oncancel={onclose}>
     <p class="quiet"><b>Jobs</b> of all keys and sign-ins named {key.name} in the tenant {key.tenant}</p>
     <SettingFields bind:this={fields} settings={PERSON_SETTINGS} values={key} />

@@ -17,7 +17,7 @@
 
 <ReadState {polled} what="jobs and schedules of the key" />
 {#if polled.value}
-  {@const { jobs, hasMoreJobs, deployments, servers, schedules, tokens } = polled.value}
+  {const { jobs, hasMoreJobs, deployments, servers, schedules, tokens } = $derived(polled.value)}
   <div>
     <p>{#if jobs.length === 0}{key.name} has no unfinished job.{:else}<b>{hasMoreJobs ? 'More than ' : ''}{counted(jobs.length, 'job')} will continue.</b> <a href={openJobsHref(key.name, key.role === 'admin' ? '' : key.tenant)}>Review or cancel</a>{/if}</p>
     <ul>

@@ -97,8 +97,8 @@
 {#if keys.length > 0}
   <DataTable rows={keys.slice(0, MAX_ROWS)} key={(key) => key.id}>
     {#snippet columns(key)}
-      {@const state = stateOf(key)}
-      {@const isOwn = key.id === identity.current?.keyId}
+      {const state = $derived(stateOf(key))}
+      {const isOwn = $derived(key.id === identity.current?.keyId)}
       <Column name="Name" kind="header" width="22%" title={key.name}>{key.name}{#if isOwn || key.session}&nbsp;<span class="quiet">({isOwn ? 'this browser' : key.cli ? 'CLI sign-in' : 'browser session'})</span>{/if}</Column>
       <Column name="Id"><code>{key.id}</code></Column>
       <Column name="Tenant">{key.tenant}</Column>
@@ -125,7 +125,7 @@
   {#if revoking}<KeyWork key={revoking} />{/if}
 </Confirm>
 {#if limited}
-  {@const key = limited}
+  {const key = $derived(limited)}
   <Modal title="Limits of {key.name}" onclose={() => (limited = null)}>
     {#snippet children(close)}<KeyLimits {key} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>

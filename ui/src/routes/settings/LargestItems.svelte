@@ -62,7 +62,7 @@
   <Section title="Largest" hint="A file that several of them use is freed with the last one." {controls}>
     <DataTable rows={items} key={(item) => `${item.tenant} ${item.type} ${item.id}`}>
       {#snippet columns(item)}
-        {@const href = hrefOf(item)}
+        {const href = $derived(hrefOf(item))}
         <Column name="What" kind="header" width="36%" title={deleteCommand(item)}>
           {#if isDeletable(item)}<input type="checkbox" aria-label="Select {nameOf(item)}" bind:checked={() => selected.has(item.id), (isOn) => select([item], isOn)} />{/if}
           {#if href}<a {href}>{nameOf(item)}</a>{:else}{nameOf(item)}{/if}

@@ -63,8 +63,8 @@
   <Secret what="key" secret={made.key} ondone={onclose}>
     <EndsWithLogin what="key" expiresAt={made.endsAt} />
     {#if codes}
-      {@const { key } = made}
-      {@const { link, line } = codes}
+      {const { key } = $derived(made)}
+      {const { link, line } = $derived(codes)}
       <LoginLines source={made.source} {key} code={line}>
         {#snippet children(url)}
           {#if role === 'inference'}

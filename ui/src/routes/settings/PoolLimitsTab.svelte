@@ -33,7 +33,7 @@
 {/if}
 
 {#if edited}
-  {@const pool = edited}
+  {const pool = $derived(edited)}
   <Modal title="Limits of {pool.name}" onclose={() => (edited = null)}>
     {#snippet children(close)}<PoolLimitsForm {pool} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>

@@ -36,7 +36,7 @@
 {#if pools?.length}
   <DataTable rows={pools} key={(pool) => pool.name}>
     {#snippet columns(pool)}
-      {@const admits = pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody'}
+      {const admits = $derived(pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody')}
       <Column name="Pool" kind="header"><a href="/devices?find={pool.name}">{pool.name}</a></Column>
       <Column name="Admits" title={admits}>{admits}</Column>
       <Column name="Bound tenants" title={pool.boundTenants.join(', ')}>{pool.boundTenants.join(', ') || 'none'}</Column>
@@ -59,7 +59,7 @@
 {/if}
 
 {#if edited}
-  {@const pool = edited}
+  {const pool = $derived(edited)}
   <Modal title="Edit {pool.name}" onclose={() => (edited = null)}>
     {#snippet children(close)}<PoolForm {pool} onsaved={refresh} onclose={close} />{/snippet}
   </Modal>

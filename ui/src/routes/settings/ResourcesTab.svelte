@@ -33,7 +33,7 @@
 {#if polled.value?.length}
   <DataTable rows={polled.value} key={({ name }) => name}>
     {#snippet columns(resource)}
-      {@const { name } = resource}
+      {const { name } = $derived(resource)}
       <Column name="Resource" kind="header">{name}</Column>
       <Column name="In use">{resource.used} of {resource.count}</Column>
       <Column name="Held by" width="50%" class="wrap">
@@ -56,7 +56,7 @@
 
 <Confirm bind:this={confirm} confirm="Delete the resource"><p>New jobs and scheduled runs that use it will be refused.</p></Confirm>
 {#if edited}
-  {@const resource = edited}
+  {const resource = $derived(edited)}
   <Modal title="Edit {resource.name}" onclose={() => (edited = null)}>
     {#snippet children(close)}<ResourceForm {resource} onsaved={polled.refresh} onclose={close} />{/snippet}
   </Modal>

@@ -64,7 +64,7 @@
   <p>Jobs of {deleting?.shared ? `the tenant ${deleting.tenant}` : deleting?.owner} can no longer use it. This cannot be undone.</p>
 </Confirm>
 {#if replacing}
-  {@const secret = replacing}
+  {const secret = $derived(replacing)}
   <Modal title="Replace {secret.name}" onclose={() => (replacing = null)}>
     {#snippet children(close)}<SecretForm {secret} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>

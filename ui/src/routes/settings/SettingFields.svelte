@@ -45,8 +45,8 @@
 </script>
 
 {#each Object.entries(drafts) as [key, draft] (key)}
-  {@const setting = settings[key]!}
-  {@const field = { ...setting.field, name: prefix + key }}
+  {const setting = $derived(settings[key]!)}
+  {const field = $derived({ ...setting.field, name: prefix + key })}
   {#if setting.options}
     <SelectField {...field} options={Object.entries(setting.options).map(([value, text]) => ({ value, text }))} bind:value={draft.text} />
   {:else if setting.checked}

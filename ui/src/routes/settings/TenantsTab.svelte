@@ -47,7 +47,7 @@
 {/if}
 
 {#if edited}
-  {@const tenant = edited}
+  {const tenant = $derived(edited)}
   <Modal title="Edit {tenant.name}" onclose={() => (edited = null)}>
     {#snippet children(close)}<TenantForm {tenant} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>

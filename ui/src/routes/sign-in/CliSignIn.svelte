@@ -36,7 +36,7 @@
     <p class="code">{user.code}</p>
     <Notice tone="warn"><p>Do not give this code to anyone. Whoever made the link can get a key in your name with it.</p></Notice>
   {:else}
-    {@const request = step.request}
+    {const request = $derived(step.request)}
     <p>Continue only if you have just run <code>corpgrid login --sso</code> yourself. You then get a code for your terminal.</p>
     <Button look="solid" busy={action.busy} onclick={() => action.run(() => onconfirm(request))}>Continue with {provider}</Button>
     {#if action.problem}<Problem problem={action.problem} title="The command line is not signed in." />{/if}

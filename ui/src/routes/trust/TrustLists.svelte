@@ -52,7 +52,7 @@
     <table class="data-table stacked" aria-label={table.title}>
       <thead>
         <tr>
-          {#each table.columns as { name, isNumber, isWide } (name)}<th scope="col" class:n={isNumber} class:long={isWide}>{name}</th>{/each}
+          {#each table.columns as { name, isNumber, isWide } (name)}<th scope="col" class={{ n: isNumber, long: isWide }}>{name}</th>{/each}
           {#if mayPardon}<th scope="col" class="n action"><span class="hidden">Action</span></th>{/if}
         </tr>
       </thead>
@@ -60,7 +60,7 @@
         {#each found.slice(0, limit) as row, index (index)}
           <tr>
             {#each row.cells as { text, href, kind }, at (at)}
-              <td data-label={table.columns[at]?.name} class:n={table.columns[at]?.isNumber}>{#if kind}<Cell {kind} />{/if}{#if href}<a {href}>{orDash(text)}</a>{:else}{orDash(text)}{/if}</td>
+              <td data-label={table.columns[at]?.name} class={{ n: table.columns[at]?.isNumber }}>{#if kind}<Cell {kind} />{/if}{#if href}<a {href}>{orDash(text)}</a>{:else}{orDash(text)}{/if}</td>
             {/each}
             {#if mayPardon}<td class="n"><Button aria-label="End quarantine of {row.quarantine?.title}" onclick={() => askToPardon(row)}>End quarantine</Button></td>{/if}
           </tr>

@@ -109,7 +109,7 @@
 <Section title="Verify a receipt" hint="in this browser; the files are not uploaded">
   <div class="columns">
     <div>
-      <label class="drop" class:isOver>
+      <label class={['drop', { isOver }]}>
         <input class="hidden" type="file" multiple aria-label="Receipt files" {onchange} />
         <b>Drop or paste receipts, or choose files</b>
         <span class="secondary">{files.length > 0 ? files.slice(0, 3).map(({ name }) => name).join(', ') + (files.length > 3 ? ', …' : '') : 'receipts.json of a job, or the receipt of a shard or a completion'}</span>

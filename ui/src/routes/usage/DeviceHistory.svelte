@@ -39,7 +39,7 @@
           <th scope="col">Job or model</th>
           <th scope="col" class="when">Last ran</th>
           <th scope="col" class="desktop-only">Key</th>
-          {#each columns as { title, onPhones } (title)}<th scope="col" class="n" class:desktop-only={!onPhones}>{title}</th>{/each}
+          {#each columns as { title, onPhones } (title)}<th scope="col" class={['n', { 'desktop-only': !onPhones }]}>{title}</th>{/each}
         </tr>
       </thead>
       <tbody>
@@ -51,7 +51,7 @@
             </th>
             <td class="wrap">{clock(row.lastAt, now.current)}</td>
             <td class="desktop-only wrap">{row.key} <small class="footnote">{row.tenant}</small></td>
-            {#each columns as { title, value, format, onPhones } (title)}<td class="n" class:desktop-only={!onPhones}>{value(row) === 0 ? DASH : format(value(row))}</td>{/each}
+            {#each columns as { title, value, format, onPhones } (title)}<td class={['n', { 'desktop-only': !onPhones }]}>{value(row) === 0 ? DASH : format(value(row))}</td>{/each}
           </tr>
         {/each}
       </tbody>

@@ -29,17 +29,17 @@
       <th scope="col">{title}</th>
       {#if showsTenant}<th scope="col" class="desktop-only">Tenant</th>{/if}
       <td class="share"></td>
-      {#each columns as { title, onPhones } (title)}<th scope="col" class="n" class:desktop-only={!onPhones}>{title}</th>{/each}
+      {#each columns as { title, onPhones } (title)}<th scope="col" class={['n', { 'desktop-only': !onPhones }]}>{title}</th>{/each}
     </tr>
   </thead>
   <tbody>
     {#each rows.slice(0, limit) as row (JSON.stringify([row.tenant, row.id, row.name]))}
-      {@const address = href(row)}
+      {const address = $derived(href(row))}
       <tr>
         <th scope="row" class="row-link" title={row.name}>{#if address === null}{row.name}{:else}<a href={address}>{row.name}</a>{/if}</th>
         {#if showsTenant}<td class="desktop-only"><span>{row.tenant}</span></td>{/if}
         <td class="share"><i style:width="{(100 * (columns[0]?.value(row) ?? 0)) / (largest || 1)}%"></i></td>
-        {#each columns as column (column.title)}<td class="n" class:desktop-only={!column.onPhones}>{cell(column, row)}</td>{/each}
+        {#each columns as column (column.title)}<td class={['n', { 'desktop-only': !column.onPhones }]}>{cell(column, row)}</td>{/each}
       </tr>
     {/each}
   </tbody>
@@ -49,7 +49,7 @@
         <th scope="row">Total</th>
         {#if showsTenant}<td class="desktop-only"></td>{/if}
         <td class="share"></td>
-        {#each columns as column (column.title)}<td class="n" class:desktop-only={!column.onPhones}>{cell(column, totals.total)}</td>{/each}
+        {#each columns as column (column.title)}<td class={['n', { 'desktop-only': !column.onPhones }]}>{cell(column, totals.total)}</td>{/each}
       </tr>
     </tfoot>
   {/if}

@@ -36,9 +36,9 @@
   </figcaption>
   <div class="plot" role="img" aria-label="{title}. The highest is {format(sum(peak.values))}, {periodText(peak.bar)}." onpointerleave={() => (pointed = null)}>
     <div class="ticks">{#each [top, top / 2, 0] as tick (tick)}<span>{axis.format(tick)}</span>{/each}</div>
-    <div class="bars" class:dense={bars.length > 40}>
+    <div class={['bars', { dense: bars.length > 40 }]}>
       {#each stacks as { bar, values }, index (bar.from)}
-        <div role="presentation" class:pointed={pointed === index} onpointerenter={() => (pointed = index)}>
+        <div role="presentation" class={{ pointed: pointed === index }} onpointerenter={() => (pointed = index)}>
           {#each series as { label, colour }, n (label)}<i style:background={colour} style:height="{((values[n] ?? 0) / top) * 100}%"></i>{/each}
         </div>
       {/each}

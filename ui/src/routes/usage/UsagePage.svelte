@@ -163,7 +163,7 @@
 </div>
 
 {#if query.current.prices && may('PUT /api/usage/prices') && days.value}
-  {@const { prices } = days.value}
+  {const { prices } = $derived(days.value)}
   <Modal title="Prices" onclose={() => query.set({ prices: false })}>
     {#snippet children(close)}<PricesForm {prices} onsaved={refresh} onclose={close} />{/snippet}
   </Modal>

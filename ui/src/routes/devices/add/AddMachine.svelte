@@ -100,7 +100,7 @@
     {/if}
     <div role="status">
       {#each arrived.slice(0, MAX_LISTED) as { id, name, index } (id)}
-        {@const connected = isConnected(map.current.cells[index]?.status ?? 'enrolled')}
+        {const connected = $derived(isConnected(map.current.cells[index]?.status ?? 'enrolled'))}
         <p><Cell kind={connected ? 'agreed' : 'waiting'} /> <a href={deviceHref(id)}>{name}</a> {connected ? 'has joined' : 'is enrolled, and not connected'}.</p>
         {#if builders.some((builder) => builder.id === id)}<p>It builds environments.</p>{:else}<Button busy={action.busy} onclick={() => action.run(async () => (builders = await session.http.addBuilder(id)))}>Let {name} build environments</Button>{/if}
       {:else}

@@ -134,7 +134,7 @@
     onpointerleave={() => (pointer = null)}
     onpointercancel={() => (dragStart = pointer = null)}
   >
-    <canvas bind:this={canvas} class:pointing={pointedSlot !== null} style:width="{width}px" style:height="{layout.height}px"></canvas>
+    <canvas bind:this={canvas} class={{ pointing: pointedSlot !== null }} style:width="{width}px" style:height="{layout.height}px"></canvas>
   </div>
   {#each layout.blocks as block (block.site)}
     <p class="site" style:left="{block.x}px" style:top="{block.y - LABEL_HEIGHT}px" style:max-width="{block.width}px" title={block.label}>

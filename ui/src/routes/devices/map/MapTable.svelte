@@ -38,22 +38,22 @@
       {#if hasSites}<th scope="col" class="desktop-only">Site</th>{/if}
       <th scope="col">State</th>
       {#each metrics as one (one.label)}
-        <th scope="col" class="n" class:desktop-only={one !== metric} aria-sort={one === metric ? (one.ascending ? 'ascending' : 'descending') : undefined}>{one.label}</th>
+        <th scope="col" class={['n', { 'desktop-only': one !== metric }]} aria-sort={one === metric ? (one.ascending ? 'ascending' : 'descending') : undefined}>{one.label}</th>
       {/each}
     </tr>
   </thead>
   <tbody onpointerenter={freeze} onpointerleave={thaw} onfocusin={freeze} onfocusout={thaw}>
     <!-- Not keyed: updating the text of twenty rows is cheaper than replacing them. -->
     {#each rows as index}
-      {@const [id, name, site] = devices[index] ?? ['', '', null]}
-      {@const cell = cells[index]}
+      {const [id, name, site] = $derived(devices[index] ?? ['', '', null])}
+      {const cell = $derived(cells[index])}
       {#if cell}
         <tr>
           {#if onselect}<td class="pick"><label><input type="checkbox" aria-label="Select {name}" checked={selected.has(id)} onchange={(event) => onselect([index], event.currentTarget.checked)} /></label></td>{/if}
           <th scope="row"><a href={deviceHref(id)}>{name}</a></th>
           {#if hasSites}<td class="desktop-only">{orDash(site)}</td>{/if}
           <td><Cell kind={STATUS_GLYPHS[cell.status]} />{cell.status}{#if cell.quarantined}<span>, quarantined</span>{/if}</td>
-          {#each metrics as one (one.label)}<td class="n" class:desktop-only={one !== metric}>{formatReading(one, cell)}</td>{/each}
+          {#each metrics as one (one.label)}<td class={['n', { 'desktop-only': one !== metric }]}>{formatReading(one, cell)}</td>{/each}
         </tr>
       {/if}
     {/each}

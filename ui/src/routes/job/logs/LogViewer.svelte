@@ -96,7 +96,7 @@
 <div class="stack">
   <div class="toolbar">
     {#if shards > 1}
-      {@const chips = [{ value: 'shard', text: `Shard ${count(shard)}`, count: null }, { value: 'all', text: 'All shards', count: null }] as const}
+      {const chips = $derived([{ value: 'shard', text: `Shard ${count(shard)}`, count: null }, { value: 'all', text: 'All shards', count: null }] as const)}
       <Chips label="Shards in the log" {chips} chosen={scope} href={(logs) => query.href({ logs })} />
     {/if}
     <Chips label="Streams in the log" chips={STREAMS.map((value) => ({ value, text: value === 'both' ? 'Both streams' : value, count: null }))} chosen={stream} href={(value) => query.href({ stream: value })} />
@@ -116,7 +116,7 @@
     {/if}
     <div style:padding-top="{range.above}px" style:height="{rowCount * ROW_PX}px">
       {#each rows as { line, origin, parts } (line)}
-        <p class={origin?.stream} class:marked={line === marked}>{#if matches === null}<span class="number">{line + 1}</span>{:else}<button type="button" class="number" aria-label="Show line {line + 1} in context" onclick={() => showInContext(line)}>{line + 1}</button>{/if}{#if followed === null}<span class="shard">{`[${origin?.shard}] `}</span>{/if}<span>{#each parts as part, n}{#if n % 2 === 1}<mark>{part}</mark>{:else}{part}{/if}{/each}</span></p>
+        <p class={[origin?.stream, { marked: line === marked }]}>{#if matches === null}<span class="number">{line + 1}</span>{:else}<button type="button" class="number" aria-label="Show line {line + 1} in context" onclick={() => showInContext(line)}>{line + 1}</button>{/if}{#if followed === null}<span class="shard">{`[${origin?.shard}] `}</span>{/if}<span>{#each parts as part, n}{#if n % 2 === 1}<mark>{part}</mark>{:else}{part}{/if}{/each}</span></p>
       {/each}
     </div>
   </div>

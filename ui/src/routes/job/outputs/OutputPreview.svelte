@@ -53,7 +53,7 @@
 {:else if files.length === 0}
   <p class="quiet">{report.outputPatterns ? 'No file matched the declared outputs.' : 'It left no regular file.'}</p>
 {:else}
-  <div class="output stack" class:listed={files.length > 1}>
+  <div class={['output stack', { listed: files.length > 1 }]}>
     {#if files.length > 1}
       <ul aria-label="Output files">
         {#each files.filter((file, n) => n < MAX_LISTED || file.path === null) as file (file.path)}

@@ -40,7 +40,7 @@
 {/if}
 
 {#if opened}
-  {@const file = opened}
+  {const file = $derived(opened)}
   <Modal title={file.name} wide dismissible onclose={() => (opened = null)}>
     {#snippet children(close)}
       <FileView {job} {file}>

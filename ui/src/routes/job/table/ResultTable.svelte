@@ -90,7 +90,7 @@
   {#if rows.length === 0}
     <p class="quiet">No row {noMatchText(find, null)}. {#if filesHref}<a href={filesHref}>Search the names of the output files.</a>{/if}</p>
   {:else}
-    <div class="columns" class:charted={hasChart}>
+    <div class={['columns', { charted: hasChart }]}>
       {#if hasChart}<div class="chart"><ResultChart {columns} {rows} /></div>{/if}
       <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a region that scrolls sideways needs the keyboard too -->
       <div class="scroll" role="region" aria-label="Results by shard" tabindex="0">
@@ -98,7 +98,7 @@
           <thead>
             <tr>
               {#each columns as column (column.name)}
-                <th scope="col" class={column.kind} class:n={column.numeric} aria-sort={column === sorted ? (desc ? 'descending' : 'ascending') : undefined}>
+                <th scope="col" class={[column.kind, { n: column.numeric }]} aria-sort={column === sorted ? (desc ? 'descending' : 'ascending') : undefined}>
                   <button type="button" onclick={() => show({ sort: column.name, desc: column === sorted && !desc })}>
                     {column.name}{#if column === sorted}<span aria-hidden="true">&nbsp;{desc ? '↓' : '↑'}</span>{/if}
                   </button>
@@ -110,8 +110,8 @@
             {#each rows.slice(start, start + PAGE_ROWS) as row, n (n)}
               <tr aria-current={Number(row[0]) === selected ? 'true' : undefined}>
                 {#each columns as { name, kind, at, numeric } (name)}
-                  {@const cell = row[at] ?? ''}
-                  <td data-label={name} class={kind} class:n={numeric} class:plain={kind === 'outcome' && !(name === 'error' ? cell !== '' : name === 'state' && cell !== 'done')} class:bad={kind === 'outcome' && cell === 'failed'} title={cell.length > 40 ? cell : undefined}>
+                  {const cell = $derived(row[at] ?? '')}
+                  <td data-label={name} class={[kind, { n: numeric, plain: kind === 'outcome' && !(name === 'error' ? cell !== '' : name === 'state' && cell !== 'done'), bad: kind === 'outcome' && cell === 'failed' }]} title={cell.length > 40 ? cell : undefined}>
                     {#if kind === 'shard'}<button type="button" aria-label="Select shard {cell}" onclick={() => onchoose(Number(cell))}>{cell}</button>{:else}{cell}{/if}
                   </td>
                 {/each}

@@ -64,7 +64,7 @@
 
 <svelte:window {ondragover} {ondrop} ondragleave={() => (isOver = false)} />
 
-<div class="drop stack" class:over={isOver} role="group" aria-label="Files">
+<div class={['drop stack', { over: isOver }]} role="group" aria-label="Files">
   <div class="toolbar">
     <p><b>{action.busy ? 'Listing the files…' : 'Drop files or folders here'}</b><br /><span class="quiet">{hint}</span></p>
     <div class="end">
@@ -86,7 +86,7 @@
   {#if files.length > 0}
     <ul>
       {#each groups.slice(0, MAX_LISTED) as [name, members] (name)}
-        {@const isFolder = members[0]?.path !== name}
+        {const isFolder = $derived(members[0]?.path !== name)}
         <li>
           <code>{name}{isFolder ? '/' : ''}</code>
           <span class="quiet">{isFolder ? `${counted(members.length, 'file')}, ` : ''}{sizeOf(members)}</span>
