@@ -112,9 +112,10 @@ async function measureSplit(modelPath: string, size: Size, record: Recorder): Pr
   const grid = await startGrid();
   const proxies = await Promise.all(STAGES.map(() => startDelayProxy(grid.url)));
   stack.defer(() => grid.end().finally(() => proxies.forEach((proxy) => proxy.close())));
+  const modelFile = await realpath(modelPath);
   await Promise.all([
     ...STAGES.map((name, index) => grid.startAgent(name, { ...AGENT, dedicated: true, url: proxies[index]?.url ?? grid.url })),
-    mustRun(grid, 'models', 'pull', '--no-trial', await realpath(modelPath), '--name', MODEL, '--context', String(CONTEXT)),
+    mustRun(grid, 'models', 'pull', '--no-trial', modelFile, '--name', MODEL, '--context', String(CONTEXT)),
   ]);
   await untilServing(grid, MODEL, STAGES);
   await mustRun(grid, 'models', 'load', MODEL, '--split', String(STAGES.length), '--wait');

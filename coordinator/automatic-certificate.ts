@@ -60,7 +60,7 @@ export async function automaticCertificate({
     cert = isUsable(previous) ? previous : await issue(privateKey, names, now);
     await writeFile(certFile, cert);
   }
-  const key = privateKey.export({ format: 'pem', type: 'pkcs8' }).toString();
+  const key = privateKey.export({ format: 'pem', type: 'pkcs8' });
   return { cert, key, certFile, pin: pinOf(createPublicKey(privateKey)), isSelfSigned: true };
 }
 

@@ -26,7 +26,7 @@ const CLEANUP_MS = 5_000;
 export async function openBackups(startup: Startup, { database, services }: Storage): Promise<DailyBackups | undefined> {
   const { backupFolder: folder, dataFolder, s3, host, log, shutdown } = startup;
   if (folder === undefined) return undefined;
-  const key = { publicKey: services.key.publicKey, pem: String(privateKeyOf(services.key).export({ format: 'pem', type: 'pkcs8' })) };
+  const key = { publicKey: services.key.publicKey, pem: privateKeyOf(services.key).export({ format: 'pem', type: 'pkcs8' }) };
   const backups = new DailyBackups({
     host,
     log,

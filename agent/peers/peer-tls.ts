@@ -20,5 +20,5 @@ export async function certificateOf(pair: KeyPair): Promise<{ readonly key: stri
       publicKey: await subtle.importKey('jwk', createPublicKey(key).export({ format: 'jwk' }), ED25519, true, ['verify']),
     },
   });
-  return { key: key.export({ format: 'pem', type: 'pkcs8' }).toString(), cert: certificate.toString('pem') };
+  return { key: key.export({ format: 'pem', type: 'pkcs8' }), cert: certificate.toString('pem') };
 }

@@ -37,7 +37,7 @@ export async function withDumpConnection<T>(
   use: (connection: DumpConnection) => Promise<T>,
 ): Promise<T> {
   await using ends = new AsyncDisposableStack();
-  const driverOptions = orm.config.get('driverOptions') as { readonly connectionString: string };
+  const driverOptions = orm.config.get<'driverOptions', { readonly connectionString: string }>('driverOptions');
   const onPoolCreated = (pool: ClientPool): void => requireScram(pool, driverOptions.connectionString);
   const driver = new MikroORM({
     dbName: orm.config.get('dbName', ''),

@@ -85,7 +85,7 @@ export function storeModelsContract(open: OpenStore): void {
     it('binds a name to one file, and accepts the same file again', async () => {
       const { store } = await Scene.open(open);
       const both = await Promise.all([store.storeModel(model('a', 'one')), store.storeModel(model('a', 'two'))]);
-      expect(both.toSorted()).toEqual([false, true]);
+      expect(both.toSorted((a, b) => Number(a) - Number(b))).toEqual([false, true]);
       const [kept] = await store.listStoredModels();
       if (kept === undefined) throw new Error('nothing was kept');
       const change = { source: 'a local file', contextSize: 32_768 };

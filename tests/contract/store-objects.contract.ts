@@ -294,7 +294,7 @@ export function storeObjectsContract(open: OpenStore): void {
       for (const id of ['one', 'two']) await joinCluster(cluster, id);
       const now = { at: 100, until: 200, early: false };
       const both = await Promise.all([store.takeSweep('one', now), store.takeSweep('two', now)]);
-      expect(both.toSorted()).toEqual([false, true]);
+      expect(both.toSorted((a, b) => Number(a) - Number(b))).toEqual([false, true]);
       const [holder, other] = both[0] ? ['one', 'two'] : ['two', 'one'];
       expect(await store.takeSweep(other, { at: 150, until: 250, early: true })).toBe(false);
       expect(await store.takeSweep(holder, { at: 150, until: 300, early: false })).toBe(true);

@@ -50,7 +50,7 @@ it('a new database is not backed up, and neither is a current one', async () => 
 it('two coordinators with one connection each make one backup, which restores the rows of the first release', async () => {
   const { orm, log, backUp, start, files } = await setUp(FIRST_RELEASE);
   await sql`create table of_another_program (n int)`.execute(dbOf(orm));
-  const { connectionString: url } = orm.config.get('driverOptions') as { connectionString: string };
+  const { connectionString: url } = orm.config.get<'driverOptions', { connectionString: string }>('driverOptions');
   const both = await Promise.all([0, 1].map(() => openOrm({ url, entities: [], migrations, log, poolSize: 1 })));
   onTestFinished(async () => void (await Promise.all(both.map((one) => one.close(true)))));
   await Promise.all(both.map((one) => start(one)));

@@ -15,7 +15,7 @@ function cartsOf(version: number, onStart: Start = () => {}, messages: object = 
   const carts = defineActor({
     protocol: protocol(name, messages as typeof MESSAGES),
     async start(context, entity: Entity<unknown>) {
-      await onStart(entity, context as never);
+      await onStart(entity, context);
       const put = (state: unknown) => entity.save(state).then(() => entity.setTimer('later', 1e9));
       return { put, version: () => version, note: put, timerDue() {} } as never;
     },

@@ -67,7 +67,7 @@ it('sends no secret, no home folder and no changed setting, even through a link'
     '.env': 'DB_PASSWORD=example1',
     'credentials.json': '{}',
     'site.conf': 'db_password = example1',
-    'server.pem': String(generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })),
+    'server.pem': generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }),
   };
   const links = {
     home: `-> ${home}`,
