@@ -233,6 +233,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
         const { uploadJobs } = await import('./client/submit-job.ts');
         await uploadJobs(client, packed).finally(() => packed.forEach((job) => job.close()));
         const saved = await client.saveSchedule(schedule, packed, settings);
+        (await import('./client/missed/job-misses.ts')).rememberSchedule(schedule, packed);
         return { ...saved, warnings: [...packed.flatMap(warningsOf), ...saved.warnings] };
       },
       list: client.schedules,

@@ -236,7 +236,7 @@ export interface Observed {
 export interface CommandChecks {
   /** The system folders are the machine's or the environment's, so only searches in them are observed. */
   readonly usesSystem: boolean;
-  /** The home folder and the project's path on the user's machine are no system folders, wherever they are. */
+  /** The home folder and the folder around the user's project are no system folders, wherever they are. */
   readonly home: string;
   readonly project: string;
   /** The shard's own file or folder, or ''. */

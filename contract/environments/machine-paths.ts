@@ -27,6 +27,12 @@ export function isSystemPath(location: string): boolean {
   return SYSTEM_PATH.test(location);
 }
 
+/** The folder around a project that is its user's even below a system folder, such as /var/www for /var/www/shop. */
+export function surroundingsOf(project: string): string {
+  const parent = project.slice(0, Math.max(0, project.lastIndexOf('/')));
+  return /^(\/\w+|\/usr\/(local|share|lib\w*)|\/var\/lib)?$/.test(parent) ? project : parent;
+}
+
 /** Whether a path relative to the home folder is what a tool keeps for its next run, and makes again if it is missing. */
 export function isHomeCache(name: string): boolean {
   return /^(\.(\w*cache|\w*_?history|lesshst|viminfo|wget-hsts|npm|nv|triton|fontconfig|node-gyp|Xauthority)|\.local\/state)(\/|$)/.test(

@@ -297,7 +297,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       files: source.files.length,
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
       locations: [...packing.locations, ...source.files.map(({ location }) => location)],
-      leftOut: reportedLeftOut(packing.leftOut, packing.isChecked(job)),
+      leftOut: reportedLeftOut(packing.leftOut, packing.isCheckedAtOnce(job)),
       warnings: [...warnings, ...packing.warnings, ...(options.isScheduled ? fixedCopyWarnings(job) : []), ...commandWarnings],
       timeReader: packing.times.size > 0 ? packing.timeReader : undefined,
       origin:

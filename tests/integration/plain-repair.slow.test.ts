@@ -92,6 +92,40 @@ it('sends what a program needs without its cache', async () => {
   expect(await shell('corpgrid run -- sh go.sh')).toMatchObject({ code: 0, stdout: '1\n', trials: 1 });
 });
 
+it('fails the results of a schedule that lacks an ignored folder, until a repair has found it', async () => {
+  const job = 'version: 1\nname: count\nrun: cat ref/* | wc -l\n';
+  const { shell } = await home({ 'project/.gitignore': 'ref', 'project/ref/a': 'a\n', 'project/job.yaml': job });
+  const scheduled = () =>
+    shell(
+      "corpgrid schedules create nightly job.yaml --cron '0 2 29 2 *' --replace >&2; corpgrid schedules run nightly >&2; corpgrid results count",
+    );
+  expect(await scheduled()).toMatchObject({ code: 1, miss: expect.stringContaining('--input ref') });
+  expect(await shell('corpgrid submit job.yaml')).toMatchObject({ code: 0, stdout: '1\n' });
+  expect(await scheduled()).toMatchObject({ code: 0, stdout: '1\n' });
+});
+
+it('lets a cached step list the files of its source', async () => {
+  const steps = ['a: { run: echo 1 > a.part, cache: true }', 'b: { run: cat *.part, from: a, cache: true }'];
+  const { shell } = await home({ 'project/.gitignore': '', 'project/job.yaml': `version: 1\njobs:\n  ${steps.join('\n  ')}\n` });
+  const run = await shell('corpgrid submit job.yaml');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/^1$/m), warnings: [] });
+});
+
+it('lists a link that leaves the project as a link, and takes a repair for its job in --from', async () => {
+  const { shell } = await home({ 'store/big': '', 'project/own': '', 'project/big': '-> ../store/big' });
+  const run = await shell("corpgrid run --out ~/got -- sh -c 'find . -type f > ../.list; cp ../.list list; cat list'");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: './own\n', trials: 1 });
+  expect(await shell(`corpgrid run --no-workdir --from ${run.jobs[0]} -- cat list`)).toMatchObject({ code: 0, stdout: './own\n' });
+});
+
+it('sends a locale that only the command names', async () => {
+  const { shell } = await home({ locales: null, 'project/go.sh': 'LC_ALL=xx_XX.UTF-8 locale charmap' });
+  const unshare = process.getuid?.() === 0 ? 'unshare -m' : 'unshare -cm --keep-caps';
+  const mount = 'cp -r /usr/lib/locale/C.utf8 ~/locales/xx_XX.utf8; mount --bind ~/locales /usr/lib/locale';
+  const run = await shell(`${unshare} sh -ec '${mount}; corpgrid run -- sh go.sh'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'UTF-8\n', trials: 1 });
+});
+
 it('sends no cache, secret or excluded file that the trial has read', async () => {
   const canary = `CANARY${'q5'.repeat(20)}`;
   const { shell } = await home({

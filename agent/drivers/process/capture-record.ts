@@ -10,7 +10,7 @@ import {
   recordCharacters,
 } from '#contract/agent/watch-record.ts';
 import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
-import { belongsToMachine, comparedListing, isHomeCache, pathIn } from '#contract/environments/machine-paths.ts';
+import { belongsToMachine, comparedListing, isHomeCache, pathIn, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -65,7 +65,13 @@ export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
   const leaves = own.flatMap((entry) => (parents.has(entry.path) ? [] : `/${entry.path}`));
   const top = stepsOf(leaves[0] ?? '').findLast((step) => leaves.every((leaf) => restIn(step, leaf) !== undefined));
   const ownPath = top === undefined ? '' : work + top;
-  return { usesSystem: view.scope !== undefined, home, project: view.workdir, ownPath, hasUnsentInput: view.hasUnsentInput === true };
+  return {
+    usesSystem: view.scope !== undefined,
+    home,
+    project: surroundingsOf(view.workdir),
+    ownPath,
+    hasUnsentInput: view.hasUnsentInput === true,
+  };
 }
 
 /** The names under which the client must compare a path of the sandbox. It has none if it cannot count. */

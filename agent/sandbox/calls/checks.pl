@@ -30,11 +30,14 @@ sub note_search {
   # The supervisor must not look into such a folder, so it may have anything.
   my $may_exist = $unvisited && $path =~ $unvisited;
   my $is_found = $may_exist || -f $path;
+  # The C library tries several spellings of a locale.
+  my ($locale) = $path =~ m{/([a-z]+_[A-Z]+)[^/]*/LC_[A-Z]+\z};
+  $name = "$locale/" if $locale;
   if ($is_found) { $found{$name} = 1; delete $unfound{$name} }
   if ($path =~ $PACKAGE) {
     ($path, $name) = ("$1", "$2/");
     if ($is_found || -e $path) { $found{$name} = 1; delete $unfound{$name}; return }
-  } elsif ($is_found || $how != $STARTS && $path !~ $SEARCHED) { return }
+  } elsif ($is_found || $how != $STARTS && !$locale && $path !~ $SEARCHED) { return }
   # A start by its path fails even if the command has found that name elsewhere before.
   return if $found{$name} && $how != $STARTS || !is_system($path) || -e $path || length $path > $MAX_PATH;
   $unfound{$name}{$path} //= now() if keys %unfound < $MAX_NAMES && keys %{ $unfound{$name} } < $MAX_TRIES;

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, realpathSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
@@ -65,9 +65,12 @@ export async function applyAndReport(
   const id = shortId(job.id);
   for (const { action, path: name } of changes) say(`${action.padEnd(7)} ${onOneLine(name)}`);
   say(`applied ${counted(changes.length, 'change')} of ${side} ${id} to ${folder}`);
-  const toReplace = `. To replace yours, delete both and run ${CLI} results ${id} --apply`;
+  const toReplace = (name: string): string =>
+    lstatSync(path.join(folder, name), { throwIfNoEntry: false })?.isSymbolicLink() === true
+      ? '. Yours is a symbolic link, and --apply writes nothing outside the project, so copy the files yourself'
+      : `. To replace yours, delete both and run ${CLI} results ${id} --apply`;
   const problems = [
-    ...conflicts.map((conflict) => conflictText(conflict, side) + (conflict.cause === 'unsent' ? toReplace : '')),
+    ...conflicts.map((conflict) => conflictText(conflict, side) + (conflict.cause === 'unsent' ? toReplace(conflict.path) : '')),
     ...[...refused, ...failed].map(({ path: name, reason }) => `${name} was not applied: ${reason}`),
     ...(hidden.length > 0
       ? [`hidden files were not applied: ${listed(hidden)}. ${job.session ? 'Add' : `Run ${CLI} results ${id} --apply`} --hidden`]

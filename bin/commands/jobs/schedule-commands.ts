@@ -41,6 +41,7 @@ export function scheduleCommands(program: Command): void {
       const jobs = await (await import('./submit-file.ts')).packFile(file, options);
       await (await import('./submit-packed.ts')).showUpload(client, jobs);
       const saved = await client.saveSchedule(name, jobs, { cron, timeZone, missed, overlap, keep, replace, tenant });
+      (await import('#sdk/client/missed/job-misses.ts')).rememberSchedule(name, jobs);
       if (jobs.some(({ parts }) => parts.length > 0)) note('note: every run uses these uploaded files; --replace updates them');
       for (const text of saved.warnings) note(`warning: ${onOneLine(text)}`);
       if (saved.key.expiresAt !== null) note(`warning: it stops when your key expires, at ${dueText(saved.key.expiresAt, saved.timeZone)}`);

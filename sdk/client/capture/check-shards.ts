@@ -7,6 +7,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { belongsToMachine, comparedListing } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
+import { findLocale, LOCALES } from '#runtime/os/locale-files.ts';
 import type { Mounts } from '#runtime/os/mounts.ts';
 
 import { retrying } from '../follow.ts';
@@ -160,6 +161,8 @@ export class ShardChecker {
   #softwareAt(subject: string): Found {
     const location = path.posix.resolve('/', subject);
     if (belongsToMachine(location)) return undefined;
+    const locale = location.startsWith(`${LOCALES}/`) && this.disk.find(location) === undefined ? location.split('/').at(-2) : undefined;
+    if (locale !== undefined) return findLocale(locale) && differenceAt('software', `${LOCALES}/locale-archive`);
     const program = isProgramPath(location) ? programOnPath(location, this.disk) : undefined;
     // The search of the user's PATH has then reported the program as a missing file.
     if (program !== undefined && process.platform === 'linux' && counts(program, this.#origin, this.#home)) return undefined;

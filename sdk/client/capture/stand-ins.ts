@@ -49,12 +49,13 @@ export function selectStandIns(
 ): StandIns {
   const { packing, job, spec, workdir, view, disk, sent, others, shardFiles, shardFolders } = first;
   const found = { complete: [] as string[], importable: [] as string[], entries: new Map<string, 'file' | 'folder'>() };
-  // Only a watched command is refused a stand-in, and a session would save one as an empty file. Nothing repairs a scheduled job.
+  // Only a watched command is refused a stand-in, and a session would save one as an empty file.
   if (!packing.isChecked(job)) return found;
   // The stand-ins have folders of their own.
   let room = (MAX_FILE_SET_ENTRIES - (tree === undefined ? 0 : tree.files.size + tree.links.size + tree.folders.size)) / 2;
-  // The names are part of the cache's key, so a cached job gets only those that it is known to need.
-  const isCached = spec.cache === true;
+  // The names are part of the cache's key, so a cached job gets only those that it is known to need. That is never known
+  // of a job with files from the grid, which no trial can run.
+  const isCached = spec.cache === true && (spec.from ?? spec.buckets?.inputs ?? spec.buckets?.each) === undefined;
   const own = new Set(isCached ? shardFiles.map(({ location }) => location) : []);
   const tried = new Set([...listed, ...imported].filter((folder) => folder === '/' || tree?.folders.has(folder)).sort());
   const whole = new Set(isCached ? listed : tried);
@@ -81,11 +82,15 @@ export function selectStandIns(
     room -= unsent.length;
     // If only the project counts, nothing but a stand-in shows that a shard has followed a link out of it.
     const hasLinks = tried.has(folder) && view.scope !== 'project';
+    let isComplete = isWhole;
     for (const { entry, location } of unsent) {
+      const isDirectory = (entry.isSymbolicLink() ? disk.find(location)?.stats : entry)?.isDirectory() === true;
       if (entry.isSymbolicLink() && hasLinks) tree?.add(location);
-      else found.entries.set(location, (entry.isSymbolicLink() ? disk.find(location)?.stats : entry)?.isDirectory() ? 'folder' : 'file');
+      // A stand-in would list as a regular file. Without it, the listing is reported, and its repair sends the link.
+      else if (entry.isSymbolicLink() && view.scope === 'user' && !isDirectory && !MODULE_FILE.test(entry.name)) isComplete = false;
+      else found.entries.set(location, isDirectory ? 'folder' : 'file');
     }
-    (isWhole ? found.complete : found.importable).push(folder);
+    (isComplete ? found.complete : found.importable).push(folder);
   }
   return found;
 }

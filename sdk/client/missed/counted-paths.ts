@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import path from 'node:path';
 
-import { isHomeCache, isSystemPath } from '#contract/environments/machine-paths.ts';
+import { isHomeCache, isSystemPath, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { isSecretPath } from '../file-rules/secrets.ts';
@@ -37,7 +37,7 @@ export function counts(location: string, origin: JobOrigin, home: string): boole
   // If the project is the home folder, its hidden paths are still the user's settings.
   if (pathBelow(root, location) !== null && !(isHidden && pathBelow(root, home) !== null)) return !isBare;
   if (scope === 'project') return false;
-  if (inHome === null) return hasSystem || !isSystemPath(location);
+  if (inHome === null) return hasSystem || !isSystemPath(location) || pathBelow(surroundingsOf(root), location) !== null;
   // Software has modules such as token.py, so there only `SecretFiles` decides.
   if (isHomeCache(inHome) || (isHidden && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`) && !isEmpty(location))) return false;
   return !isHidden || (declares === undefined && process.platform === 'linux');

@@ -3,10 +3,12 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
+import { sha256Of } from '#runtime/files/file-platform.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import type { CheckedShard } from '../capture/checked-shard.ts';
 import type { GridClient } from '../grid-client.ts';
+import type { PackedJob } from '../pack-job.ts';
 import { listed } from '../pack/amounts.ts';
 import { JobOrigin } from '../pack/job-origin.ts';
 import { type Missed, printable } from './miss.ts';
@@ -31,6 +33,13 @@ export function recallOrigin(job: string): JobOrigin | undefined {
   return recent.get(job) ?? ifPossible(() => JobOrigin.parse(JSON.parse(readScan(`origin-${job}`) ?? '')));
 }
 
+const stepKey = (schedule: string, step: string): string => sha256Of(Buffer.from(JSON.stringify([schedule, step])));
+
+/** The runs of a schedule are compared with the folder from which it was created. Nothing repairs them. */
+export function rememberSchedule(name: string, jobs: readonly Pick<PackedJob, 'spec' | 'origin'>[]): void {
+  for (const { spec, origin } of jobs) rememberOrigin(stepKey(name, spec.name), origin);
+}
+
 /** What a command that has tried to repair a job knows already. */
 export interface KnownChecks {
   readonly record: JobWatchRecord;
@@ -38,7 +47,7 @@ export interface KnownChecks {
   readonly obstacle?: string | undefined;
 }
 
-type MissingJob = Pick<JobSummary, 'id' | 'session' | 'state' | 'shards' | 'repairedBy' | 'from'>;
+type MissingJob = Pick<JobSummary, 'id' | 'name' | 'schedule' | 'session' | 'state' | 'shards' | 'repairedBy' | 'from'>;
 
 const notChecked = (why: string): string => `not checked: ${why}`;
 
@@ -56,7 +65,7 @@ function withoutOrigin(record: JobWatchRecord): Missed {
 }
 
 async function compareJob(client: GridClient, job: MissingJob, signal?: AbortSignal, known?: KnownChecks): Promise<Missed> {
-  const origin = recallOrigin(job.id);
+  const origin = recallOrigin(job.schedule === undefined ? job.id : stepKey(job.schedule.name, job.name));
   if (origin?.isUnwatched) return { warnings: [], notes: [notChecked('the job has --watch off')] };
   const record = known?.record ?? (await client.watchRecord(job.id, signal));
   if (origin === undefined) return withoutOrigin(record);

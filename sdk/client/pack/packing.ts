@@ -202,8 +202,13 @@ export class Packing {
   /** Whether a client will compare what the shards of this job missed with this machine's files. */
   isChecked({ run, publish, worker, watch, workdir }: FileWork): boolean {
     const isWatched = run !== undefined && publish === undefined && worker === undefined && watch !== false;
-    const isFollowed = system !== 'browser' && this.options.isScheduled !== true && this.options.isUnfollowed !== true;
+    const isFollowed = system !== 'browser' && this.options.isUnfollowed !== true;
     return isWatched && isFollowed && !ARCHIVE.test(String(workdir));
+  }
+
+  /** Whether the user need not hear of left-out files, because a miss fails the command that submits the job. */
+  isCheckedAtOnce(job: FileWork): boolean {
+    return this.isChecked(job) && this.options.isScheduled !== true;
   }
 
   /** What relative paths start from, as a message names it. */

@@ -48,7 +48,7 @@ export async function listWorkdir(packing: Packing, job: FileWork, root: string,
   };
   const isPersonal = isDefault && isPersonalFolder(root);
   if (isPersonal) packing.leftOut.push({ path: './', reason: REASONS.personal });
-  const walked = isPersonal ? null : await walkIfSmall(packing, root, rules, isDefault && packing.isChecked(job));
+  const walked = isPersonal ? null : await walkIfSmall(packing, root, rules, isDefault && packing.isCheckedAtOnce(job));
   const tree = walked ?? { files: [], others: [] };
   const isInput = (location: string): boolean => sent.inputs.has(location);
   const isSent = (location: string, name: string): boolean =>

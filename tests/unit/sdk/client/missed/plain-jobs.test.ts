@@ -97,6 +97,11 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect(await judge([['missing /opt']], { replaced: ['/opt'] })).toBe('');
   });
 
+  it('has lacked what is beside a project in a system folder', async () => {
+    expect(await judge([['missing ../LC_CTYPE']], { root: '/usr/lib/locale/C.utf8/LC_MESSAGES' })).toContain('LC_CTYPE');
+    expect(await judge([['missing ../lib']], { root: '/usr/share' })).toBe('');
+  });
+
   it('has lacked a server on loopback only while the user has one', async () => {
     const server = createServer().listen(0, '127.0.0.1');
     onTestFinished(() => void server.close());
