@@ -85,7 +85,7 @@ var WasmReader = class WasmReader {
 			const byte = this.byte();
 			value += (byte & 127) * scale;
 			if (byte < 128) {
-				if (value > 4294967295) break;
+				if (value > 0xffffffff) break;
 				return value;
 			}
 		}
@@ -916,14 +916,14 @@ function transmit(frames) {
 	}
 }
 // agent/drivers/wasm/seeded-random.ts
-var FNV_OFFSET = 2166136261;
+var FNV_OFFSET = 0x811c9dc5;
 var FNV_PRIME = 16777619;
 function seededBytes(args) {
 	let hash = FNV_OFFSET;
 	for (const byte of new TextEncoder().encode(args.join("\0"))) hash = Math.imul(hash ^ byte, FNV_PRIME);
 	let a = hash | 0;
 	let b = Math.imul(hash, FNV_PRIME) | 0;
-	let c = -1640531527;
+	let c = -0x61c88647;
 	let counter = 1;
 	const next = () => {
 		const sum = (a + b | 0) + counter | 0;
