@@ -9,7 +9,7 @@ import type { GridApi } from './grid-api.ts';
 import { abandonUpload, lateInputsOf, uploadLateInputs } from './late-inputs.ts';
 import type { PackedJob } from './pack-job.ts';
 import type { PackedObject } from './pack/packed-object.ts';
-import type { LeftOut } from './pack/packing.ts';
+import type { LeftOut } from './pack/left-out.ts';
 import { sizeOf, uploadAll, type UploadClient, type UploadOptions } from './upload-all.ts';
 
 /** A shorter upload before the submission is left out of the job's time. */

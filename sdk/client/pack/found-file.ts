@@ -1,4 +1,4 @@
-import type { Stats } from 'node:fs';
+import type { FileStats } from '#runtime/files/file-platform.ts';
 
 /** An input file of a shard. */
 export interface FoundFile {
@@ -18,6 +18,6 @@ export interface FoundFile {
   readonly isFolder?: true;
 }
 
-export function foundFile(name: string, location: string, { size, mtimeMs, ctimeMs, ino, mode }: Stats): FoundFile {
+export function foundFile(name: string, location: string, { size, mtimeMs, ctimeMs, ino, mode }: FileStats): FoundFile {
   return { path: name, location, size, modifiedMs: mtimeMs, changedMs: ctimeMs, inode: ino, executable: (mode & 0o111) !== 0 };
 }

@@ -1,6 +1,10 @@
 import { comparePaths } from '#runtime/files/relative-path.ts';
 
-import type { LeftOut } from './packing.ts';
+/** A file or folder that is not part of the job. `reason` continues a sentence that starts with the path. */
+export interface LeftOut {
+  readonly path: string;
+  readonly reason: string;
+}
 
 /** Why the packer leaves a path out. Each continues a sentence that starts with the path. */
 export const REASONS = {

@@ -10,7 +10,7 @@ import { Spool } from '#runtime/files/spool.ts';
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
 import { listed } from './amounts.ts';
 import { excludedBy } from './excluded.ts';
-import { unreadableReason } from './left-out.ts';
+import { type LeftOut, unreadableReason } from './left-out.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
 import type { FoundFile } from './found-file.ts';
 
@@ -113,12 +113,6 @@ export interface PackOptions {
   readonly withEarlier?: (packed: Partial<JobSpec>, packing: Packing) => Promise<JobSpec>;
   /** Called a few times a second during long work, with a description of the current step. */
   readonly onProgress?: (step: string) => void;
-}
-
-/** A file or folder that is not part of the job. `reason` continues a sentence that starts with the path. */
-export interface LeftOut {
-  readonly path: string;
-  readonly reason: string;
 }
 
 /** What version control, editors and file managers keep. No command's result depends on it. */

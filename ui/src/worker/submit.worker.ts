@@ -4,7 +4,8 @@ import { expose } from 'comlink';
 
 import type { NewSchedule } from '#contract/schedules/schedules.ts';
 import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
-import { type LeftOut, type PackOptions, TOOL_FILE } from '#sdk/client/pack/packing.ts';
+import type { LeftOut } from '#sdk/client/pack/left-out.ts';
+import { type PackOptions, TOOL_FILE } from '#sdk/client/pack/packing.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
