@@ -7,6 +7,7 @@
 
   /** The devices that may get a new model. An unused field leaves the setting of a stored model as it is. */
   let { limits = $bindable() }: { limits: PullLimits } = $props();
+  // svelte-ignore state_referenced_locally -- the text stays as it was typed
   let pools = $state(limits.pools?.join(', ') ?? '');
 
   function setPools(text: string): void {
