@@ -1,7 +1,7 @@
 import { enableCompileCache } from 'node:module';
 import path from 'node:path';
 
-import { CACHE_FOLDER, INSTALL_FOLDER, IS_SYSTEM_PACKAGE, ownsSystemFolder } from '#runtime/programs/locations.js';
+import { CACHE_FOLDER, INSTALL_FOLDER, IS_OLD_NODE, IS_SYSTEM_PACKAGE, ownsSystemFolder } from '#runtime/programs/locations.js';
 
 import { nodeFlags } from './launcher/node-flags.js';
 
@@ -18,5 +18,6 @@ if (flags.some((flag) => !process.execArgv.includes(flag)) && process.platform !
 }
 if (INSTALL_FOLDER !== null || (IS_SYSTEM_PACKAGE && ownsSystemFolder())) enableCompileCache(path.join(CACHE_FOLDER, 'compile'));
 
-if (IS_SYSTEM_PACKAGE) await (await import('./machine/system/system-cli.ts')).runSystemCli();
+if (IS_OLD_NODE) await (await import('./terminal/run-cli.ts')).runCli((await import('./machine/pinned-node.ts')).runUnderPinnedNode);
+else if (IS_SYSTEM_PACKAGE) await (await import('./machine/system/system-cli.ts')).runSystemCli();
 else await (await import('./machine/machine-cli.ts')).runMachineCli();

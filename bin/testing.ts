@@ -1,3 +1,6 @@
+// oxlint-disable-next-line import/no-unassigned-import -- it must run before any other module
+import '#sdk/require-node.ts';
+
 import { randomUUID } from 'node:crypto';
 
 import { ASK, deploymentId, DeploymentService } from '#actors/deployment/deployment-service.ts';

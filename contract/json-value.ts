@@ -7,7 +7,7 @@ export function parseJson(text: string): unknown {
   }
 }
 
-/** A JSON number whose digits a double would change, such as a 64-bit id. `JSON.stringify` writes its text, from Node 22 on. */
+/** A JSON number whose digits a double would change, such as a 64-bit id. `JSON.stringify` writes its text. */
 export class ExactNumber {
   readonly #text: string;
 

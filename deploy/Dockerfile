@@ -1,12 +1,12 @@
 # The images of the coordinator and the agent (docs/operate/containers.md). Build them from the root of a clone:
 #   docker build -f deploy/Dockerfile -t corpgrid .
 #   docker build -f deploy/Dockerfile -t corpgrid-agent --target agent .
-FROM docker.io/library/node:24-bookworm AS build
+FROM docker.io/library/node:26-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN mkdir /out && npm pack --loglevel warn --pack-destination /out && rm -rf node_modules ~/.npm
 
-FROM docker.io/library/node:24-bookworm-slim AS base
+FROM docker.io/library/node:26-bookworm-slim AS base
 # The Helm chart's autoscaler uses curl and jq.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl jq tini && rm -rf /var/lib/apt/lists/*
 # With a mount instead of a copy, Podman 4.3 reuses the layer of an older version.

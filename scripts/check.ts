@@ -55,8 +55,6 @@ const CHECKS: readonly Check[] = [
   { name: 'format', run: () => tool('oxfmt', ['--check', '.']) },
   { name: 'lint', run: () => tool('oxlint', ['--type-aware', '--quiet'], /on [1-9]\d* files/) },
   { name: 'types', run: () => execute(TSC, ['--noEmit', '--checkers', CHECKERS, '-p', 'tsconfig.json']) },
-  { name: 'SDK under Node 20', run: () => execute(TSC, ['--checkers', CHECKERS, '-p', 'scripts/package/tsconfig.sdk.json']) },
-  { name: 'CLI under Node 20', run: () => script('check-cli.ts') },
   {
     name: 'types of the UI',
     run: () =>

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs what tests/support/platforms/wine.ts needs into FOLDER: Wine 10, Node 24 for Windows, and a prefix that the tests copy.
-# Node 24 does not start under Debian 12's Wine 8, so Wine and its libraries are unpacked from Debian 13. Nothing outside FOLDER changes.
+# Installs what tests/support/platforms/wine.ts needs into FOLDER: Wine 10, Node 26 for Windows, and a prefix that the tests copy.
+# Node 26 does not start under Debian 12's Wine 8, so Wine and its libraries are unpacked from Debian 13. Nothing outside FOLDER changes.
 # usage: scripts/install-wine.sh FOLDER
 set -eu
 

@@ -1,5 +1,6 @@
 /**
- * The actor runtime that CorpGrid is built on, for one process (docs/programs/local-actors.md). It runs under Node 20 and newer.
+ * The actor runtime that CorpGrid is built on, for one process (docs/programs/local-actors.md).
+ * It is packed into deployments, whose environments may have a Node as old as 20.
  *
  * @example
  * const Counter = protocol('counter', { add: tell<number>(), total: ask<void, number>() });

@@ -1,5 +1,5 @@
 /**
- * The client of a CorpGrid grid (docs/programs/sdk.md). It runs under Node 20 and newer.
+ * The client of a CorpGrid grid (docs/programs/sdk.md).
  *
  * @example
  * const grid = await connect({ url: 'http://127.0.0.1:7070', key: 'cg_…' });
@@ -7,6 +7,9 @@
  * for (const result of await job.results()) console.log(await result.text());
  * @module
  */
+
+// oxlint-disable-next-line import/no-unassigned-import -- it must run before any other module
+import './require-node.ts';
 
 export type { DeploymentDetail, DeploymentSummary, EntityDetail, EntitySummary, SetAsideMessage } from '#contract/api/deployments.ts';
 export type { EnvironmentSummary } from '#contract/api/environments.ts';

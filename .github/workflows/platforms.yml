@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5.0.0
         with:
-          node-version: 24
+          node-version: 26
 
       # The self-test runs a copy of it in an AppContainer.
       - uses: actions/setup-python@v6.0.0
@@ -59,7 +59,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5.0.0
         with:
-          node-version: 24
+          node-version: 26
       - run: sudo apt-get update && sudo apt-get install --yes wixl msitools
       - run: mkdir msi && npm run build:msi -- --out msi
       - uses: actions/upload-artifact@v4.6.2

@@ -38,4 +38,4 @@ jobs:
           FLAGS: ${{ matrix.part != 'quick' && format('--full --part {0}/{1}', matrix.part, strategy.job-total) || '' }}
         run: >-
           docker run --rm --init --privileged --shm-size 2g --env CI --volume /tmp --volume /var/tmp --volume "$PWD:/checkout:ro"
-          node:20.20.2-bookworm sh -c "cp -r /checkout /corpgrid && /corpgrid/.ci/run $FLAGS ${SELECTION:-}"
+          node:26-bookworm sh -c "cp -r /checkout /corpgrid && /corpgrid/.ci/run $FLAGS ${SELECTION:-}"

@@ -140,7 +140,7 @@ export class DeploymentService {
     // The objects of an earlier version may be those of an admin or a former owner.
     await requireObjects(services, copyOf === undefined ? claimingOf(by, tenant) : { tenant }, objectsOfSpec(spec), this.#clock.wall());
     if (spec.builtEnvironment !== undefined) {
-      // Imported on demand: that module needs zstd, which Node 20 lacks, and `corpgrid/testing` loads this file under Node 20.
+      // Imported on demand: an old Node lacks zstd, and would fail to link `corpgrid/testing` before that can name the Node it needs.
       const { checkEnvironment } = await import('#actors/services/environments/check-environment.ts');
       await checkEnvironment(spec.builtEnvironment, services.objects);
     }

@@ -1,6 +1,5 @@
 import { MAX_MAILBOX, MIN_PERIOD_MS } from '#contract/deployments/limits.ts';
 import type { EntityKind, Outcome, Progress, Request, Turn } from '#contract/deployments/turns.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -90,7 +89,7 @@ export class Turns {
     const tells = turns.flatMap((turn) => turn.tells);
     if (tells.length === 0) return null;
     const handled = entity.queue.slice(0, turns.filter(({ outcome }) => outcome.type !== 'crash').length);
-    for (const [name, sent] of groupBy(tells, nameOf)) {
+    for (const [name, sent] of Map.groupBy(tells, nameOf)) {
       const isOwn = name === entity.name;
       const added = sent.length - (isOwn ? handled.length : 0);
       if (sent[0] && added > 0 && (mailboxes.find(sent[0])?.queue.length ?? 0) + added > MAX_MAILBOX)

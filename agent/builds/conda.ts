@@ -15,7 +15,7 @@ import { readCondaSources } from './sources/conda-sources.ts';
 /** The interpreters of requests that name packages for them, but no version of their own. */
 const DEFAULT_PYTHON_MINOR = 12;
 const DEFAULT_PYTHON = `python=3.${DEFAULT_PYTHON_MINOR}`;
-const DEFAULT_NODE = 'nodejs=24';
+const DEFAULT_NODE = 'nodejs=26';
 /** How long a builder may overlook a new release of an interpreter. PyPI lets clients keep its pages for as long. */
 const SOLUTION_MS = 10 * 60_000;
 

@@ -93,7 +93,7 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
   }
 }
 
-async function newStagingFolder(folder: string): Promise<string> {
+export async function newStagingFolder(folder: string): Promise<string> {
   await mkdir(folder, { recursive: true });
   for (const name of (await readdir(folder)).filter((each) => each.startsWith(STAGING_PREFIX))) {
     const stats = await stat(path.join(folder, name)).catch(() => null);
@@ -114,7 +114,8 @@ async function runNpm(manifests: string, cwd: string, paced: Paced): Promise<voi
   for await (const _output of runs) return;
 }
 
-async function fetchPackages(packages: readonly EnginePackage[], files: string, options: InstallOptions): Promise<void> {
+/** Downloads, verifies and unpacks packages. For those of a lockfile, `files` is the `node_modules` to create. */
+export async function fetchPackages(packages: readonly EnginePackage[], files: string, options: InstallOptions): Promise<void> {
   const { stateFolder, signal } = options;
   const grid = stateFolder === undefined ? undefined : await cacheOnGrid(packages.map(digestOf), stateFolder, signal);
   // All downloads end before the caller removes the folder.

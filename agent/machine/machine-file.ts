@@ -16,6 +16,7 @@ import { GridError } from '#runtime/errors.ts';
  *   bin/corpgrid      runs start.mjs
  *   releases/ID/      an unpacked agent package
  *   node/ID/          Node, unless the machine has its own
+ *   node/MAJOR/       the Node that an update has fetched, because that of the join line is too old
  *   state/ cache/     the agent's state folder; engines and compiled code
  *   service/          exists while the service is installed
  */

@@ -5,7 +5,7 @@ import { fail, ok, warn, type Verdict } from './finding.ts';
 /** Rates measured values. */
 
 const GIB = 1024 ** 3;
-const OLDEST_NODE = 24;
+const OLDEST_NODE = 26;
 /** Below `comfortable`, a model or a large job can fill the disk. */
 const DISK = { minimum: GIB, comfortable: 5 * GIB };
 /** Signed URLs are valid for 15 minutes or more. */

@@ -5,19 +5,17 @@ const MANY_BUFFER_BYTES = 24e6;
 const LARGE_HEAP_BYTES = 200e6;
 
 /**
- * Saves a client a full collection for every 64 MiB that it transfers; node-flags.js explains the flags. V8 refuses code that was cached with
- * other flags, so they are set only once there are many buffers, and their defaults are restored before the compile cache is saved.
+ * Saves a client most full collections of a transfer; node-flags.js explains the flag. V8 refuses code that was cached with
+ * other flags, so it is set only once there are many buffers, and its default is restored before the compile cache is saved.
  */
 export function collectBuffersEarly(): void {
-  if (!process.version.startsWith('v24.')) return;
+  if (!process.version.startsWith('v26.')) return;
   const timer = setInterval(() => {
     if (process.memoryUsage().arrayBuffers < MANY_BUFFER_BYTES) return;
     clearInterval(timer);
     const { setFlagsFromString } = process.getBuiltinModule('node:v8');
-    setFlagsFromString('--scavenger-max-new-space-capacity-mb=4 --no-concurrent-array-buffer-sweeping');
-    process.prependOnceListener('exit', () =>
-      setFlagsFromString('--scavenger-max-new-space-capacity-mb=32 --concurrent-array-buffer-sweeping'),
-    );
+    setFlagsFromString('--no-concurrent-array-buffer-sweeping');
+    process.prependOnceListener('exit', () => setFlagsFromString('--concurrent-array-buffer-sweeping'));
   }, CHECK_MS).unref();
 }
 

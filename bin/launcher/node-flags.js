@@ -8,7 +8,7 @@ import { availableParallelism } from 'node:os';
 const COORDINATOR = ['--min-semi-space-size=32', '--max-semi-space-size=32', '--heap-growing-percent=100'];
 
 /** The version that the following flags were measured with. Node does not start with a flag that it does not know. */
-const MEASURED_MAJOR = 24;
+const MEASURED_MAJOR = 26;
 
 /**
  * An agent's live heap stays below 40 MiB, but under a stream of short attempts V8 would let garbage take over 250 MiB of a desktop: two
@@ -17,17 +17,16 @@ const MEASURED_MAJOR = 24;
 const AGENT = ['--max-semi-space-size=16', '--heap-growing-percent=100'];
 
 /**
- * For both ends of a link. Socket buffers lie outside V8's heap, and every 32 MiB of them would trigger a full collection, which delays
- * control messages. With these flags, collections of the young generation free them first, and at once. The last flag starts one after every 16 MiB of
- * buffers instead of 128; it does not change a young generation whose size is given.
+ * For both ends of a link. Socket buffers lie outside V8's heap, and they would trigger frequent full collections, which delay
+ * control messages. With these flags, collections of the young generation free them first, and at once.
  *
- * @param {number} oldSpaceMiB the old generation is not collected below this size, so a process keeps growing until it reaches it
+ * @param {number} oldSpaceMiB the old generation is not collected below this size, so a process keeps growing until it reaches it. Buffers
+ *   count toward the limit and are freed after every 64 MiB, so a smaller size would make every collection a full one.
  */
 const linkFlags = (oldSpaceMiB) => [
   '--external-memory-accounted-in-global-limit',
   `--initial-old-space-size=${oldSpaceMiB}`,
   '--no-concurrent-array-buffer-sweeping',
-  '--scavenger-max-new-space-capacity-mb=4',
 ];
 
 /** Node's default number of V8 background threads. */
@@ -57,7 +56,7 @@ const SIMULATION = [
 export function nodeFlags([command], major = Number.parseInt(process.versions.node, 10)) {
   const isMeasured = major === MEASURED_MAJOR;
   if (command === 'up') return [...COORDINATOR, ...(isMeasured ? linkFlags(128) : [])];
-  return command === 'agent' && isMeasured ? [...AGENT, ...linkFlags(24)] : [];
+  return command === 'agent' && isMeasured ? [...AGENT, ...linkFlags(64)] : [];
 }
 
 /**

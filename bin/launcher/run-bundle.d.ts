@@ -1,4 +1,4 @@
-/** The commands that run from the client's JavaScript bundle. The others start programs or servers, or need Node 24. */
+/** The commands that run from the client's JavaScript bundle. The others start programs or servers. */
 export const BUNDLED_COMMANDS: readonly string[];
 /** In a clone, each of these commands has a bundle of its own. The parameter `server` is one of them, or undefined for the client's bundle. */
 export const SERVER_COMMANDS: readonly string[];
@@ -8,5 +8,5 @@ export function bundleFiles(server: string | undefined): { readonly installed: s
 export function findBundle(server: string | undefined, mayBuild: boolean): { readonly code: string } | undefined;
 /** A fingerprint of the file's metadata, which differs after every change of the file. */
 export function stampOf(file: string): [ctimeMs: number, ...others: number[]];
-/** Runs the command from the bundle, or resolves to false. `mayBuild`: this Node can run the sources, and so build the bundle. */
+/** Runs the command from the bundle, or resolves to false. `mayBuild`: the launcher has installed the packages that build the bundle. */
 export function runBundle(options: { readonly mayBuild: boolean }): Promise<boolean>;

@@ -1,5 +1,5 @@
-// Runs a command from one of the CLI's bundles, in this process (docs/decisions/0036-the-npm-package.md). Plain JavaScript for Node 20.
-// scripts/package/bundle-cli.ts describes the bundle's format.
+// Runs a command from one of the CLI's bundles, in this process (docs/decisions/0036-the-npm-package.md). It is plain JavaScript,
+// which starts faster. scripts/package/bundle-cli.ts describes the bundle's format.
 import { CACHE_FOLDER, clientCache, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
 import { renameSync } from '../../runtime/programs/rename-sync.js';
 
@@ -81,7 +81,7 @@ function saveCache(file, bytes) {
 }
 
 /**
- * Node 20 has no compile cache, and that of Node 24 lacks the functions that are compiled at their first call. This one is therefore saved
+ * Node's compile cache lacks the functions that are compiled at their first call. This one is therefore saved
  * after they have run. It starts with the bundle's hash, because V8 compares only the source's length, and with the number of chunks that it
  * covers.
  */
@@ -131,8 +131,6 @@ export async function runBundle({ mayBuild }) {
     if (!loaded.has(name) && name in chunks) chunks[name](loaded.set(name, {}).get(name), load, metaOf);
     return loaded.get(name) ?? getBuiltinModule(name) ?? getBuiltinModule('node:module').createRequire(files.installed)(name);
   }
-  const { needsNewerNode, runProgram } = load('./main.js');
-  if (!mayBuild && needsNewerNode(args)) return false;
-  await runProgram();
+  await load('./main.js').runProgram();
   return true;
 }

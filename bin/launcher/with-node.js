@@ -2,7 +2,7 @@
 // newer: it must run before anything is installed.
 //
 // In a clone it installs the packages of package-lock.json if node_modules differs from it. The installed package never installs or
-// writes to itself. Then it runs the given file under Node 24: the system's, or one that it downloads. If this process is that Node, a
+// writes to itself. Then it runs the given file under Node 26: the system's, or one that it downloads. If this process is that Node, a
 // command that needs no flags runs in it, which saves a second start of Node.
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 import { startOf, stillRuns, takeLock, textOf } from '../../runtime/programs/install-lock.js';
-import { CACHE_FOLDER, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
+import { CACHE_FOLDER, IS_CLONE, IS_OLD_NODE, NODE_MAJOR, ROOT } from '../../runtime/programs/locations.js';
 import { executableOf, installProgram, NPM_CI, pathOfNode, PINNED_NPM } from '../../runtime/programs/programs.js';
 import { whileReporting } from '../../runtime/programs/report-wait.js';
 import { nodeFlags, simulationFlags } from './node-flags.js';
@@ -87,10 +87,10 @@ function install(binary) {
 
 function nodeBinary() {
   // A reinstall deletes a Node that npm found in node_modules.
-  if (Number.parseInt(process.versions.node, 10) >= 24 && existsSync(process.execPath)) return process.execPath;
+  if (!IS_OLD_NODE && existsSync(process.execPath)) return process.execPath;
   if (installProgram('node') !== undefined) return executableOf('node');
   process.stderr.write(
-    `CorpGrid needs Node 24 or newer, and this is ${process.version}. Fix the error above, or install Node 24 yourself.\n`,
+    `CorpGrid needs Node ${NODE_MAJOR} or newer, and this is ${process.version}. Fix the error above, or install it yourself.\n`,
   );
   return process.exit(1);
 }
@@ -106,8 +106,8 @@ const binary = nodeBinary();
 const firstWithNode = process.env.PATH?.split(path.delimiter).find((folder) => existsSync(path.join(folder, path.basename(binary))));
 const nodePath = [pathOfNode(binary)].filter((folder) => folder !== firstWithNode);
 const searchPath = [...nodePath, ...(IS_CLONE ? [path.join(modules, '.bin')] : []), process.env.PATH ?? ''];
-// Any other binary is the Node 24 that the launcher downloaded.
-const major = binary === process.execPath ? undefined : 24;
+// Any other binary is the Node that the launcher downloaded.
+const major = binary === process.execPath ? undefined : NODE_MAJOR;
 const flags = file === 'scripts/simulate.ts' ? simulationFlags(major) : nodeFlags(rest, major);
 const args = [...flags, path.join(ROOT, file), ...rest];
 const env = {

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { readdir } from 'node:fs/promises';
+import { readdir, realpath } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { AgentUpdates } from '#agent/agent-options.ts';
@@ -17,6 +17,7 @@ import type { Log } from '#runtime/observe/log.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { repairCommand, startFile } from './launchers.ts';
+import { pinnedNodeIn } from './pinned-node.ts';
 import { proxyNodes } from './proxy-service-files.ts';
 
 /**
@@ -122,7 +123,9 @@ async function installEngines(release: string, download: Transfer): Promise<void
 
 async function prune(folder: string, { release }: Machine, log: Log): Promise<void> {
   const used = [path.join(folder, releaseFolder(release)), process.execPath, ...(await proxyNodes(folder)), ...ENGINES.map(engineFolder)];
-  for (const parent of ['releases', 'node', 'cache/engines'].map((name) => path.join(folder, name))) {
+  // The service and the command start an older Node first, if this one was fetched by an update.
+  const nodes = existsSync(pinnedNodeIn(folder)) && process.execPath === (await realpath(pinnedNodeIn(folder))) ? [] : ['node'];
+  for (const parent of ['releases', ...nodes, 'cache/engines'].map((name) => path.join(folder, name))) {
     for (const name of await readdir(parent).catch(() => [])) {
       const child = path.join(parent, name);
       if (used.some((file) => file === child || file.startsWith(child + path.sep))) continue;

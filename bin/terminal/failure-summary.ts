@@ -4,7 +4,6 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { headlineOf, plainFailure } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -121,7 +120,7 @@ export async function failureSummary(
   if (first === undefined) return { lines: [], hasFiles: false };
   const count = Math.max(job.counts.failed, 1);
   const failure = first.failure ?? plainFailure(first.reason ?? '');
-  const groups = [...groupBy(failed, ({ reason }) => reason)].slice(0, MAX_NAMED_FAILURES);
+  const groups = [...Map.groupBy(failed, ({ reason }) => reason)].slice(0, MAX_NAMED_FAILURES);
   // The job's reason or the quoted log has the first failure's error already.
   const isQuoted = quotesLog || job.failure?.shard === first.shard;
   const named = groups.map(([reason, shards], n) =>

@@ -2,7 +2,6 @@ import { stripVTControlCharacters } from 'node:util';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import { inputLabel, type LogEntry, MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { statusOf } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -48,7 +47,7 @@ async function readLog(client: GridClient, job: string, mayRequest: () => boolea
     after = page.next;
     // The last shard of a page may continue on the next.
     const unfinished = page.entries.at(-1)?.shard;
-    const byShard = groupBy([...entries, ...page.entries], ({ shard }) => shard);
+    const byShard = Map.groupBy([...entries, ...page.entries], ({ shard }) => shard);
     for (const [shard, own] of byShard) {
       entries = own;
       if (shard === unfinished) break;
@@ -86,8 +85,8 @@ async function readStderr(client: GridClient, job: Job, take: Take): Promise<Set
       if (origin !== undefined) origins.push({ ...origin, report });
     }
   }
-  for (const [id, own] of groupBy(origins, (origin) => origin.job)) {
-    const byShard = groupBy(own, ({ shard }) => shard);
+  for (const [id, own] of Map.groupBy(origins, (origin) => origin.job)) {
+    const byShard = Map.groupBy(own, ({ shard }) => shard);
     await read(id, ({ shard }, entries) => {
       if (lacksOrigins() && !byShard.has(shard)) unread.add(id);
       for (const { report } of byShard.get(shard) ?? []) take(report, entries, id);
@@ -124,7 +123,7 @@ export async function stderrLines(client: GridClient, job: Job, step?: string): 
   });
   const isComplete = unread.size === 0;
   const inOrder = [...distinct.values()].sort((a, b) => a.first.shard - b.first.shard);
-  const byShard = [...groupBy(inOrder, ({ first }) => first).values()];
+  const byShard = [...Map.groupBy(inOrder, ({ first }) => first).values()];
   const share = distinct.size <= MAX_LINES ? MAX_LINES : Math.max(MIN_LINES_PER_SHARD, Math.floor(MAX_LINES / byShard.length));
   const shown = byShard.flatMap((lines) => lines.slice(-share)).slice(0, MAX_LINES);
   isCut ||= !isComplete || shown.length < distinct.size || shown.some(({ text }) => text.length > MAX_LINE_LENGTH);

@@ -1,5 +1,3 @@
-import { groupBy } from '../group-by.ts';
-
 /** `{name}` placeholders in the arguments, variables and output patterns of a job. */
 
 /** Returns the defined name that the text between two braces refers to, or undefined. */
@@ -11,7 +9,7 @@ const PLACEHOLDER = /(?<!\$)\{([^{}\n]{1,200})\}/g;
 /** Letter case matters only if the names differ in nothing else: spreadsheets often capitalise their headers. */
 export function resolverOf(names: readonly string[]): Resolve {
   const exact = new Set(names);
-  const folded = groupBy(exact, (name) => name.toLowerCase());
+  const folded = Map.groupBy(exact, (name) => name.toLowerCase());
   return (written) => {
     if (exact.has(written)) return written;
     const [only, ...others] = folded.get(written.toLowerCase()) ?? [];

@@ -1,4 +1,3 @@
-import { groupBy } from '../group-by.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 
 import type { ShardInput } from '../api/shard-reports.ts';
@@ -164,7 +163,7 @@ export function substitutionCheck(spec: Template): (row: TableRow | null) => str
   const scripts = scriptPositions(run === undefined ? [] : argvOf(run));
   const written = templatesOf(spec).flatMap((template, n) => (scripts.has(n) ? [] : placeholdersIn(template)));
   if (written.length * MAX_VALUE_BYTES <= MAX_SUBSTITUTED_LENGTH) return () => null;
-  const uses = groupBy(written, resolverOf([...valuesOf(spec, 0, null).keys()]));
+  const uses = Map.groupBy(written, resolverOf([...valuesOf(spec, 0, null).keys()]));
   const longest = 'grid' in shards ? longestValues(shards.grid) : undefined;
   return (row) => {
     let length = 0;

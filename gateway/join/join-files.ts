@@ -3,9 +3,8 @@ import path from 'node:path';
 
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { ROOT } from '#runtime/programs/locations.js';
-import { type LockedPackage, lockedPackages } from '#runtime/release/locked-packages.ts';
-import { NODE_MAJOR } from '#runtime/release/pack-agent.ts';
+import { NODE_MAJOR, ROOT } from '#runtime/programs/locations.js';
+import { type LockedPackage, lockedPackages, NODE_LOCKFILE } from '#runtime/release/locked-packages.ts';
 import { readCompiled } from '#runtime/release/package-files.ts';
 
 import { ownNodeFiles, withoutOpenSslFolder } from './own-node.ts';
@@ -20,10 +19,8 @@ export interface JoinFiles {
   readonly nodePackages: readonly LockedPackage[];
 }
 
-/** The first Node 24 that applies HTTP_PROXY. An older one on the machine's PATH is not used. */
-const NODE_MINOR = 14;
 /** A script that fails if Node is too old. It has no quotes, because Windows PowerShell would not pass them on. */
-const NODE_TEST = `const [major, minor] = process.versions.node.split(/[.]/); process.exit(major * 1000 + +minor < ${NODE_MAJOR * 1000 + NODE_MINOR} ? 1 : 0)`;
+const NODE_TEST = `process.exit(parseInt(process.versions.node) < ${NODE_MAJOR} ? 1 : 0)`;
 
 /** What `uname -sm` prints. */
 const UNAME: Readonly<Record<string, string>> = {
@@ -41,7 +38,7 @@ export async function describeJoinFiles(): Promise<JoinFiles> {
     local.set(hash, source);
     return hash;
   }
-  const nodePackages = await lockedPackages(path.join(ROOT, 'runtime/programs/node/package-lock.json'));
+  const nodePackages = await lockedPackages(NODE_LOCKFILE);
   const nodeFor = (name: string): string | undefined => nodePackages.find((each) => each.name === `node-${name}`)?.sha512;
 
   const steps = new Map<string, string[]>();
@@ -59,7 +56,7 @@ export async function describeJoinFiles(): Promise<JoinFiles> {
   const values: Record<string, string> = {
     openerHash: await offer(await readCompiled(path.join(ROOT, 'runtime/release/open-package.ts'))),
     nodeTest: NODE_TEST,
-    nodeVersion: `${NODE_MAJOR}.${NODE_MINOR}`,
+    nodeVersion: String(NODE_MAJOR),
     nodeCases: [...steps].map(([platform, lines]) => [`'${UNAME[platform]}')`, ...lines, ';;'].join('\n      ')).join('\n    '),
     windowsNodeHash: nodeFor('win-x64') ?? '',
   };

@@ -76,7 +76,7 @@ else
   esac
   node=$staging/node/bin/node
   chmod +x "$node"
-  "$node" -e '' </dev/null || fail "the grid's Node does not run here: install Node {{nodeVersion}} or newer, and run the line again"
+  "$node" -e '' </dev/null || fail "the grid's Node does not run here: install what it lacks (often libatomic1, or libatomic with dnf) or Node {{nodeVersion}}, and run the line again"
 fi
 
 echo "Downloading the $what ..." >&2

@@ -18,7 +18,7 @@ import { MODEL_PATH, PROGRAM_PATH } from './speech-files.ts';
 
 /** agent/speech/ is written for exactly these releases of whisper.cpp and of the packages with ggml, of which npm installs one. */
 export const SPEECH_ENVIRONMENT = {
-  conda: ['whisper.cpp=1.8.3', 'ffmpeg>=7', 'nodejs=24'],
+  conda: ['whisper.cpp=1.8.3', 'ffmpeg>=7', 'nodejs=26'],
   npm: {
     manifest: {
       dependencies: { koffi: '3.3.6' },

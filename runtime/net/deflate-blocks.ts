@@ -6,7 +6,7 @@ import { LinkSpeed } from './link-speed.ts';
 /**
  * The compression of files in transit. A body is a series of blocks, each with a head of 32 bits (little-endian): twice the length of what
  * follows, plus 1 if that is raw deflate. Unlike `Content-Encoding`, this passes incompressible blocks on at no cost, leaves the meaning
- * of `Range` alone, and lets the receiver limit the size. It uses deflate, because Node 20 and Python have no zstd.
+ * of `Range` alone, and lets the receiver limit the size. It uses deflate, which every client has.
  */
 
 const NAME = 'deflate-blocks';

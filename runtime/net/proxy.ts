@@ -22,9 +22,7 @@ export function proxySettings(): ProxySettings | undefined {
 export function useProxy(environment: Environment, warn: (message: string) => void): void {
   const settings = readProxySettings(environment, warn);
   if (settings === undefined) return;
-  const http = process.getBuiltinModule('node:http');
-  if (!Object.hasOwn(http, 'setGlobalProxyFromEnv')) return warn('HTTP_PROXY and HTTPS_PROXY are ignored: they need Node 24.14 or newer');
-  http.setGlobalProxyFromEnv(settings);
+  process.getBuiltinModule('node:http').setGlobalProxyFromEnv(settings);
   active = settings;
 }
 

@@ -15,9 +15,7 @@ let isTrusted = false;
  * it was built with, which leaves out a company's own.
  */
 export function trustSystemAuthorities(): void {
-  const tls = process.getBuiltinModule('node:tls');
-  // Node has this function from 22.19 and 24.5.
-  if (!isTrusted && 'setDefaultCACertificates' in tls) tls.setDefaultCACertificates(allAuthorities());
+  if (!isTrusted) process.getBuiltinModule('node:tls').setDefaultCACertificates(allAuthorities());
   isTrusted = true;
 }
 

@@ -36,3 +36,7 @@ export function userFolders(
   env: Readonly<Record<string, string | undefined>>,
   home: string,
 ): { readonly data: string; readonly state: string; readonly cache: string };
+/** The major version of Node that CorpGrid needs. */
+export const NODE_MAJOR: number;
+/** Whether this process runs under a Node before `NODE_MAJOR`. */
+export const IS_OLD_NODE: boolean;

@@ -7,6 +7,9 @@ import { fileURLToPath } from 'node:url';
 
 export const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../..');
 
+export const NODE_MAJOR = 26;
+export const IS_OLD_NODE = Number.parseInt(process.versions.node, 10) < NODE_MAJOR;
+
 // npm never packs the lockfile.
 export const IS_CLONE = existsSync(path.join(ROOT, 'package-lock.json'));
 

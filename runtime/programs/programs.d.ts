@@ -4,7 +4,7 @@
 export const NPM_CI: readonly string[];
 /** Arguments that override the flags of an outer npm. */
 export const NPM_DEFAULTS: readonly string[];
-/** The arguments with which Node 24 runs the pinned npm, and installs it if necessary. */
+/** The arguments with which a current Node runs the pinned npm, and installs it if necessary. */
 export const PINNED_NPM: readonly string[];
 export type ProgramName = 'node' | 'npm' | 'postgresql' | 'bubblewrap' | 'perl' | 'micromamba' | 'uv' | 'python' | 'crane' | 'converter';
 

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 import { findPackageClient, unpackPackages } from './distribution.js';
 import { takeLock } from './install-lock.js';
-import { CACHE_FOLDER, IS_CLONE, ROOT } from './locations.js';
+import { CACHE_FOLDER, IS_CLONE, NODE_MAJOR, ROOT } from './locations.js';
 import { whileReporting } from './report-wait.js';
 import { run } from './run-installer.js';
 
@@ -20,8 +20,8 @@ const NODE_SYSTEM = windows ? 'win' : platform === 'darwin' && arch === 'arm64' 
  * The executable has the program's name and prints its version with `--version`, unless the entry says otherwise.
  */
 const PROGRAMS = {
-  node: { title: 'Node', major: 24, conda: 'nodejs', npm: `node-${NODE_SYSTEM}-${arch}` },
-  npm: { title: 'npm', major: 11, npm: 'npm', executable: 'npm-cli.js' },
+  node: { title: 'Node', major: NODE_MAJOR, conda: 'nodejs', npm: `node-${NODE_SYSTEM}-${arch}` },
+  npm: { title: 'npm', major: 12, npm: 'npm', executable: 'npm-cli.js' },
   postgresql: {
     title: 'PostgreSQL',
     major: 18,

@@ -8,6 +8,9 @@ import { ROOT } from '#runtime/programs/locations.js';
 
 import { type PinnedArchive, pinnedBuilds } from './pinned-archives.ts';
 
+/** Pins Node's own build for each platform. */
+export const NODE_LOCKFILE = path.join(ROOT, 'runtime/programs/node/package-lock.json');
+
 /** A package of an npm lockfile. Its hash lets a machine take it from a coordinator without trusting that coordinator. */
 export interface LockedPackage {
   /** The package's folder, such as `node_modules/a/node_modules/b`. */
@@ -54,10 +57,10 @@ export function digestOf(one: EnginePackage): string {
   return 'url' in one ? one.sha256 : one.sha512;
 }
 
-/** The packages of all engines and platforms that this installation pins, by their digests. */
+/** The packages of Node and all engines that this installation pins, for all platforms, by their digests. */
 export async function enginePackages(): Promise<Map<string, EnginePackage>> {
   const named = (name: string): string[] => globSync(`agent/engines/*/${name}`, { cwd: ROOT }).map((file) => path.join(ROOT, file));
-  const packages = await Promise.all(named('package-lock.json').map((file) => lockedPackages(file)));
+  const packages = await Promise.all([...named('package-lock.json'), NODE_LOCKFILE].map((file) => lockedPackages(file)));
   const builds = named('archives.json').flatMap(pinnedBuilds);
   return new Map([...packages.flat(), ...builds.flatMap(({ archives }) => archives)].map((one) => [digestOf(one), one]));
 }

@@ -24,7 +24,7 @@ export interface Manifest {
    * When it was signed, in ms since 1970. A machine refuses an update that is older than its last one. 0 in a coordinator's own package.
    */
   readonly createdAt: number;
-  /** The oldest Node that runs it. */
+  /** The oldest Node that starts it. */
   readonly nodeMajor: number;
   /** The path of the machine's CLI in the package. */
   readonly entry: string;

@@ -8,8 +8,8 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import { type Manifest, PACKAGE_MAGIC } from './open-package.ts';
 import { agentPackageContents, type PackageContents } from './package-files.ts';
 
-/** The major version of Node that the agent needs. */
-export const NODE_MAJOR = 24;
+/** The oldest Node that can start an agent package, which then fetches the Node that it needs (bin/machine/pinned-node.ts). */
+const STARTING_NODE = 24;
 
 export interface PackOptions extends Pick<Manifest, 'version' | 'createdAt'> {
   readonly key: KeyPair;
@@ -27,7 +27,7 @@ export async function packAgent({ key, version, createdAt, contents, warn = () =
   });
   const entries = sortEntries(read);
   const compressed = await promisify(gzip)(Buffer.concat([encodeListing(entries), ...entries.map(({ bytes }) => bytes)]));
-  const manifest: Manifest = { version, createdAt, nodeMajor: NODE_MAJOR, entry, sha256: sha256Hex(compressed) };
+  const manifest: Manifest = { version, createdAt, nodeMajor: STARTING_NODE, entry, sha256: sha256Hex(compressed) };
   const signed = Buffer.from(`${PACKAGE_MAGIC}${JSON.stringify(manifest)}\n`);
   return Buffer.concat([signed, Buffer.from(`${Buffer.from(key.sign(signed)).toString('hex')}\n`), compressed]);
 }

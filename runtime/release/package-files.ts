@@ -7,6 +7,7 @@ import { ROOT } from '#runtime/programs/locations.js';
 
 import { compileSource } from './compile-source.ts';
 import { allKoffiBinaries, ownKoffiBinaries } from './koffi-binaries.ts';
+import { NODE_LOCKFILE } from './locked-packages.ts';
 
 /** Selects the files of an agent package from this installation, which is a clone or an installed npm package. */
 
@@ -61,7 +62,7 @@ export async function agentPackageContents(warn: (message: string) => void): Pro
   const own = new Set([path.join(ROOT, 'package.json'), path.join(ROOT, ENTRY), ...agent.filter((file) => !file.endsWith('.d.ts'))]);
   // `run` describes an active environment with the Python client's code.
   for (const file of await filesBelow(path.join(ROOT, 'sdk/python/src/corpgrid'))) if (/\.(py|json)$/.test(file)) own.add(file);
-  own.add(path.join(ROOT, 'runtime/programs/npm/package-lock.json'));
+  own.add(path.join(ROOT, 'runtime/programs/npm/package-lock.json')).add(NODE_LOCKFILE);
   // No import names koffi, which is loaded on first use.
   const packages = new Set(['koffi']);
   const files = new Map<string, Buffer>();

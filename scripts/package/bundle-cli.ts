@@ -88,7 +88,7 @@ export async function bundleCli(place: 'clone' | 'package', server?: string): Pr
     build: {
       ssr: 'bin/main.ts',
       write: false,
-      target: 'node20.19',
+      target: 'node26',
       rolldownOptions: {
         output: {
           format: 'cjs',

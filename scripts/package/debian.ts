@@ -46,7 +46,7 @@ const source = (name: string): Promise<Buffer> => readFile(path.join(ROOT, 'depl
 
 async function packageFiles({ version, architecture, maintainer, date }: DebOptions): Promise<Map<string, Buffer>> {
   const cpu = ARCHITECTURES[architecture];
-  // No release of Debian or Ubuntu has Node 24.
+  // No release of Debian or Ubuntu has Node 26.
   const files = await nodeFiles('linux', cpu, { 'package/bin/node': `${LIB}/node/bin/node`, 'package/LICENSE': `${DOC}/copyright.node` });
   const agent = await agentPackageContents((message) => console.warn(message));
   for (const [name, bytes] of agent.files) {

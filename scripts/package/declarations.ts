@@ -9,7 +9,7 @@ import { withCompiledPaths } from '#runtime/release/compile-source.ts';
 export function emitDeclarations(output: string): void {
   const tsc = path.join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
   const flags = ['--noEmit', 'false', '--noCheck', '--declaration', '--emitDeclarationOnly', '--outDir', output];
-  execFileSync(process.execPath, [tsc, '--project', path.join(import.meta.dirname, 'tsconfig.sdk.json'), ...flags], {
+  execFileSync(process.execPath, [tsc, '--project', path.join(import.meta.dirname, 'tsconfig.declarations.json'), ...flags], {
     stdio: ['ignore', 2, 2],
   });
   for (const name of globSync('**/*.d.ts', { cwd: output })) {

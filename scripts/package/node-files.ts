@@ -2,8 +2,8 @@ import path from 'node:path';
 
 import { list } from 'tar';
 
-import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
-import { lockedPackages } from '#runtime/release/locked-packages.ts';
+import { CACHE_FOLDER } from '#runtime/programs/locations.js';
+import { lockedPackages, NODE_LOCKFILE } from '#runtime/release/locked-packages.ts';
 import { PackageCache } from '#runtime/release/package-cache.ts';
 
 /**
@@ -12,7 +12,7 @@ import { PackageCache } from '#runtime/release/package-cache.ts';
  * @param places the name that each file gets, by its path in Node's npm package
  */
 export async function nodeFiles(os: string, cpu: string, places: Readonly<Record<string, string>>): Promise<Map<string, Buffer>> {
-  const packages = await lockedPackages(path.join(ROOT, 'runtime/programs/node/package-lock.json'), { os, cpu });
+  const packages = await lockedPackages(NODE_LOCKFILE, { os, cpu });
   const cache = new PackageCache(path.join(CACHE_FOLDER, 'node-packages'));
   await cache.fetch(packages);
   const found = new Map<string, Buffer>();

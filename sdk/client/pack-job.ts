@@ -4,7 +4,6 @@ import { isBucketUrl, type JobBuckets, prefixUrl } from '#contract/data/buckets.
 import type { NoticeTarget } from '#contract/api/notices.ts';
 import { captureIn } from '#contract/environments/capture.ts';
 import { explainAll } from '#contract/explain.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -157,7 +156,7 @@ function separatePrefixes(
   warnings: string[],
 ): Map<string, string> {
   const prefixes = new Map<string, string>();
-  for (const [prefix, sharing] of groupBy(steps, ({ out }) => out && prefixUrl(out))) {
+  for (const [prefix, sharing] of Map.groupBy(steps, ({ out }) => out && prefixUrl(out))) {
     if (prefix === undefined) continue;
     const patterns = sharing.flatMap(({ outputs }) => [...new Set(outputs)]);
     const folders = lastStepFolders(new Set(patterns).size < patterns.length ? sharing : []);

@@ -26,7 +26,7 @@ const PROGRAM_FILES = {
   'worker-channel.js': './worker-channel.ts',
   'proxy-fetch.js': './proxy-fetch.ts',
 };
-const DEFAULT_NODE = 'nodejs=24';
+const DEFAULT_NODE = 'nodejs=26';
 const IDLE_SECONDS = 300;
 const JOB_FIELDS = 'inputs env secrets network mounts limits resources constraints priority maxParallel copies watch tenant worker'.split(
   ' ',

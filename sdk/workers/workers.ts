@@ -39,7 +39,7 @@ export interface WorkersOptions<Name extends string = 'default'> extends JobSett
   readonly name?: Name;
   /** Sent once to each machine. Functions get `{ workerData }` as their second argument. */
   readonly workerData?: unknown;
-  /** Default: Node 24, and the installed versions of the npm packages that the module imports. `false` uses each machine's own Node. */
+  /** Default: Node 26, and the installed versions of the npm packages that the module imports. `false` uses each machine's own Node. */
   readonly environment?: JobDefinition['environment'];
   /** The folder that paths are relative to. Default: the current directory. */
   readonly cwd?: string;

@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 
 /** The version that the flags were measured with. Another one may not know them. */
-const MEASURED_MAJOR = 24;
+const MEASURED_MAJOR = 26;
 
 /**
  * Tunes V8 for a process that only writes or reads an export. Every 32 MiB of passing buffers would start a full collection, which takes a
@@ -10,7 +10,7 @@ const MEASURED_MAJOR = 24;
 export function tuneHeapForDump(): void {
   if (Number.parseInt(process.versions.node, 10) !== MEASURED_MAJOR) return;
   setFlagsFromString('--external-memory-accounted-in-global-limit');
-  setFlagsFromString('--scavenger-max-new-space-capacity-mb=4');
+  setFlagsFromString('--no-concurrent-array-buffer-sweeping');
   setFlagsFromString('--semi-space-growth-factor=1');
   setFlagsFromString('--heap-growing-percent=50');
 }

@@ -1,5 +1,4 @@
 import { DEFAULT_LIMITS } from '#contract/deployments/limits.ts';
-import { groupBy } from '#contract/group-by.ts';
 
 import {
   type CallRow,
@@ -103,7 +102,7 @@ export function deploymentReads(
       }),
     timerNames: (owner, entities) =>
       read('timerNames', owner, ({ messages }) => {
-        const rows = groupBy(messages.values(), entityKeyOf);
+        const rows = Map.groupBy(messages.values(), entityKeyOf);
         return entities.flatMap(({ moreThan, ...entity }) => {
           const timers = rows.get(entityKeyOf(entity))?.flatMap(({ timer, error }) => (error === null ? (timer ?? []) : [])) ?? [];
           return timers.length > Math.max(0, moreThan) ? { ...entity, timers } : [];

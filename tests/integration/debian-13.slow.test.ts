@@ -13,7 +13,7 @@ afterAll(() => machine.end());
 
 it('a start that cannot reach the registry names that cause', async () => {
   const failed = await machine.login('user').run('npm_config_registry=http://127.0.0.1:1 npm_config_fetch_retries=0 npm start');
-  expect(failed).toMatchObject({ code: 1, output: expect.stringMatching(/ECONNREFUSED[^]*needs Node 24/) });
+  expect(failed).toMatchObject({ code: 1, output: expect.stringMatching(/ECONNREFUSED[^]*needs Node 26/) });
 });
 
 it('an ordinary user types the README, with only apt’s packages', { timeout: 1_800_000 }, async () => {
@@ -28,13 +28,13 @@ it('an engine is installed from npm there', async () => {
 });
 
 it.each([
-  { spec: 'nodejs=22', needsOwnNode: true },
-  { spec: 'nodejs>24', needsOwnNode: false },
+  { spec: 'nodejs=24', needsOwnNode: true },
+  { spec: 'nodejs>=26', needsOwnNode: false },
 ])('a new clone starts with conda-forge’s $spec, and runs a command', async ({ spec, needsOwnNode }) => {
   const prefix = `/opt/${spec.replace(/\W/, '-')}`;
   installNode(path.join(machine.root, prefix), spec);
   const shell = machine.login('user');
   await output(shell, `PATH=${prefix}/bin:$PATH; chmod -Rf u+w data; rm -rf data node_modules .programs ~/.config/corpgrid`);
-  expect((await start(shell)).includes('Installing Node 24')).toBe(needsOwnNode);
+  expect((await start(shell)).includes('Installing Node 26')).toBe(needsOwnNode);
   expect(await output(shell, 'bin/corpgrid run --no-workdir -- expr 6 \\* 7')).toMatch(/^42$/m);
 });

@@ -55,7 +55,7 @@ async function makeClone(tools: Readonly<Record<string, string>>) {
     await writeFile(file(`tools/${name}`), text, { mode: 0o755 });
   const bring = (name = 'postgresql') => {
     const script = `import('./runtime/programs/programs.js').then((m) => console.log(m.installProgram('${name}')))`;
-    const env = { PATH: `${file('.programs/node-24/only')}:${file('tools')}`, CALLS: file('calls') };
+    const env = { PATH: `${file('.programs/node-26/only')}:${file('tools')}`, CALLS: file('calls') };
     const { stdout, stderr } = spawnSync(process.execPath, ['-e', script], { cwd: root, env, encoding: 'utf8' });
     return { found: stdout.trim().replace(`${root}/`, ''), stderr };
   };
@@ -123,7 +123,7 @@ describe.runIf(process.platform !== 'win32')('a program outside node_modules', (
     const { file, bring } = await makeClone({ npm: '#!/bin/sh\n/bin/mkdir node_modules\n' });
     const failed = { found: 'undefined', stderr: expect.stringContaining('bin/node was not found') };
     expect(bring('node')).toEqual(failed);
-    await writeFile(file('.programs/node-24/.complete'), '');
+    await writeFile(file('.programs/node-26/.complete'), '');
     expect(bring('node')).toEqual(failed);
   });
 
@@ -142,8 +142,8 @@ describe.runIf(process.platform !== 'win32')('a program outside node_modules', (
     const script = `Object.defineProperties(process, { platform: { value: '${platform}' }, arch: { value: '${arch}' } });
       import('./runtime/programs/programs.js').then((m) => m.installProgram('node'))`;
     spawnSync(process.execPath, ['-e', script], { cwd: file(''), env: { PATH: file('tools') } });
-    const { dependencies } = JSON.parse(await readFile(file('.programs/node-24/package.json'), 'utf8'));
-    expect(dependencies).toEqual({ [name]: expect.stringMatching(/^24\./) });
+    const { dependencies } = JSON.parse(await readFile(file('.programs/node-26/package.json'), 'utf8'));
+    expect(dependencies).toEqual({ [name]: expect.stringMatching(/^26\./) });
   });
 
   it('puts Node, but not its bundled npm, first on the PATH', async () => {

@@ -4,7 +4,7 @@ import { writeFiles } from './file-sets.ts';
 
 /** Makes a script the pinned npm of this cache folder, so that nothing is downloaded. */
 export async function installAsPinnedNpm(cache: string, script: string): Promise<void> {
-  await writeFiles(path.join(cache, 'npm-11'), {
+  await writeFiles(path.join(cache, 'npm-12'), {
     '.complete': '',
     'package.json': '{}',
     'node_modules/npm/package.json': '{}',

@@ -40,7 +40,7 @@ export function forkHost(
   isDedicated = false,
   isOnnx = false,
 ): EngineProcess {
-  // Node 24 runs TypeScript directly. The parent's flags are dropped, because they may belong to a debugger or a test runner.
+  // Node runs TypeScript directly. The parent's flags are dropped, because they may belong to a debugger or a test runner.
   const child: ChildProcess = fork(PROGRAM, [...(isDedicated ? ['--normal-priority'] : []), ...(isOnnx ? ['--onnx'] : [])], {
     // Without the cache, each thread would load and keep Node's TypeScript compiler.
     env: { ...engineEnvironment(environment), ...(isOnnx && NO_TELEMETRY), NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] },

@@ -1,6 +1,6 @@
 # Builds llama-server as a baseline, from node-llama-cpp's source bundle and linked against node-llama-cpp's prebuilt libraries. Both sides
 # of a benchmark then compute with the same code. docs/internals/testing.md has the commands.
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 project(llama-server-baseline C CXX)
 
 set(SOURCE "" CACHE PATH "llama.cpp, cloned from node-llama-cpp/llama/gitRelease.bundle")

@@ -15,7 +15,6 @@ import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.
 import { outdatedLines } from '#contract/api/words/outdated-words.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
@@ -48,14 +47,14 @@ function printDevices(devices: readonly DeviceSummary[]): void {
     POOLS: (d) => d.pools?.join(','),
     TRUSTED: (d) => (d.trusted === undefined ? null : d.trusted ? 'yes' : 'no'),
   });
-  for (const [text, group] of groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
+  for (const [text, group] of Map.groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
     const subject = group.length === 1 ? `${group[0]?.name} has` : `${group.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
   for (const { name, cannotWrite } of devices) if (cannotWrite !== undefined) print(onOneLine(`${name}: ${cannotWriteText(cannotWrite)}`));
   for (const { text, fix } of outdatedLines(devices)) print(onOneLine(`${text}: ${fix}`));
   printFaults(devices);
-  for (const [why, group] of groupBy(devices, (d) => d.whyNotWoken)) {
+  for (const [why, group] of Map.groupBy(devices, (d) => d.whyNotWoken)) {
     const names = group
       .slice(0, 5)
       .map(({ name }) => name)

@@ -75,7 +75,7 @@ export function deployCommand(program: Command): void {
     .requiredOption('--name <name>', 'the name of the deployment')
     .option('--retry-for <duration>', 'how long to retry a failing tell or timer (default: 5 tries for a tell, 1h for a timer)')
     .option('--skip-trial', 'take over without first starting the version on a sample of the stored states')
-    .optionsGroup('Environment (default: Node 24, and the installed versions of the packages that the module imports):')
+    .optionsGroup('Environment (default: Node 26, and the installed versions of the packages that the module imports):')
     .option('--npm <packages>', 'npm packages, a package.json or a package-lock.json; repeatable', repeated)
     .option('--conda <packages>', 'conda packages, or an environment.yml; repeatable', repeated)
     .option('--pip <packages>', 'Python packages, or a requirements.txt; repeatable', repeated)

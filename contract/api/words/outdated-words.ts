@@ -1,4 +1,3 @@
-import { groupBy } from '../../group-by.ts';
 import type { DeviceSummary } from '../live.ts';
 
 const MAX_NAMES = 5;
@@ -18,7 +17,7 @@ export function updateAdvice({
 /** The outdated devices, grouped by the way to update them. */
 export function outdatedLines(devices: readonly DeviceSummary[]): { readonly text: string; readonly fix: string }[] {
   const outdated = devices.filter(({ outdated, state }) => outdated === true && state !== 'revoked');
-  return [...groupBy(outdated, updateAdvice)].map(([fix, group]) => {
+  return [...Map.groupBy(outdated, updateAdvice)].map(([fix, group]) => {
     const names = group.slice(0, MAX_NAMES).map(({ name }) => name);
     const more = group.length > MAX_NAMES ? ` and ${group.length - MAX_NAMES} more` : '';
     return { text: `${names.join(', ')}${more} ${group.length === 1 ? 'is outdated, and gets' : 'are outdated, and get'} no work`, fix };

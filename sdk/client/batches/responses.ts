@@ -1,4 +1,3 @@
-import { groupBy } from '#contract/group-by.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridApi } from '../grid-api.ts';
@@ -63,7 +62,7 @@ export function isCut({ choices = [], incomplete_details: incomplete }: Response
 
 /** One line for each of the most frequent kinds of failure, with the reason of its first case. */
 export function failureLines(failures: readonly Failure[]): string[] {
-  const groups = [...groupBy(failures, ({ code, reason }) => code ?? reason).values()].sort((a, b) => b.length - a.length);
+  const groups = [...Map.groupBy(failures, ({ code, reason }) => code ?? reason).values()].sort((a, b) => b.length - a.length);
   const lines = groups.slice(0, MAX_REASONS).map((group) => {
     const places = [...new Set(group.map(({ where }) => where))];
     return `${listed(places, 3)}: ${group[0]?.reason}`;

@@ -1,6 +1,5 @@
 import { type JobWatchRecord, type Observation, recordNotes } from '#contract/agent/watch-record.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { groupBy } from '#contract/group-by.ts';
 
 import { retrying } from '../follow.ts';
 import type { GridClient } from '../grid-client.ts';
@@ -37,7 +36,7 @@ export function checkMerged({ observations, unwatched }: JobWatchRecord, origin:
   const checker = new ShardChecker(origin);
   const shared = observations.filter(({ kind }) => SHARED_KINDS.includes(kind));
   const shards = Array.from(
-    groupBy(observations, ({ shard }) => shard),
+    Map.groupBy(observations, ({ shard }) => shard),
     ([shard, own]) => {
       const all = [...own, ...shared].map(({ kind, subject, detail }): Observation => [kind, subject, detail]);
       const checked = checker.check({ shard, seconds: null, output: null, device: null }, [

@@ -1,7 +1,5 @@
 import { homedir } from 'node:os';
 
-import { groupBy } from '#contract/group-by.ts';
-
 import { fixingOptions, MAX_NAMED_FILES } from '../missed/fixing-options.ts';
 import type { Missed } from '../missed/miss.ts';
 import { counted, listed } from '../pack/amounts.ts';
@@ -68,7 +66,7 @@ export function describeMarks(shards: readonly CheckedShard[], { root }: JobOrig
 /** For marked shards, it also chooses the next run's trial. `obstacle` says why they were not repaired. */
 export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigin, disk: UserDisk, obstacle?: string): Missed {
   const notes = Array.from(
-    groupBy(shards, ({ gap }) => gap),
+    Map.groupBy(shards, ({ gap }) => gap),
     ([gap, own]) => (gap === undefined ? [] : `not checked: ${who(own)} ${GAPS[gap] ?? 'has an incomplete record'}`),
   ).flat();
   if (notes.length > 0 && origin.scope !== undefined) notes.push(...(origin.leftOut ?? []));

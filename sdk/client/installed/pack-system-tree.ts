@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import type { Description } from '#runtime/environments/manifest.ts';
 import type { FilesToPack } from '#runtime/environments/pack-folder.ts';
 import { GridError } from '#runtime/errors.ts';
-import { runUnderNode24 } from '#runtime/programs/run-under-node.ts';
+import { runMain } from '#runtime/programs/run-main.ts';
 
 import { changedError } from '../pack/joined-files.ts';
 import { objectIn, type PackedObject } from '../pack/packed-object.ts';
@@ -36,9 +36,9 @@ function linksAndFolders({ links, folders }: SystemTree): FilesToPack['others'] 
   return [...Array.from(places, (place) => ({ type: 'folder', path: place.slice(1) }) as const), ...placedLinks].sort(byPath);
 }
 
-/** The packer needs zstd, which Node 20 lacks. */
+/** The packer blocks its thread, so it runs in a process of its own. */
 async function runPacker(request: FilesToPack): Promise<string> {
-  const stdout = await runUnderNode24(PACKER, request).catch((cause: Error) => {
+  const stdout = await runMain(PACKER, request).catch((cause: Error) => {
     const fix = `check that ${tmpdir()} has free space, and that nothing changes the program meanwhile`;
     throw new GridError('BAD_CONFIGURATION', cause.message, { fix, cause });
   });

@@ -1,7 +1,6 @@
 import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
-import { groupBy } from '#contract/group-by.ts';
 import { type DebianPackage, pathsOf } from '#runtime/os/debian-packages.ts';
 
 const MOVED_TO_USR = /^\/(s?bin|lib\w*)\//;
@@ -17,7 +16,7 @@ export class PackageIndex {
   constructor(all: readonly DebianPackage[]) {
     this.all = all;
     const names = all.flatMap((provider) => [provider.name, ...provider.provides].map((name) => ({ name, provider })));
-    this.#providers = groupBy(names, ({ name }) => name);
+    this.#providers = Map.groupBy(names, ({ name }) => name);
     const isMerged = realpathSync('/bin') === '/usr/bin';
     for (const owner of all) {
       const paths = pathsOf(owner).map((file) => (isMerged && MOVED_TO_USR.test(file) ? `/usr${file}` : file));

@@ -1,6 +1,5 @@
 import { parse } from 'csv-parse/sync';
 
-import { groupBy } from '#contract/group-by.ts';
 import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
@@ -98,7 +97,7 @@ function findHeader(rows: readonly Row[], wanted: readonly string[]): { readonly
     return { at: widths.indexOf(Math.max(...widths)), matches };
   }
 
-  const byExtent = [...groupBy(rows, ({ extent }) => extent)];
+  const byExtent = [...Map.groupBy(rows, ({ extent }) => extent)];
   const [[usual] = [0]] = byExtent.toSorted(([a, ofA], [b, ofB]) => ofB.length - ofA.length || b - a);
   const at = candidates.findIndex(({ extent }) => extent >= usual);
   const isBelowTitles = at > 0 && (rows[at]?.followsBlank === true || rows.slice(0, at).every(({ filled }) => filled === 1));

@@ -180,8 +180,7 @@ class LineDecoder {
     }
     if (first.isUtf8) return bytes.toString('utf8');
     if (NOT_WESTERN.test(latin1)) throw refuse('is neither UTF-8 nor Windows-1252');
-    // Without `stream`, Node 20 and 22 decode it as Latin-1, which has control characters in the place of € and “.
-    const text = new TextDecoder('windows-1252').decode(bytes, { stream: true });
+    const text = new TextDecoder('windows-1252').decode(bytes);
     if (first.line === this.line) {
       const at = latin1.search(/[\x80-\xff]/);
       const sample = text.slice(Math.max(0, at - 12), at + 12);

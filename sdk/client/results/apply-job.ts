@@ -6,7 +6,6 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { ABSENT, type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { type Entry, type FileEntry, inputModeOf, modeOf } from '#runtime/files/file-entry.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -224,7 +223,7 @@ function combine(
   modes: ReadonlyMap<Item, number>,
   refused: ReadonlySet<string>,
 ): { changes: Change[]; conflicts: Refusal[] } {
-  const byPath = groupBy(
+  const byPath = Map.groupBy(
     all.filter(({ path }) => !refused.has(path)),
     ({ path }) => path,
   );

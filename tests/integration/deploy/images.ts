@@ -9,7 +9,7 @@ import { sh, writeScript } from './steps.ts';
 
 const STAND_INS = {
   debian: ['library/debian:bookworm-slim'],
-  node: ['library/node:24-bookworm', 'library/node:24-bookworm-slim'],
+  node: ['library/node:26-bookworm', 'library/node:26-bookworm-slim'],
   redis: ['library/redis:7'],
   postgres: ['library/postgres:18'],
   garage: ['dxflrs/garage:v2.2.0'],
@@ -51,7 +51,7 @@ export async function buildImages(): Promise<void> {
   await sh(
     `podman image exists localhost/plain || tar -c -C ${plainDebian()}/ --exclude ./opt/node . | podman import -q - localhost/plain
     if ! podman image exists docker.io/${STAND_INS.garage[0]}; then
-      micromamba create -qy --always-copy -p "$PWD/context/node" --override-channels -c conda-forge nodejs=24
+      micromamba create -qy --always-copy -p "$PWD/context/node" --override-channels -c conda-forge nodejs=26
       cp /etc/ssl/certs/ca-certificates.crt context/authorities.crt
       cp "$(command -v "\${CORPGRID_GARAGE:-garage}")" context/garage
       ${standIns.join('\n')}

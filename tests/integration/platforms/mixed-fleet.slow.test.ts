@@ -19,7 +19,7 @@ import { PYTHON_CLIENT, pythonWith } from '../../../scripts/python.ts';
 
 const LONG = 900_000;
 const PIP = ['--pip', 'pygments,markupsafe'];
-/** Not every mirror of conda-forge has Node 24 for Windows. */
+/** Not every mirror of conda-forge has Node 26 for Windows. */
 const environment = { conda: 'nodejs=22', npm: 'semver@7.7.2' };
 const NPM = ['--conda', environment.conda, '--npm', environment.npm];
 const FILES = {

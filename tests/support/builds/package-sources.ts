@@ -19,7 +19,7 @@ import { type Resource, serve } from '#tests/support/image-registry.ts';
 export const PASSWORD = 'the-sources-password';
 const BASIC = `Basic ${Buffer.from(`builder:${PASSWORD}`).toString('base64')}`;
 const MIRROR = path.join(CACHE_FOLDER, 'conda-forge-mirror');
-const MIRRORED = ['python=3.12', 'nodejs=24'];
+const MIRRORED = ['python=3.12', 'nodejs=26'];
 
 type Access = 'public' | 'private';
 type Files = Readonly<Record<string, string>>;

@@ -25,8 +25,8 @@ async function build(folder: string, language: 'cu' | 'metal', double: string, l
   ];
   await writeFile(path.join(folder, `known.${language}`), KNOWN_SOURCES[language]);
   const common = ['-c', '-fPIC', '-O1', ...flags, ...[HERE, folder, path.join(ROOT, 'examples')].map((each) => `-I${each}`)];
-  await run('gcc', [...common, '-Wall', '-Wextra', '-Werror', '-o', own, path.join(HERE, `${double}.c`)]);
-  await run('g++', [...common, '-std=c++17', '-Wno-attributes', '-o', kernels, path.join(HERE, 'cpu-kernels.cpp')]);
+  await run('gcc', [...common, '-std=c23', '-Wall', '-Wextra', '-Werror', '-o', own, path.join(HERE, `${double}.c`)]);
+  await run('g++', [...common, '-std=c++23', '-Wno-attributes', '-o', kernels, path.join(HERE, 'cpu-kernels.cpp')]);
   await run('gcc', ['-shared', '-Wl,-Bsymbolic', '-o', output, own, kernels, '-lm']);
   return output;
 }

@@ -25,6 +25,15 @@ export function writeSandboxExec(folder: string, script = SANDBOX_EXEC): string 
 /** Needs gcc. */
 export function compileLibSystem(folder: string): string {
   const file = path.join(folder, 'libSystem.so');
-  execFileSync('gcc', ['-shared', '-fPIC', '-Wall', '-Werror', '-o', file, path.join(import.meta.dirname, 'libsystem-double.c')]);
+  execFileSync('gcc', [
+    '-std=c23',
+    '-shared',
+    '-fPIC',
+    '-Wall',
+    '-Werror',
+    '-o',
+    file,
+    path.join(import.meta.dirname, 'libsystem-double.c'),
+  ]);
   return file;
 }

@@ -56,7 +56,7 @@ export async function appContainerDoubles(): Promise<Files> {
 
 /** Has a prefix of its own. `end` must be called. */
 export class Wine {
-  /** Windows paths: the user's folder, Node 24, and the root of the package that `install` writes. */
+  /** Windows paths: the user's folder, Node 26, and the root of the package that `install` writes. */
   readonly home = HOME;
   readonly node = `${INSTALLED}\\node\\node.exe`;
   readonly release = `${INSTALLED}\\releases\\test`;

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { note } from '#bin/terminal/print.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
-import { runUnderNode24 } from '#runtime/programs/run-under-node.ts';
+import { runMain } from '#runtime/programs/run-main.ts';
 import type { CaptureHost, TrialResult } from '#sdk/client/pack/packing.ts';
 
 import type { TrialRequest } from './capture-trial.main.ts';
@@ -29,7 +29,7 @@ export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { sha
     const { limits, okExitCodes = [0], resources = {} } = spec;
     const command = { argv, env, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     const request: TrialRequest = { ...files, command, limits, folder, ...order };
-    const printed = await runUnderNode24(PROGRAM, request, signal).catch((cause: unknown) => {
+    const printed = await runMain(PROGRAM, request, signal).catch((cause: unknown) => {
       signal?.throwIfAborted();
       throw new GridError('BAD_CONFIGURATION', `this machine cannot run the trial: ${messageOf(cause)}`, {
         fix: 'see `corpgrid doctor`, or name the data with --input and the programs with --bring',

@@ -1,4 +1,3 @@
-import { groupBy } from '#contract/group-by.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
@@ -33,7 +32,7 @@ export async function withholdSecrets(packing: Packing, files: readonly FoundFil
     if (size > BATCHED_BYTES) return location;
     return (inode || size) % BATCH_FILES === 0 ? ++cuts : cuts;
   }
-  for (const batch of groupBy(files, batchOf).values()) {
+  for (const batch of Map.groupBy(files, batchOf).values()) {
     const versions = batch.map(({ path, inode, size, changedMs }) => `${path} ${inode} ${size} ${changedMs}`);
     const key = sha256Of(Buffer.from([packing.options.jobFile, ...versions].join('\0')));
     const known = group.get(key);

@@ -28,7 +28,8 @@ const wrong = (state: 'warn' | 'fail', detail: RegExp, fix = /./): object => {
 
 describe('the rating of', () => {
   it.each([
-    ['v24.21.0', 'ok'],
+    ['v26.0.0', 'ok'],
+    ['v24.21.0', 'fail'],
     ['v26.0.1', 'ok'],
     ['v20.20.2', 'fail'],
     ['strange', 'fail'],

@@ -15,9 +15,9 @@ it('this Node starts with the flags of the simulation', () => {
   expect(spawnSync(process.execPath, [...simulationFlags(), '--eval', ''], { encoding: 'utf8' })).toMatchObject({ status: 0, stderr: '' });
 });
 
-it('gives a flag that other versions may not know to Node 24 alone', () => {
-  expect(nodeFlags(['agent'], 24)).toContain('--external-memory-accounted-in-global-limit');
-  for (const major of [22, 26]) {
+it('gives a flag that other versions may not know to Node 26 alone', () => {
+  expect(nodeFlags(['agent'], 26)).toContain('--external-memory-accounted-in-global-limit');
+  for (const major of [24, 27]) {
     expect(nodeFlags(['agent'], major)).toEqual([]);
     expect(simulationFlags(major)).toEqual([]);
     expect(nodeFlags(['up'], major)).not.toContain('--external-memory-accounted-in-global-limit');
@@ -39,7 +39,8 @@ it.each(['up', 'agent'])('`corpgrid %s` frees the buffers of a transfer without 
   const { stdout } = spawnSync(process.execPath, [...nodeFlags([command]), '--print', program], { encoding: 'utf8' });
   const types = JSON.parse(stdout) as string[];
   expect(new Set(types)).toEqual(new Set(['Scavenge']));
-  expect(types.length).toBeGreaterThan(16);
+  // V8 starts one after every 64 MiB.
+  expect(types.length).toBeGreaterThanOrEqual(7);
 });
 
 it('an agent package starts with only some of its flags, as an older release passes them', () => {

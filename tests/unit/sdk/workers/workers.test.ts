@@ -60,7 +60,7 @@ describe('the job of a module', () => {
     const outside = await pack({ module: 'b/index.js', cwd: path.join(cwd, 'src') });
     expect([outside.files, outside.spec.environment?.conda]).toEqual([
       ['.corpgrid-module/package.json', '.corpgrid-module/src/b/index.js'],
-      ['nodejs=24'],
+      ['nodejs=26'],
     ]);
   });
 

@@ -5,7 +5,6 @@ import { jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-statu
 import type { JobSummary } from '#contract/api/live.ts';
 import type { MaintenanceLine } from '#contract/api/words/maintenance-words.ts';
 import { roughDuration } from '#contract/data/duration-text.ts';
-import { groupBy } from '#contract/group-by.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
 import { deploymentHref, jobHref, modelHref } from '../../app/links.ts';
@@ -82,7 +81,7 @@ function deviceItems({ totals, cells }: GridState): AttentionItem[] {
 export function groupByWait(jobs: readonly JobSummary[]): { job: JobSummary; all: JobSummary[] }[] {
   const keyOf = (job: JobSummary): string =>
     job.waiting && ['waiting', 'unplaceable'].includes(jobStatus(job)) ? `${jobStatus(job)} ${job.waiting.text}` : job.id;
-  return [...groupBy(jobs, keyOf).values()].flatMap((all) => (all[0] ? { job: all[0], all } : []));
+  return [...Map.groupBy(jobs, keyOf).values()].flatMap((all) => (all[0] ? { job: all[0], all } : []));
 }
 
 function jobItems({ jobs, now }: GridState): AttentionItem[] {
@@ -116,7 +115,7 @@ function waitItems({ jobs, now }: GridState): AttentionItem[] {
   const late = jobs
     .filter((job) => waitedSeconds(job, now) >= LONG_WAIT_SECONDS)
     .sort((a, b) => waitedSeconds(b, now) - waitedSeconds(a, now));
-  return [...groupBy(late, (job) => `wait ${job.tenant} ${job.submittedBy}`)].flatMap(([key, [job, ...others]]): AttentionItem[] => {
+  return [...Map.groupBy(late, (job) => `wait ${job.tenant} ${job.submittedBy}`)].flatMap(([key, [job, ...others]]): AttentionItem[] => {
     if (job?.waiting === undefined) return [];
     const more = others.length === 0 ? '' : `, and ${counted(others.length, 'more waits', 'more wait')}`;
     const title = `Job ${job.name} of ${job.submittedBy} has waited ${roughDuration(waitedSeconds(job, now))}${more}`;

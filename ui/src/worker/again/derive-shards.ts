@@ -1,4 +1,3 @@
-import { groupBy } from '#contract/group-by.ts';
 import { factorBesideFiles } from '#contract/jobs/spec/shard-product.ts';
 import type { ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -95,7 +94,7 @@ export class ShardSelector {
    */
   async tableOfRows(fullTable: ShardTable, earlierColumns: readonly string[]): Promise<ShardTable> {
     // Rows may be equal, and each earlier row matches only one new row.
-    const unmatched = groupBy(this.#earlierRows, (row) => contentKeyOf(row, earlierColumns));
+    const unmatched = Map.groupBy(this.#earlierRows, (row) => contentKeyOf(row, earlierColumns));
     const [fullTableObject, ...packs] = this.#packing.parts.pop()?.objects ?? [];
     const table = new TableWriter(this.#packing, 'rows');
     for await (const row of fullTableObject ? rowsIn(fullTableObject.open()) : []) {

@@ -1,5 +1,4 @@
 import type { JobFiles } from '#contract/api/retry.ts';
-import { groupBy } from '#contract/group-by.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
 import { localViewIn, STAND_INS } from '#contract/environments/capture.ts';
 import { type FileRoles, OUTSIDE } from '#contract/jobs/spec/file-roles.ts';
@@ -185,7 +184,7 @@ export class MergedFiles {
 
   /** If a trial has read all inputs of a folder, every shard has all of them. A new input in that folder is then shared too. */
   #shareWithListedFolders(): void {
-    const byFolder = groupBy([...this.#rows.keys()], (path) => paths.dirname(path));
+    const byFolder = Map.groupBy([...this.#rows.keys()], (path) => paths.dirname(path));
     const whole = new Set([...byFolder].flatMap(([folder, files]) => (files.every((file) => this.shared.before.has(file)) ? folder : [])));
     for (const [path, entry] of this.added)
       if (this.#own.has(path) && !this.#rows.has(path) && whole.has(paths.dirname(path))) this.shared.add(entry);
@@ -194,7 +193,7 @@ export class MergedFiles {
   async #ownInputs(): Promise<ShardInput[]> {
     const members = [...this.#own.values()].flatMap((entry) => this.#shardsOf(entry.path, entry.type).map((shard) => ({ shard, entry })));
     const inputs: ShardInput[] = [];
-    for (const [path, group] of groupBy(members, ({ shard }) => shard)) {
+    for (const [path, group] of Map.groupBy(members, ({ shard }) => shard)) {
       const file = this.#own.get(path);
       if (file?.type === 'file') inputs.push(file);
       else inputs.push({ ...(await this.#contents.fileSet(listingOf(group.map(({ entry }) => entry)))), path, extract: true });

@@ -1,4 +1,3 @@
-import { groupBy } from '#contract/group-by.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -25,10 +24,10 @@ export function movedPath(path: string, moves: ReadonlyMap<string, string>): str
 /** The new place of each dropped file or folder for which exactly one place fits better than the top level. */
 export function findMoves(paths: readonly string[], { known, patterns, getsShard }: Expected): Map<string, string> {
   const places = new Set([...known].flatMap((path) => [...parentsOf(path), path]));
-  const byName = groupBy([...places], (path) => path.slice(path.lastIndexOf('/') + 1));
+  const byName = Map.groupBy([...places], (path) => path.slice(path.lastIndexOf('/') + 1));
   const starts = patterns.map(literalStartOf);
   const moves = new Map<string, string>();
-  for (const [name, members] of groupBy(paths, topNameOf)) {
+  for (const [name, members] of Map.groupBy(paths, topNameOf)) {
     if (known.has(name)) continue;
     const visible = members.filter((path) => !path.includes('/.'));
     function scoreOf(place: string): number {

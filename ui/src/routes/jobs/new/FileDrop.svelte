@@ -1,5 +1,4 @@
 <script lang="ts">
-  import { groupBy } from '#contract/group-by.ts';
   import { listed } from '#sdk/client/pack/amounts.ts';
 
   import { Action } from '../../../parts/action.svelte.ts';
@@ -19,7 +18,7 @@
   let filePicker: HTMLInputElement;
   let folderPicker: HTMLInputElement;
 
-  const groups = $derived([...groupBy(files, topNameOf)]);
+  const groups = $derived([...Map.groupBy(files, topNameOf)]);
   const sizeOf = (some: readonly DroppedFile[]): string => bytes(some.reduce((sum, { file }) => sum + file.size, 0));
 
   const replacedNames = $derived([...new Set(replaced.flatMap((item) => item.slice(0, 1).map(topNameOf)))]);

@@ -1,4 +1,3 @@
-import { groupBy } from '#contract/group-by.ts';
 import { fillPlaceholders } from '#contract/jobs/placeholders.ts';
 import { escapeGlob, globMatcher } from '#runtime/files/glob.ts';
 
@@ -77,7 +76,7 @@ export function suggestedPatterns(script: string, paths: readonly string[]): str
   const data = candidates.filter((path) => !isProgram(path) && !PROJECT_FILE.test(nameOf(path)));
   // Without data, the programs are what the command works on.
   const chosen = new Set(data.length > 0 ? data : candidates);
-  const others = groupBy(
+  const others = Map.groupBy(
     paths.filter((path) => !chosen.has(path)),
     topOf,
   );

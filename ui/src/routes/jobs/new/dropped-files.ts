@@ -1,4 +1,3 @@
-import { groupBy } from '#contract/group-by.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import { GridProblem } from '../../../live/problem.ts';
@@ -49,7 +48,7 @@ export function withAdded(files: readonly DroppedFile[], added: readonly Dropped
   const byPath = new Map(added.map((file) => [file.path, file]));
   const all = [...files.filter((file) => !names.has(topNameOf(file))), ...byPath.values()];
   checkCount(all.length);
-  const earlier = groupBy(
+  const earlier = Map.groupBy(
     files.filter((file) => names.has(topNameOf(file))),
     topNameOf,
   ).values();
