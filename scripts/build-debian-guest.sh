@@ -8,7 +8,7 @@ suite=${2:-bookworm}
 architecture=${3:-amd64}
 # The guest reaches no mirror, so it also has the dependencies of the agent's package.
 packages=systemd,systemd-sysv,udev,dbus,dbus-user-session,libpam-systemd,polkitd,apparmor,kmod,initramfs-tools,procps,login
-packages=$packages,openssh-server,python3,python3-apt,xz-utils,curl,ca-certificates,adduser,bubblewrap,libgomp1
+packages=$packages,openssh-server,python3,python3-apt,xz-utils,curl,ca-certificates,adduser,bubblewrap,libatomic1,libgomp1
 # From AppArmor 4 on, this has the profile with which Ubuntu confines bubblewrap.
 [ "$suite" = bookworm ] || packages=$packages,apparmor-profiles
 

@@ -25,7 +25,7 @@ export interface Disk {
   readonly inodes?: { readonly free: number; readonly total: number };
 }
 
-/** The unit of a file system's block counts. `bsize` is 256 times that on virtiofs, but early releases of Node 24 report nothing else. */
+/** The unit of a file system's block counts. `bsize` is 256 times that on virtiofs. */
 export function blockBytes({ frsize, bsize }: StatsFs): number {
   return frsize || bsize;
 }

@@ -139,7 +139,7 @@ async function useSdk(cwd: string, env: Record<string, string>): Promise<void> {
   const corpgrid = (...args: string[]): Promise<string> => user.run(['node_modules/.bin/corpgrid', ...args], { cwd, env });
   await corpgrid('deploy', 'tickets.js', '--name', 'support', '--no-environment', '--memory', '256M');
   expect(await corpgrid('deployments', 'call', 'support', 'desk', 'main', 'overdue')).toBe('[]\n');
-  // Modules that the SDK loads on demand must parse under the system's Node too.
+  // Modules that the SDK loads on demand must be in the package too.
   const modules = globSync('node_modules/corpgrid/dist/sdk/**/*.js', { cwd })
     .filter((file) => !file.endsWith('.main.js'))
     .map((file) => `import './${file}';`);

@@ -9,7 +9,7 @@ import { openShell, type Shell } from './shell.ts';
 
 /** A minimal Debian with only Node, npm, git and Python with `venv`, and without package lists. Making and entering it needs root. */
 
-/** Debian 13 has only apt's packages. Debian 12 ships Node 18, so it gets conda-forge's Node 20.17, the oldest that CorpGrid supports. */
+/** Debian 13 has only apt's packages. Debian 12 ships Node 18, so it gets conda-forge's Node 20.17, the oldest that the launcher supports. */
 type Release = 'bookworm' | 'trixie';
 
 const AUTHORITIES = '/etc/ssl/certs/ca-certificates.crt';
@@ -39,7 +39,7 @@ export function installNode(folder: string, spec: string): void {
 
 function buildBase(base: string, release: Release): void {
   rmSync(base, { recursive: true, force: true });
-  run('debootstrap', '--variant=minbase', '--include=ca-certificates,git,python3,python3-venv', release, base);
+  run('debootstrap', '--variant=minbase', '--include=ca-certificates,git,libatomic1,python3,python3-venv', release, base);
   if (release === 'trixie') {
     // debootstrap cannot resolve the virtual packages that npm depends on.
     run('chroot', base, 'sh', '-c', 'apt-get update && apt-get install -y --no-install-recommends nodejs npm curl 2>&1');
@@ -54,7 +54,7 @@ function buildBase(base: string, release: Release): void {
 
 /** The folder of the unchanged system, which is made at the first call. */
 export function plainDebian(release: Release = 'bookworm'): string {
-  const base = path.join(CACHE_FOLDER, `plain-${release}`);
+  const base = path.join(CACHE_FOLDER, `plain-${release}-2`);
   if (!existsSync(`${base}.complete`)) buildBase(base, release);
   return base;
 }

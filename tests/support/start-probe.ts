@@ -3,7 +3,7 @@ import type { Ended } from './run-corpgrid.ts';
 /** Counts what a process of the CLI loads, starts and requests. */
 
 export interface Start {
-  /** The modules that Node has loaded from files. Node 20 cannot tell. */
+  /** The modules that Node has loaded from files. */
   readonly files: string[];
   readonly builtins: string[];
   /** The size of the bundle's chunks that were evaluated. */
@@ -16,7 +16,7 @@ export interface Start {
 const PROBE = `
 const [nodeModule, vm, children, channels] = ['module', 'vm', 'child_process', 'diagnostics_channel'].map((name) => process.getBuiltinModule(name));
 const start = { files: [], bundledBytes: 0, usedCache: false, processes: 0, requests: [] };
-nodeModule.registerHooks?.({
+nodeModule.registerHooks({
   load(url, context, next) {
     if (url.startsWith('file:')) start.files.push(url.split('/').at(-1));
     return next(url, context);

@@ -103,6 +103,7 @@ describe('a new agent', () => {
     // The cache of all layers is one allocation, and larger than this.
     const defines = [`-DDRIVER="${icd.ICD.library_path}"`, `-DLIMIT=${30 * MIB}`];
     execFileSync('gcc', [
+      '-std=c23',
       '-shared',
       '-fPIC',
       ...defines,

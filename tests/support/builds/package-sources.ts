@@ -101,7 +101,7 @@ interface CondaRecord {
 
 /** Downloads Python and Node from conda-forge, once for this checkout. */
 function mirroredPackages(): CondaRecord[] {
-  const list = path.join(MIRROR, 'records.json');
+  const list = path.join(MIRROR, `${MIRRORED.join()}.json`);
   if (!existsSync(list)) {
     const root = path.join(MIRROR, 'root');
     const options = ['--yes', '--json', '--download-only', '--override-channels', '--channel', 'conda-forge', '--prefix', `${root}/env`];
