@@ -34,6 +34,8 @@ async function install(node: string): Promise<void> {
   process.stderr.write(`Installing Node ${NODE_MAJOR} from the grid (once) ...\n`);
   const report = setInterval(() => process.stderr.write('  still installing Node\n'), REPORT_MS);
   try {
+    // The `fetch` of Node 24 cannot use undici's dispatcher, which checks the grid's pin.
+    (await import('undici')).install();
     trustSystemAuthorities();
     await fetchPackages([own], path.join(staging, 'node_modules'), { stateFolder: STATE_FOLDER, signal: new AbortController().signal });
     const fetched = path.join(staging, own.folder, 'bin', path.basename(node));
