@@ -1,5 +1,5 @@
 import { createOpenAICompatible } from '@ai-sdk/openai-compatible';
-import { APICallError, embed, embedMany, generateObject, generateText, stepCountIs, streamObject, streamText, tool } from 'ai';
+import { APICallError, embed, embedMany, generateText, isStepCount, Output, streamText, tool } from 'ai';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { z } from 'zod';
 
@@ -29,7 +29,7 @@ describe('the Vercel AI SDK', () => {
         return numbers.a + numbers.b;
       },
     });
-    return { calls, options: { tools: { add }, stopWhen: stepCountIs(3) } };
+    return { calls, options: { tools: { add }, stopWhen: isStepCount(3) } };
   }
 
   it('generates text, with usage and a reason', async () => {
@@ -50,11 +50,12 @@ describe('the Vercel AI SDK', () => {
 
   it('generates objects by a schema, whole and streamed', async () => {
     const schema = z.object({ name: z.string().max(10), tags: z.array(z.string().max(5)).max(3), old: z.boolean() });
-    const { object } = await generateObject({ ...plain(BABBLER), schema, maxOutputTokens: 500 });
-    expect(schema.safeParse(object).success).toBe(true);
-    const streamed = streamObject({ ...plain(BABBLER), schema, maxOutputTokens: 500 });
-    for await (const _ of streamed.partialObjectStream);
-    expect(schema.safeParse(await streamed.object).success).toBe(true);
+    const options = { ...plain(BABBLER), output: Output.object({ schema }), maxOutputTokens: 500 };
+    const { output } = await generateText(options);
+    expect(schema.safeParse(output).success).toBe(true);
+    const streamed = streamText(options);
+    for await (const _ of streamed.partialOutputStream);
+    expect(schema.safeParse(await streamed.output).success).toBe(true);
   });
 
   it('calls tools in several steps', async () => {
@@ -81,7 +82,7 @@ describe('the Vercel AI SDK', () => {
   it('calls tools while streaming', async () => {
     const { calls, options } = addition();
     const types: string[] = [];
-    for await (const part of streamText({ ...plain(SCRIPTED), ...options }).fullStream) types.push(part.type);
+    for await (const part of streamText({ ...plain(SCRIPTED), ...options }).stream) types.push(part.type);
     expect(calls).toEqual([{ a: 2, b: 3 }]);
     expect(types).toEqual(expect.arrayContaining(['tool-call', 'tool-result', 'text-delta', 'finish']));
     expect(types).not.toContain('error');
@@ -133,7 +134,7 @@ describe('the Vercel AI SDK', () => {
     const leave = new AbortController();
     const result = streamText({ ...plain(BABBLER), maxOutputTokens: 4_000, abortSignal: leave.signal });
     const types: string[] = [];
-    for await (const { type } of result.fullStream) {
+    for await (const { type } of result.stream) {
       types.push(type);
       if (type === 'text-delta') leave.abort();
     }
@@ -142,7 +143,7 @@ describe('the Vercel AI SDK', () => {
   });
 
   it('embeds', async () => {
-    const model = provider.textEmbeddingModel(SCRIPTED);
+    const model = provider.embeddingModel(SCRIPTED);
     expect((await embed({ model, value: 'x' })).embedding).toHaveLength(8);
     expect((await embedMany({ model, values: ['x', 'yy'] })).embeddings).toHaveLength(2);
   });
