@@ -138,7 +138,8 @@ async function fetchSource(
     const proxy = settings && proxyFor(url, settings);
     let dispatcher = dispatchers.get(proxy);
     if (dispatcher === undefined) {
-      const tls = { secureContext: createSecureContext({ ca: [...authorities] }), lookup: sharedLookup() };
+      // With HTTP/2, all downloads from a host would share one connection and its flow control.
+      const tls = { secureContext: createSecureContext({ ca: [...authorities] }), lookup: sharedLookup(), allowH2: false };
       dispatcher = proxy === undefined ? new Agent({ connect: tls }) : new ProxyAgent({ uri: proxy, requestTls: tls, proxyTls: tls });
       dispatchers.set(proxy, dispatcher);
     }

@@ -73,11 +73,8 @@ export function pinnedDispatcher(url: URL): Promise<Dispatcher> | undefined {
 export async function pinnedFetch(url: URL | string, init: RequestInit = {}): Promise<Response> {
   const dispatcher = pinnedDispatcher(new URL(url));
   if (dispatcher === undefined) return fetch(url, init);
-  // `fetch` appends the length of a body in memory to a given one, and the undici package refuses the two values.
-  const headers = new Headers(init.headers);
-  if (typeof init.body === 'string' || init.body instanceof Uint8Array) headers.delete('content-length');
   // Node's `fetch` takes a dispatcher of the undici package, but is typed with its own copy of undici's declarations.
-  const withDispatcher: object = { ...init, headers, dispatcher: await dispatcher };
+  const withDispatcher: object = { ...init, dispatcher: await dispatcher };
   return fetch(url, withDispatcher);
 }
 
