@@ -15,20 +15,19 @@ export const PYTHON_CLIENT = path.join(ROOT, 'sdk', 'python');
 
 type Group = 'dev' | 'bench' | 'snakemake';
 
-/** The oldest Python that the files in sdk/python/requirements support. */
-const IS_RECENT = 'import sys; sys.exit(sys.version_info < (3, 11))';
-
 function run(command: string, ...args: string[]): void {
   // A company's proxy has a certificate that only the system's authorities vouch for.
   const { status, error, stderr } = spawnSync(command, args, { encoding: 'utf8', env: { UV_NATIVE_TLS: '1', ...process.env } });
   if (status !== 0) throw new Error(`${path.basename(command)} ${args.join(' ')} failed: ${error?.message ?? stderr}`);
 }
 
-/** The system's Python if it is recent enough, and otherwise conda-forge's. */
-function basePython(): string {
-  if (spawnSync('python3', ['-c', IS_RECENT]).status === 0) return 'python3';
-  const folder = installProgram('python');
-  if (folder === undefined) throw new Error('the Python client’s checks and tests need Python 3.11 or newer, or micromamba to install it');
+/** The machine's Python of the version for which the group's requirements were compiled, and otherwise conda-forge's. */
+function basePython(group: Group): string {
+  // Ray has no build for Python 3.15.
+  const [version, program] = group === 'bench' ? (['3.14', 'ray-python'] as const) : (['3.15', 'python'] as const);
+  if (spawnSync(`python${version}`, ['--version']).status === 0) return `python${version}`;
+  const folder = installProgram(program);
+  if (folder === undefined) throw new Error(`the Python packages of "${group}" need Python ${version}, or micromamba to install it`);
   return path.join(folder, 'bin', 'python');
 }
 
@@ -40,7 +39,7 @@ export function pythonWith(group: Group): string {
   const complete = path.join(folder, '.complete');
   const isInstalled = (): boolean => existsSync(complete) && existsSync(python);
   if (isInstalled()) return python;
-  const base = basePython();
+  const base = basePython(group);
   const uvFolder = installProgram('uv');
   const release = takeLock();
   try {

@@ -3,8 +3,6 @@
 `through` passes every intermediate value through the client, as `pool=` does, and as `scheduler=` did up to version 0.4.0.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

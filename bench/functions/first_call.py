@@ -1,7 +1,5 @@
 """`first_call.py MODULE...`: a program that imports these modules, and makes one call that needs them."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 

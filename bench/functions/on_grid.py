@@ -1,7 +1,5 @@
 """`on_grid.py durable|leased`: CorpGrid as a contender, apart from the peers because its workers get what this file imports."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """`peers.py NAME CORES`: a peer as a contender. contender.ts starts it in a network namespace that has only loopback."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

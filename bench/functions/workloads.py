@@ -1,7 +1,5 @@
 """What each contender of the benchmarks `functions` and `speed-up` computes, and how it is timed."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import sys

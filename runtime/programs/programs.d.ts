@@ -6,7 +6,18 @@ export const NPM_CI: readonly string[];
 export const NPM_DEFAULTS: readonly string[];
 /** The arguments with which a current Node runs the pinned npm, and installs it if necessary. */
 export const PINNED_NPM: readonly string[];
-export type ProgramName = 'node' | 'npm' | 'postgresql' | 'bubblewrap' | 'perl' | 'micromamba' | 'uv' | 'python' | 'crane' | 'converter';
+export type ProgramName =
+  | 'node'
+  | 'npm'
+  | 'postgresql'
+  | 'bubblewrap'
+  | 'perl'
+  | 'micromamba'
+  | 'uv'
+  | 'python'
+  | 'ray-python'
+  | 'crane'
+  | 'converter';
 
 export interface InstallMethod {
   /** The words that follow "Installing NAME" in the progress message. */

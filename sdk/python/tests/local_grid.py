@@ -1,7 +1,5 @@
 """A coordinator and an agent in one object, in place of the connection. The executor and the worker program are the real ones."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

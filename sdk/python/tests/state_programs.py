@@ -1,7 +1,5 @@
 """Generates programs from kinds of callable, state and use, and compares the grid with a forked pool of one worker."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """The parts of a tree, by the cases of the TypeScript client."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

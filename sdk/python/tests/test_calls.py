@@ -1,7 +1,5 @@
 """The path of a call without a grid: pickling, batching, the worker program in its own process, and reading its output."""
 
-from __future__ import annotations
-
 import functools
 import json
 import os

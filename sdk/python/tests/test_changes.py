@@ -1,7 +1,5 @@
 """Which changes of a program's modules the client finds. tests/slow/test_comparison.py shows that they take effect."""
 
-from __future__ import annotations
-
 import decimal
 import importlib
 import os

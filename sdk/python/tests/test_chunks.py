@@ -1,7 +1,5 @@
 """Where the client cuts an object, within the limits of runtime/chunks/chunk-list.ts."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 import struct

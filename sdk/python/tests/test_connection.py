@@ -1,7 +1,5 @@
 """Connection against a scripted server. tests/slow/test_real_connection.py uses a real grid."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The progress line."""
 
-from __future__ import annotations
-
 import pytest
 
 from corpgrid._console import Console, Estimate

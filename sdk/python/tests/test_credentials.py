@@ -1,7 +1,5 @@
 """The URL, key, pin and proxy are found as the CLI finds them."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

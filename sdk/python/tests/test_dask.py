@@ -1,7 +1,5 @@
 """Dask and scikit-learn compute with an executor whose calls share no folder, and whose results are not trusted."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """The executor's threads against a scripted coordinator, on which each test decides how the shards end."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import queue

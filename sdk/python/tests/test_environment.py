@@ -1,11 +1,10 @@
 """What the workers get of an installation. Each test writes one, and plans in a Python that sees nothing else."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ import cloudpickle
 import packaging
 import pytest
 
+import corpgrid
 from corpgrid import NotReproducibleError
 from corpgrid._environment import make_plan
 from corpgrid._environment.active import describe_active
@@ -370,3 +370,25 @@ def test_the_level_of_the_processor_is_not_pinned(tmp_path: Path) -> None:
         record = {"name": name, "version": "4", "url": f"https://conda.anaconda.org/conda-forge/linux-64/{name}-4-0.conda"}
         (tmp_path / "conda-meta" / f"{name}.json").write_text(json.dumps(record))
     assert describe_active(str(tmp_path), None, True) == {"request": {"conda": ["libamd==4"]}, "problems": {}}
+
+
+SYSTEM_PYTHON = Path("/usr/bin/python3")
+SOURCE = Path(corpgrid.__file__).parent
+
+
+@pytest.mark.skipif(not SYSTEM_PYTHON.exists(), reason="the system has no Python")
+def test_an_older_python_describes_its_environment_with_files_that_ruff_keeps_at_3_10(tmp_path: Path) -> None:
+    subprocess.run([SYSTEM_PYTHON, "-m", "venv", "--without-pip", tmp_path], check=True)
+    python = tmp_path / "bin" / "python"
+    version = subprocess.check_output([python, "-c", "import sys; print('%d.%d' % sys.version_info[:2], end='')"], text=True)
+    arguments = json.dumps({"prefix": str(tmp_path), "workdir": None, "is_alike": True})
+    ended = subprocess.run([python, "-B", "-v", SOURCE / "_describe.py", arguments], capture_output=True, text=True, env={})
+    assert ended.returncode == 0, ended.stderr[-2000:]
+    assert json.loads(ended.stdout)["request"] == {"conda": [f"python={version}"]}
+    loaded = {file for file in SOURCE.rglob("*.py") if f"code object from {file}\n" in ended.stderr or f" matches {file}\n" in ended.stderr}
+    targets = tomllib.loads((SOURCE.parent.parent / "pyproject.toml").read_text())["tool"]["ruff"]["per-file-target-version"]
+    kept = set()
+    for pattern in targets:
+        folder, names = pattern.removeprefix("**/corpgrid").removesuffix(".py").rsplit("/", 1)
+        kept.update(file for name in names.strip("{}").split(",") for file in SOURCE.glob(f".{folder}/{name}.py"))
+    assert loaded | {SOURCE / "_describe.py"} == kept

@@ -1,7 +1,5 @@
 """The errors of failed shards give advice that a Python program can follow."""
 
-from __future__ import annotations
-
 from corpgrid._failures import Failure, options_fix
 
 

@@ -1,7 +1,5 @@
 """The cases that also test the CLI."""
 
-from __future__ import annotations
-
 import json
 import pickle
 from pathlib import Path

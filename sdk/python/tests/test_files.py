@@ -1,7 +1,5 @@
 """The client's checks of the files that a device sends, and of the options that name files."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Futures as arguments, and results that stay on the grid."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Whatever bytes a worker sends, the client gets a value or a ResultError, and runs no code of the worker's choice."""
 
-from __future__ import annotations
-
 import contextlib
 import pathlib
 import pickle

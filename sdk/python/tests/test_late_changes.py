@@ -1,7 +1,5 @@
 """A call gets what the program has changed before it, or the program is warned, however long the client needs to look for changes."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

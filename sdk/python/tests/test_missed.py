@@ -1,7 +1,5 @@
 """What the client says about a record, which may be forged."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Ordinary objects arrive whole or not at all, exceptions keep their class, and forged ones run no code."""
 
-from __future__ import annotations
-
 import abc
 import collections
 import dataclasses
@@ -13,7 +11,7 @@ import subprocess
 import types
 import urllib.error
 import uuid
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 import numpy as np
 import pandas as pd
@@ -30,7 +28,6 @@ from corpgrid._decode import decode
 from corpgrid._worker.encode import encode
 from corpgrid._worker.scientific import UnsupportedError
 
-T = TypeVar("T")
 CALLS: list[str] = []
 
 
@@ -40,7 +37,7 @@ class Key:
 
 
 @dataclasses.dataclass
-class Box(Generic[T]):
+class Box[T]:
     item: T
 
     @functools.cached_property

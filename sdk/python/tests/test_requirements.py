@@ -1,7 +1,5 @@
 """`pip=` is read by the rules of the command line."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

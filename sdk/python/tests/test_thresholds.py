@@ -1,7 +1,5 @@
 """A call gives its local result on both sides of each size at which its values travel in another way."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """Compressed bodies and batches. tests/slow/test_real_connection.py exchanges them with a coordinator."""
 
-from __future__ import annotations
-
 import random
 import zlib
 from http.client import HTTPException

@@ -1,7 +1,5 @@
 """What the client does differently on Windows."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls that use files, run by the worker's code in a process of its own and delivered by the client's."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import shutil

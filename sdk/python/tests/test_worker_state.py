@@ -1,7 +1,5 @@
 """A worker keeps state as a forked one does, or a warning says how it differs. Each program is a script of its own."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

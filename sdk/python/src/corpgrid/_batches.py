@@ -1,7 +1,5 @@
 """Groups waiting calls into shards by their measured time."""
 
-from __future__ import annotations
-
 import contextlib
 import pickle
 from collections import deque

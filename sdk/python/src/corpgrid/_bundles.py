@@ -1,11 +1,8 @@
 """Uploads the user's files as bundles with parts, so that a change costs only its part (contract/data/cut-tree.ts)."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import json
-import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -43,7 +40,10 @@ def _hash_of(name: str) -> int:
 
 def _shared_length(*paths: str) -> int:
     """Of the folder that the paths share, with its slash."""
-    return os.path.commonprefix(paths).rfind("/") + 1  # noqa: RUF071
+    one, other, length = min(paths), max(paths), 0
+    while (end := one.find("/", length) + 1) and one[length:end] == other[length:end]:
+        length = end
+    return length
 
 
 def cut(sizes: Mapping[str, int], links: Mapping[str, str]) -> list[tuple[str, list[str]]]:

@@ -1,7 +1,5 @@
 """The job of an executor with `durable=False`: each batch is one request to a leased worker (docs/reference/open-jobs.md#calls)."""
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import threading
@@ -56,7 +54,7 @@ class CalledJob(OpenJob):
             call = index, self._upload_inputs([shard])[0]
             self.stored = index + 1
             if self._threads < len(self.batches):
-                with contextlib.suppress(RuntimeError):  # Python 3.12 starts no thread while the program exits.
+                with contextlib.suppress(RuntimeError):  # Python starts no thread once it is finalizing.
                     threading.Thread(target=self._serve, name="corpgrid", daemon=True).start()
                     self._threads += 1
             if self._threads:

@@ -1,7 +1,5 @@
 """Shows what the calls print, and why they wait."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import contextlib

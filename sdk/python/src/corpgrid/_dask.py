@@ -4,8 +4,6 @@ Dask assumes two things of an executor that do not hold for the grid. Its defaul
 that data is kept on the client instead. Its "processes" scheduler unpickles what a worker returns, so it gets only pickles made here.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import os
@@ -129,7 +127,7 @@ def compute_graph(submit: Callable[..., Future[Any]], workers: int, graph: Any, 
     results = local.get_async(lambda _, tasks: submit_batch(submit, tasks, keeps), 2 * workers, graph, keys, **options)
 
     def download(key: Any, result: Any) -> Any:
-        return tuple(map(download, key, result)) if isinstance(key, list) else _downloaded(result)
+        return tuple(map(download, key, result, strict=True)) if isinstance(key, list) else _downloaded(result)
 
     return download(keys, results)
 

@@ -1,7 +1,5 @@
 """Calls whose function or arguments contain futures."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import threading
 from collections.abc import Callable

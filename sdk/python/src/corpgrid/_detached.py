@@ -3,8 +3,6 @@
 The job has the map's name. Its variable `_MARK` says how the calls are divided among the shards, and identifies them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

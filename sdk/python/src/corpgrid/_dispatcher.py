@@ -14,8 +14,6 @@ finishes it or puts it back, so no call is finished twice. One thread appends sh
 callbacks of futures. Both can block for long, so a third keeps the job alive.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import threading

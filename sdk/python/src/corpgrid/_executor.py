@@ -1,7 +1,5 @@
 """The grid as a `concurrent.futures.Executor`."""
 
-from __future__ import annotations
-
 import atexit
 import concurrent.futures
 import copy
@@ -17,7 +15,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Mapping
 from os import getpid
 from types import CodeType, TracebackType
-from typing import Any, Literal, ParamSpec, TypeVar
+from typing import Any, Literal
 
 from . import _detached
 from ._batches import Call, Receiver
@@ -31,9 +29,6 @@ from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, 
 from ._pickling import Packed, code_left_by, pickle_whole
 from ._script_globals import PlainFunction
 from ._worker.messages import Control
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _dispatchers: weakref.WeakSet[Dispatcher] = weakref.WeakSet()
 
@@ -156,7 +151,7 @@ class Executor(concurrent.futures.Executor):
         """Dask keeps this many tasks in progress."""
         return self._options.max_workers or self._dispatcher.session().workers
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> concurrent.futures.Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> concurrent.futures.Future[T]:
         """Schedules `fn(*args, **kwargs)`. The function and the arguments are pickled at once, so later changes do not reach the call.
 
         A future among them, at any depth, is replaced by its result. The call waits for it without a worker, and inherits its exception.
@@ -213,7 +208,7 @@ class Executor(concurrent.futures.Executor):
         self._dispatcher.stop(future)
         return True
 
-    def map(
+    def map[T](
         self,
         fn: Callable[..., T],
         *iterables: Iterable[Any],
@@ -334,7 +329,7 @@ class Executor(concurrent.futures.Executor):
     def _add(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> None:
         self._dispatcher.add(self._call(packed, kind, args, kwargs, to))
 
-    def _slots(self, fn: Callable[..., object], rows: Iterator[tuple[Any, ...]]) -> Generator[Slot, None, None]:
+    def _slots(self, fn: Callable[..., object], rows: Iterator[tuple[Any, ...]]) -> Generator[Slot]:
         changed, kind, function = threading.Condition(), _kind_of(fn), None
         for args in rows:
             slot = Slot(changed)

@@ -7,8 +7,6 @@ it crashed or exceeded another limit          the marked call fails, and the oth
 it has ended to be restarted                  all calls are sent again
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The options of an executor, and the fields of the job spec that they become."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -1,7 +1,5 @@
 """Turns the output of a shard, which may be forged, into the results and exceptions of its calls."""
 
-from __future__ import annotations
-
 import contextlib
 import linecache
 import re

@@ -1,11 +1,10 @@
 """Pickles one value. The script's functions and classes become references, and the globals that its code uses are only noted."""
 
-from __future__ import annotations
-
+import annotationlib
+import builtins
 import concurrent.futures
 import dis
 import functools
-import marshal
 import mmap
 import operator
 import pathlib
@@ -13,13 +12,16 @@ import pickle
 import re
 import sys
 import types
+import typing
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 import cloudpickle
 
+from ._deferred import Annotated, add_annotations, reduce_alias, reduce_lazy, reduce_reference, resolved_globals
 from ._errors import UnpicklableError
 from ._worker.dask_tasks import store_chunk
+from ._worker.language import dump_code, is_lazy, load_code
 from ._worker.messages import IMPORTED, Key, Uses
 from ._worker.module_values import is_dispatcher, namespace_of
 from ._worker.objects import is_own_module
@@ -32,6 +34,13 @@ _NAMED_OBJECTS = 8
 """Of the generators and mapped arrays in one value. Finding a name takes as long as pickling the value."""
 _HOLD_PATHS = ("dask", "dask_expr", "fsspec", "xarray", "pyarrow", "zarr", "joblib")
 """The packages whose objects carry absolute paths to the worker, for their own tasks."""
+_BY_NAME: dict[object, Callable[[Any], Any]] = {
+    object: lambda _: NotImplemented,
+    getattr(builtins, "sentinel", None): lambda value: (type(value), (value.__name__,)),
+    typing.NewType: lambda value: (typing.NewType, (value.__name__, value.__supertype__), vars(value)),
+    typing.TypeAliasType: reduce_alias,
+}
+"""How a worker creates these objects of the script. Their own pickles only name them, or lose their identity."""
 
 source_files: set[str] = set()
 """The files of the functions that were pickled by value. The workers do not have them, so their tracebacks lack the lines."""
@@ -199,16 +208,22 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
         if kind is types.CodeType:
-            # cloudpickle drops the name of the file, which tracebacks need. In version 2, the bytes do not depend on reference counts.
-            return marshal.loads, (marshal.dumps(value, 2),)
+            # cloudpickle drops the name of the file, which tracebacks need.
+            return load_code, (dump_code(value),)
         if kind is types.FunctionType or kind is CachedFunction or issubclass(kind, type):
             return self._reduce_code(value)
         if kind in (pathlib.PosixPath, pathlib.WindowsPath):
             return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
         if kind is types.ModuleType:
             self._uses_imported = self._uses_imported or is_own_module(value.__name__)
-        elif kind is object:
-            return self._reduce_sentinel(value)
+        elif kind is object or (kind in _BY_NAME and is_script(value.__module__)):
+            return self._reduce_singleton(value) or _BY_NAME[kind](value)
+        elif kind is annotationlib.ForwardRef:
+            return reduce_reference(value)
+        elif is_lazy(value):
+            return reduce_lazy(value)
+        elif kind in (typing.ParamSpec, typing.TypeVarTuple) and value.__module__ in ("typing", "__main__"):
+            return kind, (value.__name__,)
         elif kind in (types.MethodType, types.BuiltinFunctionType):
             return self._reduce_method(value)
         elif issubclass(kind, concurrent.futures.Future):
@@ -236,6 +251,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if value.__module__ == "dask.array.core" and value.__qualname__ == "load_store_chunk":
             return imported, (store_chunk.__module__, store_chunk.__name__)
         reduced = super().reducer_override(value)
+        if isinstance(value, type) and reduced is not NotImplemented and len(reduced) > 2:
+            add_annotations(value, reduced[2][0])
         if reduced is NotImplemented:
             self._uses_imported = self._uses_imported or is_own_module(str(value.__module__))
         elif reduced[0] is cloudpickle.cloudpickle._make_skeleton_class:
@@ -246,6 +263,13 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return make_class, *reduced[1:]
         elif type(value) is types.FunctionType:
             return self._without_globals(value, reduced)
+        return reduced
+
+    def _dynamic_function_reduce(self, function: types.FunctionType) -> Any:
+        """cloudpickle calls it for a function that travels by value."""
+        read = resolved_globals(function, names_in(function.__code__)[0])
+        reduced = super()._dynamic_function_reduce(Annotated(function))
+        reduced[2][1]["__globals__"].update(read)
         return reduced
 
     def _without_globals(self, function: types.FunctionType, reduced: Any) -> Any:
@@ -274,10 +298,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         origin = None if isinstance(owner, type) or is_generator(owner) else origin_of(method)
         return NotImplemented if origin is None or is_own_module(origin[0]) else (imported, origin)
 
-    def _reduce_sentinel(self, value: object) -> Any:
+    def _reduce_singleton(self, value: object) -> Any:
+        """None unless it is a global of the script that another pickle defines."""
         name = next((name for name, each in list(namespace_of(sys.modules.get("__main__")).items()) if each is value), None)
         if name is None or ("__main__", name) in self._defined:
-            return NotImplemented
+            return None
         self.references["__main__", name] = None
         return definition, ("__main__", name)
 

@@ -4,8 +4,6 @@ A pickle is cut where the pickler has written a large value, and arrays stay out
 value that has changed is uploaded again, and a bad cut can cost only time.
 """
 
-from __future__ import annotations
-
 import dis
 import hashlib
 import itertools
@@ -158,9 +156,9 @@ def code_left_by(initializer: object, what: str) -> list[Any]:
         for code, namespace in inner
         if code.co_name == "<lambda>" or code.co_name.isidentifier()
     ]
-    # Since Python 3.11, the lowest bit of the argument marks a global that is called.
+    # The lowest bit of the argument marks a global that is called.
     loads = [each for function in functions for each in dis.get_instructions(function) if each.opname == "LOAD_GLOBAL"]
-    stored = {each.argval for each in loads if sys.version_info < (3, 11) or not (each.arg or 0) & 1}
+    stored = {each.argval for each in loads if not (each.arg or 0) & 1}
     return [*(each for each in values if is_definition(each) and (isinstance(each, type) or each.__name__ in stored)), *kept]
 
 

@@ -1,7 +1,5 @@
 """What an executor prepares before its first call, and keeps current: the connection, the job spec and the program's settings."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import pickle

@@ -1,7 +1,5 @@
 """Warns of the ways in which calls have differed from those of a process pool. The workers observe them (_worker/remarks.py)."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Remembers the file sets of unchanged files between runs, as sdk/client/pack/scan/scan.ts does. Every failure counts as a cache miss."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json
@@ -61,7 +59,7 @@ class Flusher:
             if status.st_dev in self._tmpfs_devices:
                 return False
             return status.st_ctime_ns < time.time_ns() - _WRITEBACK_NS or self._flush(file, status.st_dev)
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return False
 
     def _flush(self, file: Path, device: int) -> bool:
@@ -80,7 +78,7 @@ def read_scans() -> dict[str, dict[str, Any]]:
     """References to file sets by their keys, the most recently used last."""
     try:
         digest, _, records = _location().read_bytes().partition(b"\n")
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return {}
     # The file is neither flushed nor locked.
     return dict(json.loads(records)) if digest == hashlib.sha256(records).hexdigest().encode() else {}

@@ -3,8 +3,6 @@
 Globals that share an object, or refer to each other's definitions, are pickled together.
 """
 
-from __future__ import annotations
-
 import enum
 import graphlib
 import itertools
@@ -148,7 +146,7 @@ class PlainFunction:
         if not self._is_plain or function is not self._functions[0] or self._modules != len(sys.modules):
             return False
         parts = self._current_parts()
-        return len(parts) == len(self._parts) and all(map(operator.is_, parts, self._parts))
+        return len(parts) == len(self._parts) and all(map(operator.is_, parts, self._parts, strict=True))
 
 
 def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -> list[Group]:

@@ -6,8 +6,6 @@
 Further arguments of `parallel_config` or `Parallel` are those of `corpgrid.Executor`, or `executor=` with an existing one.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import threading

@@ -1,7 +1,5 @@
 """These tests need a grid, which the files in tests/integration/python of the repository start."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 

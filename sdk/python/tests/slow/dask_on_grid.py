@@ -1,7 +1,5 @@
 """A pytest plugin that gives the grid every computation of Dask's own tests, whichever local scheduler they ask for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

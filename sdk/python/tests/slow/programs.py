@@ -1,7 +1,5 @@
 """Small programs for test_comparison.py. In each, `Executor` is that of the grid, or a local pool that ignores `files` and `outputs`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

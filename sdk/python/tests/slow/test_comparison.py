@@ -1,7 +1,5 @@
 """Each program gives the same output and files on the grid as with a local pool, or says why not."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Retries, time limits and cancellation of single calls, and detached maps, on a real grid."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

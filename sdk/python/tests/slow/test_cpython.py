@@ -8,8 +8,6 @@ These cannot apply:
 - WaitTests expects calls to start within fixed times.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import os

@@ -1,7 +1,5 @@
 """Dask's own tests, from its installed package, on a real grid. dask_on_grid.py lists those that cannot apply."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Every estimator of scikit-learn that has `n_jobs` gives the local result under the joblib backend, with untrusted devices."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 from typing import Any

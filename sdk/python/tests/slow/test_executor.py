@@ -1,7 +1,5 @@
 """The executor on a real grid whose devices are not trusted."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import ctypes
 import dataclasses

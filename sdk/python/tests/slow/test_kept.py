@@ -1,7 +1,5 @@
 """Results that stay on a real grid, and workers that start again."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

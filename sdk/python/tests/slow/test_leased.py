@@ -1,7 +1,5 @@
 """The executor with `durable=False` on a real grid."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import os
 import subprocess

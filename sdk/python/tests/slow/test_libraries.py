@@ -1,7 +1,5 @@
 """scikit-learn, Dask and a notebook compute on a real grid whose devices are not trusted."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from pathlib import Path

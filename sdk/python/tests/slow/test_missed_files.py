@@ -1,7 +1,5 @@
 """Calls whose C libraries and subprocesses miss files, which only the sandbox can see."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

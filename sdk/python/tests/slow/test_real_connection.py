@@ -1,7 +1,5 @@
 """Connection against the grid of CORPGRID_URL, which has an agent and the automatic certificate."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

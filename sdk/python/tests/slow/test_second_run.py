@@ -1,7 +1,5 @@
 """The second run with `files=`, against the grid of CORPGRID_URL."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import random

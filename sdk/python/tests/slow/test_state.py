@@ -1,7 +1,5 @@
 """The generated programs of state_programs.py, on a real grid."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

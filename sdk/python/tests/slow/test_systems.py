@@ -1,7 +1,5 @@
 """Calls on a grid with one Linux and one Windows machine (tests/integration/platforms/mixed-fleet.slow.test.ts)."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import sys

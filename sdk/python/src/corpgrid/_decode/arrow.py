@@ -1,7 +1,5 @@
 """Builders of the values of Arrow and polars. pyarrow validates every buffer before anything else reads it, also for polars."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

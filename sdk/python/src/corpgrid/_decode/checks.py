@@ -1,14 +1,10 @@
 """The checks that builders apply to their parts. `decode` turns the ValueError into a ResultError."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 Builders = dict[str, Callable[..., object]]
 
@@ -48,7 +44,7 @@ def require(condition: object, problem: str) -> None:
         raise ValueError(problem)
 
 
-def exact(value: Any, kind: type[T]) -> T:
+def exact[T](value: Any, kind: type[T]) -> T:
     """`value`, if it has exactly this type."""
     if type(value) is not kind:
         raise ValueError(f"a part is not of type {kind.__name__}")

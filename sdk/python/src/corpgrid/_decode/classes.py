@@ -3,8 +3,6 @@
 Their classes are looked up among those that the client has already loaded. No constructor or other method of such a class is called.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import functools
@@ -61,7 +59,7 @@ def loaded(root: type, name: Any) -> Any:
     known = scope.get().classes
     if root not in known:
         known[root] = {}
-        for kind in dict.fromkeys((root, *_descendants(root))):
+        for kind in {id(each): each for each in (root, *_descendants(root))}.values():
             for each in {kind.__name__, kind.__qualname__}:
                 known[root].setdefault((str(kind.__module__), each), []).append(kind)
     # A class that was pickled by value has lost the first parts of its qualified name.

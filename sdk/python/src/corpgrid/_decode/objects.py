@@ -1,7 +1,5 @@
 """Builders of the objects that travel as their attributes (decision 0070). No constructor, validator or setter is called."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from typing import Any

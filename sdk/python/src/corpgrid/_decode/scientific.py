@@ -4,8 +4,6 @@ These libraries trust their arguments: a dtype can declare bytes to be pointers,
 range is expanded. Every part is therefore checked before a library sees it.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Builders of the standard library's values."""
 
-from __future__ import annotations
-
 import collections
 import datetime
 import decimal
@@ -14,6 +12,7 @@ from typing import Any
 
 from .._errors import ResultError
 from .._worker.encode import DEFAULT_FACTORIES
+from .._worker.module_values import FrozenDict
 from .checks import Builders, exact, require, short_integer
 
 _known_zones = functools.cache(zoneinfo.available_timezones)
@@ -44,6 +43,7 @@ BUILDERS: Builders = {
     "complex": lambda real, imaginary: complex(exact(real, float), exact(imaginary, float)),
     "range": lambda start, stop, step: range(short_integer(start), short_integer(stop), short_integer(step)),
     "slice": slice,
+    "frozendict": lambda items: FrozenDict(exact(items, dict)),
     "OrderedDict": lambda items: collections.OrderedDict(exact(items, dict)),
     "Counter": lambda items: collections.Counter(exact(items, dict)),
     "defaultdict": _defaultdict,

@@ -1,7 +1,5 @@
 """Finds the files that `files=` names, and their places on a worker."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """Looks up paths that another machine has chosen. A look-up on a network drive could tell a server of it, or send it credentials."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

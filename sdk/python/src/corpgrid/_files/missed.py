@@ -1,7 +1,5 @@
 """Reads the record of an executor's job from time to time, and tells the user which files its calls have missed."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

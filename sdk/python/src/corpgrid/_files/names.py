@@ -1,7 +1,5 @@
 """The names under which Windows and macOS store outputs. The rules are those of runtime/files/windows-names.ts."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import sys

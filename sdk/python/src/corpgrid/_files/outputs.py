@@ -1,7 +1,5 @@
 """Writes the files that calls have sent back. The device chose their names and contents, so each is checked here."""
 
-from __future__ import annotations
-
 import contextlib
 import fnmatch
 import hashlib
@@ -200,12 +198,13 @@ class Outputs:
         rest = path.relative_to(folder).parts
         if rest:
             self.searched.add(folder)
-        names = (each.name for each in folder.iterdir() if not each.name.startswith("."))
         found = int(count or 0)
         if count:
             is_short = found < count_matches(path)
+        elif rest:
+            is_short = any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in os.listdir(folder) if not name.startswith("."))
         else:
-            is_short = any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in names) if rest else folder.exists()
+            is_short = folder.exists()
         wanted = path if folder == self._cwd else folder
         if is_short and wanted not in self._reported:
             given = printable(json.dumps(Path(os.path.relpath(wanted, self._cwd)).as_posix()))

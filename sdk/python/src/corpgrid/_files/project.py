@@ -1,7 +1,5 @@
 """Chooses the files of a workflow's folder that a command gets besides its declared inputs."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import itertools

@@ -3,8 +3,6 @@
 The record comes from machines that may lie, so it only ever causes a message.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

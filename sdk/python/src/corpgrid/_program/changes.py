@@ -1,7 +1,5 @@
 """Finds what the program has changed since it imported its modules, as the `Settings` that travel with its calls."""
 
-from __future__ import annotations
-
 import decimal
 import functools
 import itertools
@@ -21,7 +19,7 @@ import cloudpickle
 from .._errors import NotReproducibleWarning, UnpicklableError, warn
 from .._pickling import pickle_whole
 from .._worker.messages import Change, Settings, portable_filter
-from .._worker.module_values import Key, is_dispatcher, is_user_class, namespace_of
+from .._worker.module_values import FrozenDict, Key, is_dispatcher, is_user_class, namespace_of
 from .._worker.remarks import is_generator
 from . import process
 from .earlier import autoreloader, catch_up
@@ -173,7 +171,7 @@ def _lacking(variables: Iterable[str]) -> dict[str, str]:
 
 
 def _are_identical(some: list[object], others: list[object]) -> bool:
-    return len(some) == len(others) and all(map(operator.is_, some, others))
+    return len(some) == len(others) and all(map(operator.is_, some, others, strict=True))
 
 
 def _items_of(value: object) -> list[object]:
@@ -196,6 +194,7 @@ def _view_of(value: Any) -> Collection[object] | None:
     if kind in (types.SimpleNamespace, types.FunctionType) or kind.__name__ == "Namespace" or is_user_class(kind):
         value = namespace_of(value)
     view = dict.values(value) if issubclass(type(value), dict) else value if kind in (list, set) else None
+    view = value.values() if kind is FrozenDict else view
     return view if view is not None and len(view) <= _WATCHED_ITEMS else None
 
 

@@ -1,7 +1,5 @@
 """Corrects the record of a module that has changed in a way that the import hook could not see."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import inspect

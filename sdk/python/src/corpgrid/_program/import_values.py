@@ -1,7 +1,5 @@
 """Compares the values that a worker's import of one of the user's modules gave with those of the client's import."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

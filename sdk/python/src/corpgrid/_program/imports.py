@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from importlib.machinery import SourceFileLoader
 from typing import Any
 
+from .._worker.language import is_lazy
 from .._worker.module_values import ImportingLoader, Key, import_with, is_user_file, namespace_of, variables_of
 from .fingerprint import Fingerprint
 
@@ -30,6 +31,7 @@ class Imported:
         self.baseline: dict[Key, Fingerprint] = {}
         self.saw: set[tuple[str, Key]] = set()
         """The variables of other modules that it mentions, and that had been changed before its import ended."""
+        self._lazy: dict[Key, Any] = {}
         self.read_source()
 
     def read_source(self) -> None:
@@ -39,11 +41,17 @@ class Imported:
         self.words = frozenset(re.findall(r"\w+", self.source.decode(errors="replace")))
 
     def variables(self) -> Iterator[tuple[Key, Any]]:
-        return (
-            (key, value)
-            for key, value in variables_of(self.module)
-            if not issubclass(type(value), types.ModuleType) or key in self.baseline
-        )
+        for key, value in variables_of(self.module):
+            if is_lazy(value):
+                self._lazy[key] = value
+            elif (not issubclass(type(value), types.ModuleType) or key in self.baseline) and not self._is_resolved(key, value):
+                yield key, value
+
+    def _is_resolved(self, key: Key, value: object) -> bool:
+        """The first use of a lazy import assigns the variable, which is no change."""
+        with contextlib.suppress(Exception):
+            return key in self._lazy and self._lazy[key].resolve() is value
+        return False
 
     def is_changed(self, key: Key, now: Fingerprint) -> bool:
         return key not in self.baseline or not self.baseline[key].matches(now)

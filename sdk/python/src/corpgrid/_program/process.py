@@ -1,7 +1,5 @@
 """The logging, warning filters, `decimal` context and environment variables of the client's process."""
 
-from __future__ import annotations
-
 import contextlib
 import decimal
 import logging

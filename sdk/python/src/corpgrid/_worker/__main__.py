@@ -3,8 +3,6 @@
 Arguments: `portable`, which tells the coordinator that it runs on every system; the limit of a result in bytes; `pickle` or `data`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import faulthandler
 import io

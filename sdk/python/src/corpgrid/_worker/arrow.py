@@ -1,7 +1,5 @@
 """Takes values of Arrow and polars apart for `encode`. Their data travels as an uncompressed Arrow IPC stream."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

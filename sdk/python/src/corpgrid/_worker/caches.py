@@ -1,7 +1,5 @@
 """Clears the caches of `functools` in the user's modules, if they may depend on a variable that the client has changed."""
 
-from __future__ import annotations
-
 import dis
 import functools
 import gc

@@ -1,7 +1,5 @@
 """Runs the calls of a shard, and records how each one ended."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -221,8 +219,6 @@ class Runner:
             add_hint(error)
         # The first frame is that of this class.
         text = "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
-        if sys.version_info < (3, 11):  # Its tracebacks leave out notes.
-            text += "".join(f"{note}\n" for note in vars(error).get("__notes__", ()))
         text = text[-_TRACEBACK_CHARACTERS:]
         limit = max(self._limit, _ERROR_BYTES)
         if self._pickle_results:

@@ -1,13 +1,12 @@
 """Observes the use of what a forked worker would have inherited from the client's process: its imported values and its arguments."""
 
-from __future__ import annotations
-
 import sys
 import types
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from .encode import encode
+from .language import is_lazy
 from .module_values import import_with, is_singleton, is_user_file, variables_of
 from .portable_digest import PortableDigests
 from .remarks import remark
@@ -30,7 +29,7 @@ def report_singletons() -> None:
 def _report_import(module: types.ModuleType, run: Callable[[], None]) -> None:
     digests = PortableDigests(module.__file__ or "")
     run()
-    values = {".".join(key): digests.of((value,)) for key, value in variables_of(module)}
+    values = {".".join(key): digests.of((value,)) for key, value in variables_of(module) if not is_lazy(value)}
     for value in list(vars(module).values()):
         watch_singleton(value)
     remark("imported", module.__name__, bytes(encode(values, sys.maxsize)))

@@ -1,7 +1,5 @@
 """Runs one task of Dask. `corpgrid._dask` is the other half."""
 
-from __future__ import annotations
-
 import io
 import itertools
 import pickle

@@ -11,8 +11,6 @@ A value is a tag of one byte and its content. Numbers are little-endian, and a c
     x          a count, the name of a kind (one byte of length), and the parts from which that kind is rebuilt
 """
 
-from __future__ import annotations
-
 import builtins
 import collections
 import datetime
@@ -29,6 +27,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from .arrow import arrow_parts, polars_parts
+from .module_values import FrozenDict
 from .objects import CONSTANTS, describes_memory, is_own, is_shared, object_parts, slot_values, tracked_id
 from .scientific import Parts, UnsupportedError, numpy_parts, pandas_parts, scipy_parts, time_zone, type_name
 
@@ -144,6 +143,7 @@ _PARTS: dict[type, Callable[[Any], Parts]] = {
     complex: lambda value: ("complex", (value.real, value.imag)),
     range: lambda value: ("range", (value.start, value.stop, value.step)),
     slice: lambda value: ("slice", (value.start, value.stop, value.step)),
+    FrozenDict: lambda value: ("frozendict", (dict(value),)),
     collections.OrderedDict: lambda value: ("OrderedDict", (dict(value),)),
     collections.Counter: lambda value: ("Counter", (dict(value),)),
     collections.defaultdict: _defaultdict,
@@ -218,7 +218,7 @@ def _exception(error: BaseException, limit: int) -> Parts:
         nonlocal complete
         try:
             encode(value, limit // 4)
-        except (UnsupportedError, OversizeError, RecursionError):
+        except UnsupportedError, OversizeError, RecursionError:
             complete = False
             return _text(repr, value)
         return value

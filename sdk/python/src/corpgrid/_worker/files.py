@@ -3,8 +3,6 @@
 The record of the sandbox lacks the patterns of searches, arrives after the results, and exists only on Linux.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import glob
@@ -30,11 +28,8 @@ MAX_SEARCHES = 1000
 
 
 def digest_of(path: str | pathlib.Path) -> bytes:
-    digest = hashlib.sha256()
     with open(path, "rb") as file:
-        while block := file.read(2**20):
-            digest.update(block)
-    return digest.digest()
+        return hashlib.file_digest(file, "sha256").digest()
 
 
 def _own_home() -> str | None:

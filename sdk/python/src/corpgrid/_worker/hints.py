@@ -1,7 +1,5 @@
 """Adds a note to an exception that the same call would not raise on the client."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

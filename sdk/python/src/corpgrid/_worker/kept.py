@@ -4,8 +4,6 @@ Its first file, `HEAD`, is the ordinary output, in which a record names the file
 has the `Outcome` as one byte, and then the payload.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import contextlib
 import enum
 import functools
@@ -27,9 +28,11 @@ _DATA_PACKAGES = frozenset(
     {"collections", "datetime", "decimal", "fractions", "pathlib", "random", "uuid", "argparse", "configparser", "array"}
     | {"numpy", "pandas", "polars", "pyarrow", "scipy", "sklearn", "omegaconf", "ml_collections"}
 )
-_DATA_TYPES = ("SimpleNamespace", "complex", "range", "slice", "partial")
+_DATA_TYPES = ("SimpleNamespace", "complex", "range", "slice", "partial", "frozendict")
 _LIBRARY = os.path.dirname(os.__file__) + os.sep
 _CLIENT = os.path.dirname(os.path.dirname(__file__)) + os.sep
+FrozenDict: Any = getattr(builtins, "frozendict", type("frozendict", (), {}))
+"""Before Python 3.15, a class without instances."""
 ATOMS = (type(None), bool, int, float, complex, str, bytes)
 _CACHED = functools.cache(abs)
 _VARIADIC = 0x0C
@@ -128,7 +131,8 @@ def variables_of(module: object) -> Iterator[tuple[Key, Any]]:
         yield (name,), value
         functions: dict[Key, Any]
         if issubclass(kind, type) and not issubclass(kind, enum.EnumMeta) and vars(value).get("__module__") == namespace.get("__name__"):
-            members = list(vars(value).items())
+            # Python creates the function that evaluates the annotations. Its closure has all attributes of the class.
+            members = [(each, item) for each, item in list(vars(value).items()) if not each.startswith("__annotate")]
             yield from (((name, each), item) for each, item in members if each[:2] != "__" or type(item) is types.FunctionType)
             functions = {(name, each): item.dispatcher if type(item) is functools.singledispatchmethod else item for each, item in members}
         else:

@@ -1,11 +1,11 @@
 """Translates absolute paths between the client's folders and their copies on the worker. Without `files` or `outputs`, nothing changes."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 from collections.abc import Callable
 from typing import Any
+
+from .module_values import FrozenDict
 
 roots: list[tuple[str, str]] = []
 """Folders or files of the client, each with its place here."""
@@ -42,13 +42,14 @@ def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> A
         return translate(value)
     if kind in (pathlib.PosixPath, pathlib.WindowsPath) and translate in (_to_client, _result_to_worker):
         return pathlib.Path(translate(str(value)))
-    if depth == 0 or kind not in (list, tuple, dict, set, frozenset):
+    if depth == 0 or kind not in (list, tuple, dict, FrozenDict, set, frozenset):
         return value
-    items = [each for pair in value.items() for each in pair] if kind is dict else value
+    is_mapping = kind in (dict, FrozenDict)
+    items = [each for pair in value.items() for each in pair] if is_mapping else value
     new = [translated(item, translate, depth - 1) for item in items]
     if all(one is other for one, other in zip(items, new, strict=True)):
         return value
-    return dict(zip(new[::2], new[1::2], strict=True)) if kind is dict else kind(new)
+    return kind(zip(new[::2], new[1::2], strict=True) if is_mapping else new)
 
 
 def _text_to_worker(text: str) -> str:

@@ -1,7 +1,5 @@
 """The patterns of `outputs`. As in a shell, a wildcard does not match a leading dot. A pattern that matches a folder takes its files."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Digests of data that are the same in every process and on every machine."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import hashlib
@@ -16,7 +14,7 @@ import types
 from collections.abc import Collection
 from typing import Any
 
-from .module_values import ATOMS, is_data, is_memmap, is_user_class, large_mapping_of
+from .module_values import ATOMS, FrozenDict, is_data, is_memmap, is_user_class, large_mapping_of
 from .remarks import is_generator
 
 _DEPTH = 12
@@ -54,8 +52,10 @@ class PortableDigests:
         kind = type(value)
         if kind is pickle.PickleBuffer or kind is bytearray:
             return value if kind is bytearray else value.raw()
-        if issubclass(kind, dict | types.MappingProxyType):
-            return b"".join(sorted(map(operator.add, self._each_of(value.keys(), depth), self._each_of(value.values(), depth))))
+        if issubclass(kind, dict | FrozenDict | types.MappingProxyType):
+            return b"".join(
+                sorted(map(operator.add, self._each_of(value.keys(), depth), self._each_of(value.values(), depth), strict=True))
+            )
         if issubclass(kind, set | frozenset):
             return b"".join(sorted(self._each_of(value, depth)))
         return b"".join(self._each_of(value if issubclass(kind, list | tuple) else _parts_of(value), depth))

@@ -1,7 +1,5 @@
 """Observes the objects whose copies behave differently from the client's originals: generators, and arrays that others would read."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib

@@ -1,7 +1,5 @@
 """`os.replace`, with retries on Windows. There it fails while a virus scanner has one of the files open."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

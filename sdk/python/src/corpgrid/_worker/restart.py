@@ -1,7 +1,5 @@
 """Replaces the worker's process by a new one in the middle of a shard, which frees all that earlier calls have left in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle

@@ -1,7 +1,5 @@
 """Finds the values that a Snakemake rule uses, and carries them from the client to the worker."""
 
-from __future__ import annotations
-
 import dis
 import hashlib
 import inspect

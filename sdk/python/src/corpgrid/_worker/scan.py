@@ -1,7 +1,5 @@
 """Scans the worker's folders after each batch, without the sandbox taking that for a search by a call."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

@@ -1,7 +1,5 @@
 """Takes values of NumPy, SciPy and pandas apart for `encode`. A library is imported only when a value of it is at hand."""
 
-from __future__ import annotations
-
 import datetime
 import itertools
 import re

@@ -1,7 +1,5 @@
 """The worker's `__main__`: the functions and classes of the client's script, where a pool inside a call looks them up by name."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle

@@ -9,8 +9,6 @@ A variable is loaded when a call first needs it, and again when it is outdated:
 What the initializer or a call has set stays, with a remark if it may be outdated.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import gc

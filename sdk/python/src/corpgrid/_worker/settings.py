@@ -1,7 +1,5 @@
 """Gives the worker what the client's program has changed: its modules' variables, logging, warning filters and the `decimal` context."""
 
-from __future__ import annotations
-
 import builtins
 import contextlib
 import copy
@@ -119,7 +117,7 @@ class AppliedSettings:
     def _change(self, change: Change) -> None:
         try:
             owner = _owner_of(change)
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             return
         try:
             value = ABSENT if change.value is None else load_bytes(change.value)

@@ -3,8 +3,6 @@
 Snakemake evaluates the Snakefile again, among other files and variables. This module replaces what it derives for a job.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import os

@@ -1,7 +1,5 @@
 """What the worker does differently on Windows."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import math

@@ -1,7 +1,5 @@
 """Loads the functions and arguments that the client has pickled."""
 
-from __future__ import annotations
-
 import functools
 import importlib
 import io
