@@ -5,7 +5,7 @@ import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { FoundModel, ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';
 import type { Services } from '#actors/services.ts';
-import { commonLength } from '#agent/inference/llama-cpp/sequence-pool.ts';
+import { commonLength } from '#agent/inference/llama-cpp/sequence.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
 import { AdmissionControl } from '#gateway/inference/admission.ts';
