@@ -48,8 +48,7 @@ import { MAX_INLINE_SHARDS, MAX_SHARDS, OBJECT_LIMIT, SINGLE_UPLOAD_LIMIT } from
 import { MAX_MODULE_BYTES } from '#contract/wasm/wasm-module.ts';
 import { MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MAX_FIELD_BYTES } from '#gateway/dialects/openai/audio-form.ts';
-import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-input.ts';
-import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
+import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { MAX_PARTS } from '#gateway/dialects/openai/multipart.ts';
 import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.ts';
 import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';

@@ -9,8 +9,7 @@ import { json } from 'node:stream/consumers';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-input.ts';
-import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
+import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { hashStream } from '#runtime/objects/stream-hash.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -8,6 +8,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { EXIT, note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
 import { sizeText } from '#contract/data/size-text.ts';
+import { FILE_LIMIT } from '#contract/inference/batch-limits.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { GridError, nullIfNotFound } from '#runtime/errors.ts';
 import { type Batch, BATCH_ENDPOINTS } from '#sdk/client/api/models.ts';
@@ -52,8 +53,6 @@ function responseFilesIn(folder: string): { readonly output: string; readonly er
   return { output: path.join(folder, 'output.jsonl'), errors: path.join(folder, 'errors.jsonl') };
 }
 
-/** The grid takes no larger file. */
-const MAX_FILE_BYTES = 200 * 1024 * 1024;
 const TABLE_FLAGS = [
   'model',
   'csv',
@@ -176,8 +175,8 @@ async function readRequests(file: string): Promise<{ readonly content: Blob; rea
     const part = new Blob([lines.join('\n'), '\n']);
     parts.push(part);
     size += part.size;
-    if (size > MAX_FILE_BYTES)
-      throw new GridError('TOO_LARGE', `${file} is larger than ${sizeText(MAX_FILE_BYTES)}`, { fix: 'split it into several files' });
+    if (size > FILE_LIMIT)
+      throw new GridError('TOO_LARGE', `${file} is larger than ${sizeText(FILE_LIMIT)}`, { fix: 'split it into several files' });
   }
   return { content: new Blob(parts), url: textAt(parseJson(first ?? ''), 'url') ?? BATCH_ENDPOINTS.chat };
 }

@@ -8,7 +8,6 @@ import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
-import { failureLines } from '#sdk/client/batches/responses.ts';
 import { planTable, type StoredAnswers, type TableFlags, type TableHost, type TableRun } from '#sdk/client/batches/table-run.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -136,8 +135,7 @@ function report(run: TableRun, { table = TO_STDOUT, json, maxTokens = DEFAULT_MA
   const reused = run.counts.reused === 0 ? '' : ` (${counted(run.counts.reused, 'answer')} reused)`;
   note(`${run.rows - failures.length} of ${counted(run.rows, 'row')} answered${table === TO_STDOUT ? '' : ` in ${table}`}${reused}`);
   if (failures.length === 0) return;
-  for (const line of failureLines(failures)) note(`  ${line}`);
-  note('the column "error" has each reason. Repeating the command sends only new and failed rows');
+  for (const line of run.failureNotes()) note(`  ${line}`);
   if (failures.some(({ code }) => code === CUT)) note(`Some answers need more tokens. Add --max-tokens ${4 * maxTokens}`);
   process.exitCode = EXIT.failed;
 }

@@ -8,6 +8,7 @@ import { keepStream } from '#actors/services/storage/want-object.ts';
 import { admitBytes, releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { personName } from '#contract/api/person.ts';
+import { FILE_LIMIT } from '#contract/inference/batch-limits.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
 import { bodyTooLarge } from '#gateway/http/limits.ts';
 import { refreshKey } from '#gateway/http/recheck-key.ts';
@@ -26,8 +27,6 @@ import { ignoredParts } from './request-body.ts';
 
 /** `/v1/files`: the inputs and outputs of batches. A file is a name for an object in the store. */
 
-/** The upload limit, after OpenAI's limit of 200 MB for batch inputs. */
-export const FILE_LIMIT = 200 * 1024 * 1024;
 const MAX_PURPOSE_BYTES = 100;
 
 export interface FileObject {

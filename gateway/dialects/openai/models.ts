@@ -21,16 +21,20 @@ export interface ModelObject {
   readonly input_modalities: readonly ('text' | 'image' | 'audio')[];
 }
 
+export function fingerprintOf({ model, settings }: Pick<FoundModel, 'model' | 'settings'>): string {
+  const { kvCache, sampling, system, effort, template, templateVariables } = settings;
+  const traits = { model: model.sha256, kvCache, sampling, system, effort, template, templateVariables };
+  return sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16);
+}
+
 /** @param name the model's own, or an alias */
 export function modelObject(name: string, { model, createdAt, kind, ...found }: Omit<FoundModel, 'pool'>): ModelObject {
-  const { kvCache, sampling, system, effort, template, templateVariables } = found.settings;
-  const traits = { model: model.sha256, kvCache, sampling, system, effort, template, templateVariables };
   return {
     id: name,
     object: 'model',
     created: Math.floor(createdAt / 1_000),
     owned_by: 'corpgrid',
-    fingerprint: sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16),
+    fingerprint: fingerprintOf({ model, ...found }),
     context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],

@@ -1,4 +1,5 @@
 import { quotedCell } from '#contract/csv.ts';
+import { MAX_BATCH_LINE_BYTES } from '#contract/inference/batch-limits.ts';
 import { FILE_NAMES } from '#contract/jobs/shard-table.ts';
 import { spelledText } from '#contract/spelled-json.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -46,8 +47,6 @@ export interface InputTable {
   readonly csv?: { readonly head: string; readonly delimiter: string; readonly lineEnd: string; readonly encoding: WholeText['encoding'] };
 }
 
-/** No request of a batch can be longer. */
-export const MAX_REQUEST_LENGTH = 8 * 1024 * 1024;
 const LINE_END = /\r?\n$|\r$/;
 
 /** `wanted` are the placeholders in use, which help to find a header. Warnings go to `packing`. @throws GridError BAD_SPEC, NOT_FOUND */
@@ -130,7 +129,7 @@ async function readFiles(packing: Packing, patterns: readonly string[]): Promise
     const values = [file, name, name.replace(/(?<=.)\.[^.]*$/s, ''), path.dirname(file)];
     const row = { where: file, values, text: JSON.stringify({ file }) };
     try {
-      if (size > MAX_REQUEST_LENGTH) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_REQUEST_LENGTH)}`);
+      if (size > MAX_BATCH_LINE_BYTES) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_BATCH_LINE_BYTES)}`);
       const bytes = await joinChunks(readChunks(location));
       const source = { name: file, bytes: [bytes], warn: (text: string) => void packing.warnings.push(text) };
       // The reader of tables would refuse a document that starts with a code block.

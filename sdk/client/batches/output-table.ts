@@ -13,7 +13,7 @@ export type AddedCells = (row: number) => readonly (Cell | null)[];
 const BLOCK_LENGTH = 256 * 1024;
 
 /** A name that the table already has gets a prefix, so that the user's column keeps its own. */
-function freeNames(added: readonly string[], { columns }: InputTable): string[] {
+export function freeNames(added: readonly string[], { columns }: InputTable): string[] {
   const taken = new Set(columns);
   return added.map((wanted) => {
     let name = wanted;
@@ -51,9 +51,8 @@ function* csvLines(
   }
 }
 
-/** The bytes of the result. `columns` are the names of the added cells. */
-export function* tableBytes(table: InputTable, format: TableFormat, columns: readonly string[], added: AddedCells): Generator<Uint8Array> {
-  const names = freeNames(columns, table);
+/** The bytes of the result. `names` are those of the added cells. */
+export function* tableBytes(table: InputTable, format: TableFormat, names: readonly string[], added: AddedCells): Generator<Uint8Array> {
   const lines = (): Generator<string> => (format === 'jsonl' ? jsonLines(table, names, added) : csvLines(table, names, added, format));
   function isAscii(): boolean {
     for (const line of lines()) if (/\P{ASCII}/u.test(line)) return false;

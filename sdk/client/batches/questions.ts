@@ -50,8 +50,10 @@ const DEFAULT_COLUMN = 'answer';
 const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
 
 /** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
-export function questionsOf({ id, kind }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
+export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
   const { prompt, ask = [], choices = [], query, maxTokens = DEFAULT_MAX_TOKENS } = flags;
+  // Not every upstream reveals the kind of its models.
+  const kind = known ?? (query === undefined ? 'chat' : 'rerank');
   if (kind === 'transcription') throw badFlag('--model', `${id} transcribes speech`, 'use `corpgrid transcribe`');
   if (kind !== 'rerank' && query !== undefined) throw badFlag('--query', `${id} is not a reranker`, 'put the text into the prompt');
   if (kind === 'embeddings' || kind === 'rerank') {
@@ -84,9 +86,7 @@ export function questionsOf({ id, kind }: CallableModel, flags: QuestionFlags, s
   if (schema !== undefined) all.push(schemaQuestion(prompt, parseJson(schema)));
   const repeated = all.flatMap(({ columns }) => columns).find((column, at, columns) => columns.indexOf(column) !== at);
   if (repeated !== undefined) throw badFlag('--ask', `two answers have the column "${repeated}"`, 'give each its own name');
-  if (kind === 'text') return { endpoint: BATCH_ENDPOINTS.text, all, limits: { max_tokens: maxTokens } };
-  // The budget leaves a reasoning model room for its answer.
-  return { endpoint: BATCH_ENDPOINTS.chat, all, limits: { max_tokens: maxTokens, thinking_token_budget: Math.ceil(maxTokens / 2) } };
+  return { endpoint: BATCH_ENDPOINTS[kind], all, limits: { max_tokens: maxTokens } };
 }
 
 function pairOf(text: string, flag: string, example: string): [column: string, value: string] {
@@ -174,8 +174,7 @@ export function rowFiller(
   const positionOf = (written: string): number => all.indexOf(resolve(written) ?? written);
   const named = names.filter((name) => name !== '').map((name) => `{${name}}`);
   const fix = `write one of ${listed(named, 20)}`;
-  const written = [flags.prompt, ...(flags.ask ?? []), flags.query ?? ''].flatMap(placeholdersIn);
-  const unknown = written.find((name) => NAME.test(name.trim()) && positionOf(name) < 0);
+  const unknown = placeholdersOf(flags).find((name) => NAME.test(name.trim()) && positionOf(name) < 0);
   if (unknown !== undefined) throw badFlag('--prompt', `{${unknown}} is not a placeholder of this table`, fix);
   const positionsIn = (some: QuestionFlags): number[] =>
     placeholdersOf(some)

@@ -1,3 +1,4 @@
+import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import type { Batch, CallableModel } from '../api/models.ts';
@@ -6,11 +7,11 @@ import { counted, listed, sizeText } from '../pack/amounts.ts';
 import type { Packing } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
 import { badFlag } from '../run-flags/units.ts';
-import { type InputTable, MAX_REQUEST_LENGTH, readInputTable, sourceOf, type TableSource } from './input-table.ts';
-import { tableBytes, type TableFormat } from './output-table.ts';
+import { type InputTable, readInputTable, sourceOf, type TableSource } from './input-table.ts';
+import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
 import { answerOf, placeholdersOf, type Question, type QuestionFlags, type Questions, questionsOf, rowFiller } from './questions.ts';
-import { type Failure, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
+import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
 
 /**
  * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
@@ -42,8 +43,8 @@ export interface TableHost {
   readonly onProgress: (text: string) => void;
 }
 
-/** What one batch may have. Its bytes are at most three times its characters. */
-export const BATCH_LIMITS = { lines: 50_000, characters: 64 * 1024 * 1024 };
+/** A character has at most three bytes, and the rest of the form needs room too. */
+const MAX_BATCH_CHARACTERS = FILE_LIMIT / 3 - 1_024;
 const SEARCHED_BATCHES = 100;
 
 type Problem = Omit<Failure, 'where'>;
@@ -60,8 +61,9 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
   const questions = questionsOf(model, flags, schemaText);
   const table = await readInputTable(packing, given, placeholdersOf(flags));
-  const name = csv ?? jsonl ?? listed(each ?? [], 3);
-  const metadata = { table: digestOf(model.fingerprint, flags.prompt, name), model: model.id, name: name.slice(0, 200) };
+  const places = table.rows.map(({ where }) => where);
+  const name = csv ?? jsonl ?? listed(places, 1);
+  const metadata = { table: digestOf(model.fingerprint, flags.prompt, csv ?? jsonl ?? each), model: model.id, name: name.slice(0, 200) };
   const fillerOf = rowFiller(table, flags);
   return new TableRun(host, { model, questions, table: { ...table, rows: table.rows.slice(0, limit) }, fillerOf, metadata });
 }
@@ -166,10 +168,21 @@ export class TableRun {
     });
   }
 
+  /** Says why rows have failed, and what to do. Empty if none has. */
+  failureNotes(): string[] {
+    const { id, kind } = this.#plan.model;
+    const notes = failureLines(this.failures());
+    if (notes.length === 0) return [];
+    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
+    if (kind === null && this.#answers.size === 0)
+      notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);
+    return notes;
+  }
+
   /** The table with a column for each answer, and `error`. */
   bytes(format: TableFormat): Generator<Uint8Array> {
     const { table, questions } = this.#plan;
-    return tableBytes(table, format, [...questions.all.flatMap(({ columns }) => columns), 'error'], (row) => {
+    return tableBytes(table, format, this.#addedNames(), (row) => {
       const ids = this.#rows[row];
       const cells = questions.all.flatMap((question, at) => {
         const answer = typeof ids === 'object' ? this.#answers.get(ids[at] ?? '') : undefined;
@@ -178,6 +191,11 @@ export class TableRun {
       const text = this.#problemOf(row)?.reason;
       return [...cells, text === undefined ? null : { text, json: JSON.stringify(text) }];
     });
+  }
+
+  #addedNames(): string[] {
+    const { table, questions } = this.#plan;
+    return freeNames([...questions.all.flatMap(({ columns }) => columns), 'error'], table);
   }
 
   #problemOf(row: number): Problem | undefined {
@@ -200,10 +218,12 @@ export class TableRun {
   }
 
   async #collect(file: string | null): Promise<void> {
+    const { fingerprint } = this.#plan.model;
     for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#host.api, file)) {
       const [, question] = this.#requests.get(id) ?? [];
       if (question === undefined || this.#answers.has(id)) continue;
-      const answer = answerOf(response?.body ?? {});
+      const isOther = (response?.model_fingerprint ?? fingerprint) !== fingerprint;
+      const answer = isOther ? { reason: 'the model or its settings were changed during the run' } : answerOf(response?.body ?? {});
       if (typeof answer !== 'string') this.#problems.set(id, answer);
       else if (question.cells(answer) === undefined) this.#problems.set(id, { reason: 'the answer is not a JSON object' });
       else this.#answers.set(id, answer);
@@ -233,11 +253,11 @@ export class TableRun {
       if (fill === null) continue;
       const body = { model: model.id, ...question.body(fill), ...questions.limits };
       const line = `${JSON.stringify({ custom_id: id, method: 'POST', url: questions.endpoint, body })}\n`;
-      if (line.length > MAX_REQUEST_LENGTH) {
-        this.#problems.set(id, { reason: `the request is longer than ${sizeText(MAX_REQUEST_LENGTH)}` });
+      if (line.length > MAX_BATCH_LINE_BYTES) {
+        this.#problems.set(id, { reason: `the request is longer than ${sizeText(MAX_BATCH_LINE_BYTES)}` });
         continue;
       }
-      if (lines.length === BATCH_LIMITS.lines || length + line.length > BATCH_LIMITS.characters) {
+      if (lines.length === MAX_BATCH_LINES || length + line.length > MAX_BATCH_CHARACTERS) {
         yield lines;
         lines = [];
         length = 0;

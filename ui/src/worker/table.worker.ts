@@ -3,7 +3,6 @@ import '../app/no-eval.ts';
 import { expose } from 'comlink';
 
 import { GridError } from '#runtime/errors.ts';
-import { failureLines } from '#sdk/client/batches/responses.ts';
 import { planTable, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
@@ -56,10 +55,9 @@ const runner = {
       const run = await planTable({ api, follow, onProgress }, packing, flags);
       await run.start();
       await run.finish();
-      const failures = run.failures();
       const content = new Blob(Array.from(run.bytes(format), (bytes) => new Uint8Array(bytes)));
-      const notes = [...failureLines(failures), ...packing.warnings];
-      return { content, rows: run.rows, failed: failures.length, reused: run.counts.reused, notes };
+      const notes = [...run.failureNotes(), ...packing.warnings];
+      return { content, rows: run.rows, failed: run.failures().length, reused: run.counts.reused, notes };
     });
   },
 };

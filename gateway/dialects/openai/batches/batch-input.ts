@@ -5,6 +5,7 @@ import { z } from 'zod';
 
 import type { Services } from '#actors/services.ts';
 import { sizeText } from '#contract/data/size-text.ts';
+import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { CLIENT_JSON, parseExactJson } from '#contract/inference/exact-json.ts';
 import { isTextTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
@@ -24,11 +25,8 @@ const BatchLine = z.object({
 });
 export type BatchLine = z.infer<typeof BatchLine>;
 
-export const MAX_BATCH_LINES = 50_000;
 /** This limit includes blank lines. */
 const MAX_FILE_LINES = 2 * MAX_BATCH_LINES;
-/** In characters; the same number as the byte limit of a single HTTP request. */
-export const MAX_BATCH_LINE_BYTES = 8 * 1024 * 1024;
 /** A character has at most three bytes. */
 const MAX_HELD_BYTES = 3 * MAX_BATCH_LINE_BYTES + 1024;
 const MAX_ERRORS = 100;
@@ -36,8 +34,11 @@ const MAX_ERRORS = 100;
 const PAGE_BYTES = 64 * 1024;
 /** A request is held as bytes, as text, parsed, and in the message to its device. */
 const MEMORY_PER_BYTE = 8;
-/** A vector of 4,096 dimensions, or a long completion. */
-const MEMORY_PER_ANSWER = 16 * 1024;
+const MEMORY_PER_TOKEN = 16;
+/** It is held as the device has sent it, and in the form of the response. */
+const MEMORY_PER_LOGPROB = 512;
+/** The usual number applies to a request without a limit, and to a vector of 4,096 dimensions. */
+const ANSWER_TOKENS = { usual: 1_024, most: 128 * 1_024 };
 const NEWLINE = 0x0a;
 
 /** The numbers that the index has for each line. */
@@ -65,8 +66,7 @@ export async function validateInput(
     else if (request !== null) {
       onLine(request, seen.size);
       seen.add(request.custom_id);
-      const memory = bytes.length * MEMORY_PER_BYTE + answersOf(request) * MEMORY_PER_ANSWER;
-      index.push(...([start, bytes.length, crc32(bytes), memory] satisfies IndexEntry));
+      index.push(...([start, bytes.length, crc32(bytes), memoryOf(request, bytes.length)] satisfies IndexEntry));
     }
     if (seen.size > MAX_BATCH_LINES || line > MAX_FILE_LINES) {
       errors.push({ ...problem('too_many_tasks', `A batch has at most ${MAX_BATCH_LINES} lines.`), line: MAX_BATCH_LINES + 1 });
@@ -128,6 +128,18 @@ export function answersOf({ url, body: { input, prompt, n } }: BatchLine): numbe
   const inputs = url === '/v1/embeddings' ? input : prompt;
   const count = Array.isArray(inputs) && typeof inputs[0] !== 'number' ? inputs.length : 1;
   return Math.min(10_000, Math.max(1, count * (typeof n === 'number' ? n : 1)) || 1);
+}
+
+/** Estimates the bytes of a request and its answer. Nothing has checked the types of its fields yet. */
+function memoryOf(request: BatchLine, length: number): number {
+  const { max_completion_tokens: newer, max_tokens: older, max_output_tokens: output, logprobs, top_logprobs: top, echo } = request.body;
+  const within = (value: unknown, most: number): number => (typeof value === 'number' && value > 0 ? Math.min(value, most) : 0);
+  const tokens = within(newer ?? older ?? output, ANSWER_TOKENS.most) || ANSWER_TOKENS.usual;
+  const perLogprobs = logprobs == null || logprobs === false ? 0 : (1 + within(top ?? logprobs, 20)) * MEMORY_PER_LOGPROB;
+  const perAnswer = Math.max(tokens, ANSWER_TOKENS.usual) * MEMORY_PER_TOKEN + tokens * perLogprobs;
+  // An echoed prompt has log-probabilities too, and a token about four bytes.
+  const perByte = MEMORY_PER_BYTE + (echo === true ? perLogprobs / 4 : 0);
+  return Math.min(2 ** 31, length * perByte + answersOf(request) * perAnswer);
 }
 
 /** The requests of a valid input, of which only the index and one page stay in memory. */

@@ -1,13 +1,14 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { sizeText } from '#contract/data/size-text.ts';
+import { FILE_LIMIT } from '#contract/inference/batch-limits.ts';
 import { nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
 import { GridError } from '#runtime/errors.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { BatchResultRow, BatchRow, BatchUpdate } from '#store/rows.ts';
 
-import { FILE_LIMIT, findFile, openFile } from '../files.ts';
+import { findFile, openFile } from '../files.ts';
 import { recordUnanswered, saveAnswers } from './batch-answers.ts';
 import { BatchInput, validateInput } from './batch-input.ts';
 import { type BatchError, type BatchObject, batchText, parseBatch } from './batch-object.ts';

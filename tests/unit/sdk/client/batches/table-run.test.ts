@@ -1,14 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
 import type { ModelKind } from '#contract/inference/model-kind.ts';
-import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-input.ts';
-import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
+import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
-import { MAX_REQUEST_LENGTH } from '#sdk/client/batches/input-table.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { progressMeter } from '#sdk/client/batches/progress.ts';
-import { BATCH_LIMITS, planTable, type StoredAnswers, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
+import { planTable, type StoredAnswers, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -20,7 +18,7 @@ const said = (content: string, reason = 'stop'): object => ({ choices: [{ finish
 const promptOf = (body: Body): string => body.messages?.[0]?.content ?? '';
 
 /** The batch API in memory. A batch runs when it is polled. */
-function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind = 'chat') {
+function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind | null = 'chat') {
   const files: string[] = [];
   const batches: Batch[] = [];
   const grid = { fingerprint: 'one', losesResponse: false, reply, files, batches, sent: [] as Body[] };
@@ -43,7 +41,7 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
       const responses = lines.map((line) => {
         const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
         grid.sent.push(body);
-        return { custom_id, response: { body: grid.reply(body) }, error: null };
+        return { custom_id, response: { body: grid.reply(body), model_fingerprint: grid.fingerprint }, error: null };
       });
       const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
       return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
@@ -67,7 +65,7 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
     await planned.start(stored);
     await planned.finish();
     const bytes = Buffer.concat([...planned.bytes(format)]);
-    return { bytes, text: bytes.toString(), failures: planned.failures(), stored: planned.stored };
+    return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
   }
   return Object.assign(grid, { plan, run });
 }
@@ -139,9 +137,36 @@ describe('the table that comes back', () => {
     expect((await reranker.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).text).toBe('n,text,score,error\n1,a,0,\n');
     expect(reranker.sent).toEqual([{ model: 'm', query: 'q', documents: ['a'] }]);
   });
+
+  it('has scores for a query if the kind of the model is unknown', async () => {
+    const grid = fakeGrid((body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { message: 'no chats' } }), null);
+    expect(await grid.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).toMatchObject({ text: 'n,text,score,error\n1,a,1,\n', notes: [] });
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes.at(-1)).toContain('models set m --kind embeddings');
+  });
+
+  it('has the reasons in the column that the notes name', async () => {
+    const { text, notes } = await fakeGrid().run({ 't.csv': 'error,text\n1,\n' });
+    expect(text).toMatch(/^error,text,answer,result\.error\n/);
+    expect(notes).toEqual(['line 2: there is no text for the prompt', expect.stringContaining('"result.error"')]);
+  });
+});
+
+it('does not override the reasoning effort of a model', async () => {
+  const grid = fakeGrid();
+  await grid.run({ 't.csv': 'n,text\n1,a\n' });
+  expect(grid.sent).toEqual([{ model: 'm', messages: [{ role: 'user', content: 'a' }], temperature: 0, max_tokens: 1024 }]);
+});
+
+it('names a batch after its files, and finds its answers after one was added', async () => {
+  const grid = fakeGrid();
+  await grid.run({ 'b.txt': 'b', 'c.txt': 'c' }, { each: ['**'] });
+  await grid.run({ 'a.txt': 'a', 'b.txt': 'b', 'c.txt': 'c' }, { each: ['**'] });
+  expect(grid.batches.map(({ metadata }) => metadata?.['name'])).toEqual(['b.txt and 1 more', 'a.txt and 2 more']);
+  expect(grid.sent.map(promptOf)).toEqual(['b', 'c', 'a']);
 });
 
 it.each<[string, Partial<TableFlags>, string]>([
+  ['n,text\n1,a\n', { prompt: '{n} costs ${txet}' }, '{txet} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: '{txet}' }, '{txet} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: 'Answer like {"a": 1}' }, 'has no placeholder'],
   ['n,text\n1,a\n', { ask: ['Which team?'] }, 'is not a column'],
@@ -190,6 +215,18 @@ describe('a repeated run', () => {
     expect((await grid.run(table('a'), {}, 'csv', stored)).text).toContain('0,a,new,');
   });
 
+  it('takes no answer of a model that was replaced during the run, even after the first is back', async () => {
+    const grid = fakeGrid((body) => {
+      if (promptOf(body) === 'b') grid.fingerprint = 'two';
+      return said(grid.fingerprint);
+    });
+    const { text, stored } = await grid.run(table('a', 'b'));
+    expect(text).toBe('n,text,answer,error\n0,a,one,\n1,b,,the model or its settings were changed during the run\n');
+    expect([...stored.answers.values()]).toEqual(['one']);
+    Object.assign(grid, { fingerprint: 'one', reply: () => said('one') });
+    expect((await grid.run(table('a', 'b'))).text).toBe('n,text,answer,error\n0,a,one,\n1,b,one,\n');
+  });
+
   it('joins a running batch, unless that mostly has other requests', async () => {
     const grid = fakeGrid();
     await (await grid.plan(table('a', 'b', 'c'), {})).start();
@@ -209,14 +246,12 @@ describe('a repeated run', () => {
 
 it('fails only the row that is too long for a batch', async () => {
   const grid = fakeGrid(() => said('ok'));
-  const files = { 't.csv': `n,text\n1,${'x'.repeat(MAX_REQUEST_LENGTH / 16)}\n2,b\n` };
+  const files = { 't.csv': `n,text\n1,${'x'.repeat(MAX_BATCH_LINE_BYTES / 16)}\n2,b\n` };
   const { failures } = await grid.run(files, { prompt: '{text}'.repeat(16) });
   expect(failures).toEqual([{ where: 'line 2', reason: 'the request is longer than 8 MiB' }]);
 });
 
 it('divides the requests into batches within the limits of the grid', async () => {
-  expect([BATCH_LIMITS.lines, MAX_REQUEST_LENGTH]).toEqual([MAX_BATCH_LINES, MAX_BATCH_LINE_BYTES]);
-  expect(3 * BATCH_LIMITS.characters).toBeLessThan(FILE_LIMIT);
   const grid = fakeGrid();
   const rows = Array.from({ length: MAX_BATCH_LINES + 1 }, (_, n) => `r${n}\n`).join('');
   await (await grid.plan({ 't.csv': `text\n${rows}` }, {})).start();

@@ -3,7 +3,8 @@ import { Readable } from 'node:stream';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { BatchInput, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES, validateInput } from '#gateway/dialects/openai/batches/batch-input.ts';
+import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
+import { BatchInput, validateInput } from '#gateway/dialects/openai/batches/batch-input.ts';
 import { type BatchObject, batchText } from '#gateway/dialects/openai/batches/batch-object.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
@@ -48,6 +49,21 @@ describe('the input of a batch', () => {
 
   it('is refused if it is not UTF-8, instead of being garbled', async () => {
     expect((await read(Buffer.from(line('a', 'café'), 'latin1'))).errors).toMatchObject([{ message: expect.stringContaining('UTF-8') }]);
+  });
+
+  it.each<[object, number]>([
+    [{}, 0],
+    [{ max_tokens: 'many', logprobs: false, top_logprobs: 20 }, 0],
+    [{ max_tokens: 1, logprobs: true, top_logprobs: 20 }, 0],
+    [{ max_output_tokens: 1e9 }, 2],
+    [{ max_completion_tokens: 1_000, logprobs: true, top_logprobs: 20 }, 10],
+    [{ max_tokens: 1, echo: true, logprobs: 1, prompt: 'x'.repeat(20_000) }, 5],
+    [{ max_tokens: 1e5, logprobs: 20, n: 128 }, 2_048],
+  ])('does not take every answer for a short one (%#)', async (body, mebibytes) => {
+    const text = JSON.stringify({ custom_id: 'a', method: 'POST', url: ENDPOINT, body });
+    const objects = memoryObjects();
+    const input = new BatchInput({ objects, retrying: (work) => work() }, objects.keep(Buffer.from(text)), (await read(text)).index);
+    expect(Math.round(input.memoryOf([0]) / 2 ** 20)).toBe(mebibytes);
   });
 
   it('stores nothing in its batch that the database cannot read back', () => {
