@@ -12,6 +12,7 @@ import type { UsageRef } from './usage.protocol.ts';
 /** Requests of a batch that share a prompt prefix, and run in turn in one slot. */
 export interface Lane {
   readonly id: string;
+  readonly batch: { readonly id: string; readonly lines: number };
   /** Another request follows the running one. */
   readonly hasNext: () => boolean;
   /** The pool that has the lane's slot. A generation sets it for the next one. */

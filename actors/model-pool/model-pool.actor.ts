@@ -159,7 +159,7 @@ export const modelPoolActor = defineActor({
       release({ device, owner, tokens, unused = false, keepFor, speed, timing }) {
         if (timing !== undefined) slots.measured(device, owner, timing);
         if (speed !== undefined) speeds.add({ ...speed, device }, context.clock.now());
-        if (keepFor !== undefined) slots.keep(device, keepFor);
+        if (keepFor !== undefined) slots.keep(device, keepFor, owner);
         if (slots.release(device, owner, unused ? null : tokens)) serve();
       },
       stays(owner) {

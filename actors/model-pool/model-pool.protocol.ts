@@ -157,7 +157,7 @@ export interface Acquirer {
   /** Below 0, all other requests go first. Above 0, it goes before the other requests of its key. Default 0. */
   readonly priority?: number | undefined;
   /** The request belongs to a lane of a batch. `pool` has served the lane's previous request, and may have kept its slot. */
-  readonly lane?: { readonly id: string; readonly pool: ModelPoolRef | undefined } | undefined;
+  readonly lane?: Readonly<{ id: string; batch: Readonly<{ id: string; lines: number }>; pool: ModelPoolRef | undefined }> | undefined;
   readonly piece?: PiecePlace | undefined;
 }
 

@@ -134,6 +134,7 @@ export function bestCandidate<C extends CandidateDevice>(candidates: readonly C[
 export interface SlotHolder {
   readonly owner: GenerationRef;
   readonly key: string;
+  readonly batch?: string | undefined;
   readonly device: string;
   /** The request has low priority, so any normal request preempts it. */
   readonly canWait: boolean;
@@ -148,6 +149,13 @@ export function runningByKey(active: Iterable<SlotHolder>, canWait: boolean): Ma
   const counts = new Map<string, number>();
   for (const a of active) if (a.canWait === canWait) counts.set(a.key, (counts.get(a.key) ?? 0) + 1);
   return counts;
+}
+
+/** A key's running low-priority completions per batch. Those of no batch count as one more batch. */
+export function runningByBatch(active: Iterable<SlotHolder>, key: string): (batch: string | undefined) => number {
+  const counts = new Map<string | undefined, number>();
+  for (const a of active) if (a.canWait && a.key === key) counts.set(a.batch, (counts.get(a.batch) ?? 0) + 1);
+  return (batch) => counts.get(batch) ?? 0;
 }
 
 /**

@@ -4,7 +4,7 @@ import type { MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts'
 
 import { FairQueue } from './fair-queue.ts';
 import type { Acquirer } from './model-pool.protocol.ts';
-import { type SlotHolder, runningByKey } from './model-pool.state.ts';
+import { type SlotHolder, runningByBatch, runningByKey } from './model-pool.state.ts';
 
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
 const MAX_WAITING = 4_096;
@@ -22,6 +22,13 @@ export const claimantOf = (request: Acquirer): MemoryClaimant => (canWait(reques
 export function kindOf(request: Acquirer): string {
   const { exclude, notAvoided = false, images = false, scope } = request;
   return `${exclude.join()} ${notAvoided} ${images} ${canWait(request)} ${keyOfScope(scope)} ${JSON.stringify(scope.limits)}`;
+}
+
+/** The batch with the fewest slots goes first, and among equals the shortest, such as a trial. */
+function byBatch(requests: Iterable<QueuedRequest>, runs: ReturnType<typeof runningByBatch>): QueuedRequest[] {
+  return [...requests].sort(
+    ({ lane: a }, { lane: b }) => runs(a?.batch.id) - runs(b?.batch.id) || (a?.batch.lines ?? 0) - (b?.batch.lines ?? 0),
+  );
 }
 
 /**
@@ -78,7 +85,8 @@ export class RequestQueues {
     for (const queue of this.#all.filter(({ size }) => size > 0)) {
       for (const key of queue.keys(runningByKey(running.values(), queue === this.#lowPriority))) {
         const tried = new Set<string>();
-        for (const next of queue.itemsOf(key)) {
+        const items = queue.itemsOf(key);
+        for (const next of queue === this.#lowPriority ? byBatch(items, runningByBatch(running.values(), key)) : items) {
           if (!tried.has(next.kind)) yield next;
           if (!withOthers) break;
           tried.add(next.kind);

@@ -1,10 +1,10 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 
 import type { Acquirer, AttemptTiming } from './model-pool.protocol.ts';
-import { type SlotHolder, slotToPreempt } from './model-pool.state.ts';
+import { runningByBatch, type SlotHolder, slotToPreempt } from './model-pool.state.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
-import { canWait } from './request-queues.ts';
+import { canWait, type QueuedRequest } from './request-queues.ts';
 
 /** A lane's next request usually comes within milliseconds. */
 const KEEP_MS = 1_000;
@@ -48,7 +48,7 @@ export class Slots {
 
   /** Records the slot and watches its `owner`, so that the slot is freed if the generation ends without releasing it. */
   take(
-    { owner, key, priority, usesVocabulary }: Pick<Acquirer, 'owner' | 'key' | 'priority' | 'usesVocabulary'>,
+    { owner, key, priority, usesVocabulary, lane }: Pick<Acquirer, 'owner' | 'key' | 'priority' | 'usesVocabulary' | 'lane'>,
     entry: ReplicaEntry,
     blocks?: number,
   ): void {
@@ -56,7 +56,8 @@ export class Slots {
     const kind = usesVocabulary === true ? 'vocabularyTasks' : 'active';
     if (kind === 'active') {
       if (blocks !== undefined) this.#starts.set(owner, { entry, blocks, others: entry.active });
-      this.active.set(owner, { owner, key, device: entry.device, canWait: canWait({ priority }), leaving: false, stays: false });
+      const holder = { owner, key, batch: lane?.batch.id, device: entry.device, canWait: canWait({ priority }) };
+      this.active.set(owner, { ...holder, leaving: false, stays: false });
     }
     entry[kind] += 1;
     const held = this.#held.get(owner);
@@ -101,13 +102,21 @@ export class Slots {
 
   /**
    * Keeps a slot for the next request of a lane, which reuses the prompt in its sequence. Until then the replica takes no other low-priority
-   * request, because the agent might give that one the lane's sequence.
+   * request, because the agent might give that one the lane's sequence. The slot is not kept if other work of the key is owed it.
    */
-  keep(device: string, lane: string): void {
-    const { context, queues } = this.#args;
+  keep(device: string, lane: string, owner: GenerationRef): void {
+    const { context, replicas, queues } = this.#args;
+    const holder = this.active.get(owner);
+    if (holder === undefined) return;
     const now = context.clock.now();
-    if (!queues.of(true).items.some(({ readyOnly, since }) => readyOnly === true && now - since >= AUDIT_WAIT_MS))
-      this.#kept.set(lane, { device, until: now + KEEP_MS });
+    const runs = runningByBatch(this.active.values(), holder.key);
+    function isOwed(other: QueuedRequest): boolean {
+      if (other.readyOnly === true) return now - other.since >= AUDIT_WAIT_MS;
+      return (
+        other.key === holder?.key && runs(other.lane?.batch.id) + 1 < runs(holder.batch) && !replicas.excludedFor(other).includes(device)
+      );
+    }
+    if (!queues.of(true).items.some(isOwed)) this.#kept.set(lane, { device, until: now + KEEP_MS });
   }
 
   get keptDevices(): string[] {

@@ -60,3 +60,17 @@ it('every row gets exactly one answer, although the client, a machine and the co
   await grid.client.configureModel('echo', { system: 'Be brief.' });
   expect(JSON.parse((await corpgrid(...COMMAND, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });
 });
+
+it('a model that is changed during a run gives no mixed table', async () => {
+  const upstream = await echoUpstream((prompt) => prompt === 'late');
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
+  const run = corpgrid(...COMMAND);
+  await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
+  await grid.client.configureModel('echo', { system: 'Be brief.' });
+  upstream.release();
+  expect(await run).toMatchObject({ code: 1, stderr: expect.stringContaining('line 3: the model or its settings were changed') });
+  expect(JSON.parse((await corpgrid(...COMMAND, '--json')).stdout)).toMatchObject({ reused: 0, sent: 2, failed: 0 });
+});

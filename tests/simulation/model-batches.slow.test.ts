@@ -116,6 +116,32 @@ describe('a batch of questions about documents', () => {
       expect(reads(40)).toBeLessThan(1.3);
     }));
 
+  it('shares the slots with another batch of its key, and rereads little', () =>
+    withBatches({ replicas: 2 }, async ({ submit, completed, reads }, { host }) => {
+      const first = await submit(questions(20));
+      await host.advance(1_000);
+      const [other, one] = [await completed(await submit(questions(20, 'other'))), await completed(first)];
+      expect(Math.abs((one.completed_at ?? 0) - (other.completed_at ?? 0))).toBeLessThan(10);
+      expect(reads(40)).toBeLessThan(1.3);
+    }));
+
+  it.for([
+    ['a batch', 1, 3],
+    ['more batches than there are slots', SEQUENCES + 1, 20],
+  ] as const)('does not make a trial or a flex request of its key wait behind the lanes of %s', ([, batches, seconds]) =>
+    withBatches({ replicas: 1 }, async ({ submit, completed, context, finish }, { host }) => {
+      for (const _ of range(batches)) await submit(range(32 * 64).map((n) => bodyOf(`${`${n % 32} `.padEnd(400, 'x')}${n}`)));
+      await host.advance(2_000);
+      const trial = await completed(await submit(range(5).map((n) => bodyOf(`row ${n}`))));
+      expect((trial.completed_at ?? Infinity) - trial.created_at).toBeLessThan(seconds);
+      const asked = host.clock.now();
+      const body = { ...bodyOf('hi'), service_tier: 'flex' };
+      const chat = await finish(completeWhole(context, chatDialect, { by: BY, body, requestId: 'chat' }));
+      expect((await finish(chat.over)).status).toBe(200);
+      expect(host.clock.now() - asked).toBeLessThan(seconds * 1_000);
+    }),
+  );
+
   it('gives a slot to a chat at once', () =>
     withBatches({ replicas: 1 }, async ({ submit, completed, context, finish }, { host }) => {
       const id = await submit(questions(10));

@@ -12,7 +12,7 @@ import { answersOf, type BatchLine } from './batch-input.ts';
  */
 
 const MIN_SHARED_BLOCKS = 2;
-/** A lane then gives up its slot, so that its key's other batches get a turn. */
+/** A lane then gives up its slot, so that a shorter batch of its key gets a turn even if batches outnumber the slots. */
 const MAX_LANE_LINES = 64;
 /** A block has about 32 tokens, and writing a token takes about as long as reading four. */
 const BLOCKS_PER_OUTPUT_TOKEN = 1 / 8;

@@ -11,11 +11,12 @@ import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { BatchResultRow } from '#store/rows.ts';
 
 import { openAiError } from '../errors.ts';
+import { fingerprintOf } from '../models.ts';
 import { keepAnswer, outputTokensOf } from './batch-answers.ts';
 import type { BatchInput } from './batch-input.ts';
 import { type LineResponse, LineTries } from './batch-tries.ts';
 import type { Lanes } from './lanes.ts';
-import type { LineMemory } from './line-memory.ts';
+import type { LineMemory, Reservation } from './line-memory.ts';
 import type { RunningBatch } from './running-batch.ts';
 
 /** A batch runs twice as many lanes as its models have slots, within these bounds. Those that wait make the pool start more replicas. */
@@ -119,19 +120,23 @@ export class LineRunner {
   /** Runs the lines in turn, and removes each when it has its result. */
   async #runLane(lines: number[]): Promise<void> {
     const { context, running, input, memory } = this.#options;
-    const lane = { id: context.args.randomId(), hasNext: () => lines.length > 1 };
+    let reservation: Reservation | undefined;
+    const hasNext = (): boolean => lines.length > 1 && reservation?.isOwed() !== true;
+    const lane = { id: context.args.randomId(), batch: { id: running.batch.id, lines: input.lines }, hasNext };
     let tries = new LineTries();
     let position = this.#startedLines++;
     // The lane keeps its memory from line to line, or it would lose its slot while it waits for more.
     const runUntilPause = async (): Promise<number | null> => {
-      using _reserved = await memory.reserve(running, input.memoryOf(lines), running.remainingMs);
+      using reserved = (reservation = await memory.reserve(running, input.memoryOf(lines), running.remainingMs));
       for (let line = lines[0]; line !== undefined && running.takesLines; line = lines[0]) {
         const pause = await this.#tryLine(line, lane, tries);
         if (pause !== null) return pause;
         lines.shift();
         await running.guard.answered(position);
         tries = new LineTries();
-        if (lines.length > 0) position = this.#startedLines++;
+        if (lines.length === 0) break;
+        position = this.#startedLines++;
+        if (reserved.isOwed()) return 0;
       }
       return null;
     };
@@ -149,6 +154,8 @@ export class LineRunner {
       return { customId: id, model: body['model'], ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
     }, 'waiting');
     const answer = await response;
+    // The model is looked up after the answer, because it may have been replaced while the line waited.
+    const found = answer.status === 200 ? await findModel(context, by, String(model)).catch(() => null) : null;
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
@@ -160,7 +167,13 @@ export class LineRunner {
       const result = {
         id: `batch_req_${randomId()}`,
         custom_id: customId,
-        response: { status_code: status, request_id: requestId, body, headers },
+        response: {
+          status_code: status,
+          request_id: requestId,
+          body,
+          headers,
+          model_fingerprint: found ? fingerprintOf(found) : undefined,
+        },
         error: null,
       };
       await this.#record({ line, failed: status !== 200, ...(await services.retrying(() => keepAnswer(context, result))) });

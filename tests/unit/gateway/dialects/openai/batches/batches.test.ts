@@ -170,6 +170,23 @@ describe('a batch', () => {
     two.batches.close();
   });
 
+  it('does not wait for memory until the lanes of another batch have ended', async () => {
+    const { host, coordinator, submit, shown } = scene();
+    const one = coordinator();
+    // Two such lines fit at a time.
+    const large = { max_tokens: 4_000, logprobs: true, top_logprobs: 20 };
+    await submit(one, 4 * 64, { more: { ...large, prompt: 'x'.repeat(400) } });
+    void one.batches.hold();
+    await host.advance(1_500);
+    await submit(one, 3, { id: 'batch_2', more: large });
+    void one.batches.hold();
+    await host.advance(5_000);
+    expect(await shown('batch_2')).toMatchObject({ status: 'completed' });
+    await host.advance(200_000);
+    expect(await shown()).toMatchObject({ status: 'completed', request_counts: { completed: 4 * 64 } });
+    one.batches.close();
+  });
+
   it('stores a few results without waiting for more', async () => {
     const { host, store, coordinator, submit } = scene();
     const one = coordinator();
