@@ -13,7 +13,7 @@ import { installProgram } from '#runtime/programs/programs.js';
 
 export const PYTHON_CLIENT = path.join(ROOT, 'sdk', 'python');
 
-type Group = 'dev' | 'bench' | 'snakemake';
+type Group = 'dev' | 'bench' | 'snakemake' | 'windows';
 
 function run(command: string, ...args: string[]): void {
   // A company's proxy has a certificate that only the system's authorities vouch for.
@@ -23,8 +23,9 @@ function run(command: string, ...args: string[]): void {
 
 /** The machine's Python of the version for which the group's requirements were compiled, and otherwise conda-forge's. */
 function basePython(group: Group): string {
-  // Ray has no build for Python 3.15.
-  const [version, program] = group === 'bench' ? (['3.14', 'ray-python'] as const) : (['3.15', 'python'] as const);
+  // Ray has no build for Python 3.15, and conda-forge has no Python 3.15 for Windows.
+  const isPrevious = group === 'bench' || group === 'windows';
+  const [version, program] = isPrevious ? (['3.14', 'previous-python'] as const) : (['3.15', 'python'] as const);
   if (spawnSync(`python${version}`, ['--version']).status === 0) return `python${version}`;
   const folder = installProgram(program);
   if (folder === undefined) throw new Error(`the Python packages of "${group}" need Python ${version}, or micromamba to install it`);

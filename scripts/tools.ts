@@ -102,7 +102,7 @@ const SYSTEM: readonly Tool[] = [
     check: hasPackages('CORPGRID_SOCKETIO_PYTHON', 'python-socketio requests'),
     usedBy: [/CORPGRID_SOCKETIO_PYTHON/],
     variable: ['CORPGRID_SOCKETIO_PYTHON', 'bin/python'],
-    recipe: { conda: 'python=3.12.15 python-socketio=5.16.2 requests=2.34.2 websocket-client=1.9.2' },
+    recipe: { conda: 'python=3.15.1 python-socketio=5.16.2 requests=2.34.2 websocket-client=1.9.2' },
   },
 ];
 

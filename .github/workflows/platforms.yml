@@ -34,7 +34,7 @@ jobs:
       # The self-test runs a copy of it in an AppContainer.
       - uses: actions/setup-python@v6.0.0
         with:
-          python-version: '3.12'
+          python-version-file: .python-version
 
       - name: Portable tests
         run: npm test -- tests/unit/runtime/actor/ tests/unit/contract/ tests/unit/actors/ tests/simulation/

@@ -15,7 +15,7 @@ export type ProgramName =
   | 'micromamba'
   | 'uv'
   | 'python'
-  | 'ray-python'
+  | 'previous-python'
   | 'crane'
   | 'converter';
 

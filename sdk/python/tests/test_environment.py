@@ -392,3 +392,10 @@ def test_an_older_python_describes_its_environment_with_files_that_ruff_keeps_at
         folder, names = pattern.removeprefix("**/corpgrid").removesuffix(".py").rsplit("/", 1)
         kept.update(file for name in names.strip("{}").split(",") for file in SOURCE.glob(f".{folder}/{name}.py"))
     assert loaded | {SOURCE / "_describe.py"} == kept
+
+
+@pytest.mark.skipif(not SYSTEM_PYTHON.exists(), reason="the system has no Python")
+@pytest.mark.parametrize("script", ["builds/cross-build.py", "sandbox/appcontainer/worker_probe.py"])
+def test_the_agents_scripts_have_the_syntax_of_python_3_10(script: str) -> None:
+    parse = "import ast, sys; ast.parse(open(sys.argv[1]).read(), feature_version=(3, 10))"
+    subprocess.run([SYSTEM_PYTHON, "-c", parse, SOURCE.parents[3] / "agent" / script], check=True)

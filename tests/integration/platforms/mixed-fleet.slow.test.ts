@@ -137,7 +137,7 @@ it('a package without a form for Windows is named before anything runs', { timeo
 });
 
 it('one Python map with NumPy and pandas runs on Linux and on Windows', { timeout: LONG }, async () => {
-  const { output, ...counts } = await pytestInTest(['tests/slow/test_systems.py'], login());
+  const { output, ...counts } = await pytestInTest(['tests/slow/test_systems.py'], login(), 'windows');
   expect(counts, output).toEqual({ passed: 3, failed: 0, skipped: 0 });
 });
 

@@ -38,7 +38,7 @@ beforeAll(async () => {
   const prefix = wine.pathOf(PREFIX);
   const options = ['--yes', '--quiet', '--prefix', prefix, '--platform', 'win-64', '--override-channels', '--channel', 'conda-forge'];
   const micromamba = path.join(installedTool('micromamba'), 'bin', 'micromamba');
-  await promisify(execFile)(micromamba, ['create', ...options, '--no-pyc', 'python=3.15', 'cloudpickle', 'packaging']);
+  await promisify(execFile)(micromamba, ['create', ...options, '--no-pyc', 'python=3.14', 'cloudpickle', 'packaging']);
   // Packages for all platforms are laid out for the system on which micromamba runs.
   const packages = path.join(prefix, 'Lib', 'site-packages');
   for (const folder of globSync('lib/python*/site-packages', { cwd: prefix }))
