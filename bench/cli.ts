@@ -5,7 +5,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { startGrid } from '#tests/support/grid.ts';
-import { LAUNCHER, SYSTEM_NODE } from '#tests/support/run-corpgrid.ts';
+import { LAUNCHER } from '#tests/support/run-corpgrid.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
 
@@ -31,10 +31,10 @@ async function measure(node: string, rounds: number, options: { cwd: string; env
 
 export const cli: Benchmark = {
   about: '`bin/corpgrid jobs` and a job of one trivial command, over an empty Node program, which loads no file and sends no request',
-  async run({ quick, note }) {
+  async run({ quick }) {
     const grid = await startGrid();
     const cwd = mkdtempSync(path.join(tmpdir(), 'corpgrid-cli-'));
-    // As from a shell: under npm the CLI takes a second process. Node 20 reads extra authorities at its start, which would triple the baseline.
+    // As from a shell: under npm the CLI takes a second process. Node may read extra authorities at its start, which would raise the baseline.
     const unset = { npm_lifecycle_script: undefined, NODE_COMPILE_CACHE: undefined, NODE_EXTRA_CA_CERTS: undefined };
     const env = { ...process.env, ...unset, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
     const figures: Record<string, number> = {};
@@ -42,15 +42,11 @@ export const cli: Benchmark = {
     const targets: Record<string, { atMost: number }> = {};
     try {
       await grid.startAgent('desk', { slots: 2 });
-      for (const node of new Set([process.execPath, SYSTEM_NODE])) {
-        const suffix = node === process.execPath ? '' : 'OfSystem';
-        note(`Node ${(await execute(node, ['--version'])).stdout.trim()}${suffix && ', that of the system'}`);
-        const msOf = await measure(node, quick ? 11 : 41, { cwd, env });
-        for (const name of Object.keys(PROGRAMS)) figures[`${name}${suffix}Ms`] = rounded(msOf(name));
-        for (const [name, atMost] of Object.entries(TARGETS)) {
-          ratios[`${name}ToEmptyNode${suffix}`] = rounded(msOf(name) / msOf('emptyNode'));
-          targets[`${name}ToEmptyNode${suffix}`] = { atMost };
-        }
+      const msOf = await measure(process.execPath, quick ? 11 : 41, { cwd, env });
+      for (const name of Object.keys(PROGRAMS)) figures[`${name}Ms`] = rounded(msOf(name));
+      for (const [name, atMost] of Object.entries(TARGETS)) {
+        ratios[`${name}ToEmptyNode`] = rounded(msOf(name) / msOf('emptyNode'));
+        targets[`${name}ToEmptyNode`] = { atMost };
       }
     } finally {
       await grid.end();

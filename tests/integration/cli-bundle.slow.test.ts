@@ -150,7 +150,7 @@ it('has every command that it lists', async () => {
   }
 });
 
-it('uses the HTTP proxy under the machine’s own Node', async () => {
+it('uses the HTTP proxy from the bundle', async () => {
   // The grid's address is another spelling of the proxy's, which tells a proxied request by its whole URL.
   const replies: Record<string, Reply> = {};
   const proxy = await scriptedHttp(replies);

@@ -343,7 +343,7 @@ it('runs one command with few modules and requests, and without `fetch`', async 
   ]);
 });
 
-it('keeps the spelling of numbers and the characters of Windows-1252 under the machine’s own Node', async () => {
+it('keeps the spelling of numbers and the characters of Windows-1252', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'rows.jsonl': '{"n":[1.50,12345678901234567890]}\n' });
   await writeFile(path.join(folder, 'rows.csv'), 'price\n5 \x80\n', 'latin1');
   expect((await corpgrid('run', '--csv', 'rows.csv', '--', 'echo', '{price}')).stdout).toBe('5 €\n');
