@@ -32,10 +32,13 @@ jobs:
       - name: Select the nightly tests
         if: github.event.schedule == '17 1 * * 1-6'
         run: echo "SELECTION=--nightly --changed-since $(git rev-list -1 --first-parent --before='36 hours ago' HEAD)" >> "$GITHUB_ENV"
+      - name: Install GCC 16, because Debian 12 has no compiler for C23
+        run: sudo "$CONDA/bin/conda" create --yes --prefix /opt/gcc --override-channels --channel conda-forge gcc=16 gxx=16
       # The tests create namespaces and mount overlays, so the container is privileged and /tmp is a volume.
       - name: Run .ci/run on Debian 12
         env:
           FLAGS: ${{ matrix.part != 'quick' && format('--full --part {0}/{1}', matrix.part, strategy.job-total) || '' }}
         run: >-
           docker run --rm --init --privileged --shm-size 2g --env CI --volume /tmp --volume /var/tmp --volume "$PWD:/checkout:ro"
-          node:26-bookworm sh -c "cp -r /checkout /corpgrid && /corpgrid/.ci/run $FLAGS ${SELECTION:-}"
+          --volume /opt/gcc:/opt/gcc:ro node:26-bookworm
+          sh -c "cp -r /checkout /corpgrid && PATH=/opt/gcc/bin:\$PATH /corpgrid/.ci/run $FLAGS ${SELECTION:-}"

@@ -19,6 +19,7 @@ import { refuseUrl } from '#runtime/files/local-path.ts';
 import { startView } from './capture/job-view.ts';
 import { listed } from './pack/amounts.ts';
 import { reviewCommand } from './pack/command-review.ts';
+import { packEnvironment } from './pack/environment/pack-environment.ts';
 import type { Captured } from './pack/environment/packed-environment.ts';
 import { withRealParent } from './pack/find-inputs.ts';
 import { type LeftOut, reportedLeftOut } from './pack/left-out.ts';
@@ -240,7 +241,6 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const merge = job.merge && { ...job.merge, module: mergeModule };
     const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));
     const from = job.from && [...new Set(job.from.map((name, n) => idOf(name, `from[${n}]`)))];
-    const { packEnvironment } = await import('./pack/environment/pack-environment.ts');
     const environment = await packEnvironment(packing, job);
     const capture = environment?.capture ?? startView(packing, job, environment);
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });

@@ -55,7 +55,9 @@ function locatedStack(error: SyntaxError): string {
     // It is the same error.
   }
   const stack = error.stack ?? error.message;
-  return stack.replace(/^(.+:\d+)\n[^]*?\n(?=SyntaxError)/, (_, place: string) => (place === 'unknown:1' ? '' : `${place}: `));
+  return stack.replace(/^(.+:\d+)\n[^]*?\n(?=SyntaxError)/, (_, place: string) =>
+    /^(unknown|<anonymous_script>):/.test(place) ? '' : `${place}: `,
+  );
 }
 
 /** Without the frames of Node and of the worker's own program, and with paths relative to the working directory. */

@@ -89,7 +89,7 @@ describeRealGridUi('every entry of the route table', (ui) => {
       const page = await ui.open('/', { key: (await ui.createKey({ name: role, role })).key });
       const forbidden: string[] = [];
       page.on('response', (response) => void (response.status() === 403 && forbidden.push(response.url())));
-      const adminButtons = /^(Drain|Revoke|Create a(?! secret)|Add (a )?machine|Pull|Load$|Unload)/;
+      const adminButtons = /^(Drain|Revoke|Create a(?! secret| login line)|Add (a )?machine|Pull|Load$|Unload)/;
       const submitterButtons = /^(Submit|New job|Pause|Resume|Run again|Retry|Delete|Ask|Send|Create a secret)/;
       await walk(
         page,
@@ -99,11 +99,12 @@ describeRealGridUi('every entry of the route table', (ui) => {
             ? [adminButtons, submitterButtons]
             : role === 'submitter'
               ? [adminButtons]
-              : [adminButtons, /^Create a/])
+              : [adminButtons, /^Create a(?! login line)/])
             expect.soft(await page.locator('main').getByRole('button', { name }).allInnerTexts(), view).toEqual([]);
         },
       );
-      expect(forbidden).toEqual([]);
+      // A submitter may open entities, but this one is the admin's.
+      expect([...new Set(forbidden)]).toEqual(role === 'submitter' ? [expect.stringContaining('/entities/note/')] : []);
     },
   );
 });

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { createPlainMachine, installNode } from '#tests/support/plain-machine.ts';
+import { createPlainMachine, installFromConda } from '#tests/support/plain-machine.ts';
 import { output, start, typeReadme } from '#tests/support/type-readme.ts';
 
 /** The first start on Debian 13, with the real package sources and the port 7070. The tests continue one another. */
@@ -32,7 +32,7 @@ it.each([
   { spec: 'nodejs>=26', needsOwnNode: false },
 ])('a new clone starts with conda-forge’s $spec, and runs a command', async ({ spec, needsOwnNode }) => {
   const prefix = `/opt/${spec.replace(/\W/, '-')}`;
-  installNode(path.join(machine.root, prefix), spec);
+  installFromConda(path.join(machine.root, prefix), spec);
   const shell = machine.login('user');
   await output(shell, `PATH=${prefix}/bin:$PATH; chmod -Rf u+w data; rm -rf data node_modules .programs ~/.config/corpgrid`);
   expect((await start(shell)).includes('Installing Node 26')).toBe(needsOwnNode);

@@ -7,7 +7,7 @@ import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 
 import { openShell, type Shell } from './shell.ts';
 
-/** A minimal Debian with only Node, npm, git and Python with `venv`, and without package lists. Making and entering it needs root. */
+/** A minimal Debian with only Node, npm, git, Python with `venv` and the README's Python, and without package lists. Making and entering it needs root. */
 
 /** Debian 13 has only apt's packages. Debian 12 ships Node 18, so it gets conda-forge's Node 20.17, the oldest that the launcher supports. */
 type Release = 'bookworm' | 'trixie';
@@ -32,8 +32,8 @@ exit`;
 
 const run = (program: string, ...args: string[]): string => execFileSync(program, args, { encoding: 'utf8', maxBuffer: 1 << 26 });
 
-/** Installs conda-forge's Node and npm into `folder`. */
-export function installNode(folder: string, spec: string): void {
+/** Installs a package of conda-forge into `folder`. */
+export function installFromConda(folder: string, spec: string): void {
   run('micromamba', 'create', '-qy', '--always-copy', '-p', folder, '--override-channels', '-c', 'conda-forge', spec);
 }
 
@@ -44,9 +44,12 @@ function buildBase(base: string, release: Release): void {
     // debootstrap cannot resolve the virtual packages that npm depends on.
     run('chroot', base, 'sh', '-c', 'apt-get update && apt-get install -y --no-install-recommends nodejs npm curl 2>&1');
   } else {
-    installNode(`${base}/opt/node`, 'nodejs=20.17');
+    installFromConda(`${base}/opt/node`, 'nodejs=20.17');
     for (const name of ['node', 'npm']) symlinkSync(`/opt/node/bin/${name}`, `${base}/usr/local/bin/${name}`);
   }
+  installFromConda(`${base}/opt/python`, 'python=3.15');
+  symlinkSync('/opt/python/bin/python3.15', `${base}/usr/local/bin/python3.15`);
+  copyFileSync(AUTHORITIES, `${base}/opt/python/ssl/cacert.pem`);
   run('useradd', '--root', base, '--create-home', '--uid', '1000', 'user');
   run('sh', '-c', 'rm -r "$0"/var/lib/apt/lists/* "$0"/var/cache/apt/archives/*.deb', base);
   writeFileSync(`${base}.complete`, '');
@@ -54,7 +57,7 @@ function buildBase(base: string, release: Release): void {
 
 /** The folder of the unchanged system, which is made at the first call. */
 export function plainDebian(release: Release = 'bookworm'): string {
-  const base = path.join(CACHE_FOLDER, `plain-${release}-2`);
+  const base = path.join(CACHE_FOLDER, `plain-${release}-3`);
   if (!existsSync(`${base}.complete`)) buildBase(base, release);
   return base;
 }

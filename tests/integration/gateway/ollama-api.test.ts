@@ -186,8 +186,9 @@ describe('Ollama’s API', () => {
 
   it('embeds a list that exceeds one task', async () => {
     const before = agent.asked.length;
-    expect((await post('/api/embed', { input: Array.from({ length: 5_000 }, String) })).body.embeddings).toHaveLength(5_000);
-    expect(agent.asked.slice(before).map(({ message }) => message.task.inputs.length)).toEqual([2_048, 2_048, 904]);
+    expect((await post('/api/embed', { input: Array.from({ length: 5_000 }, (_, n) => String(n)) })).body.embeddings).toHaveLength(5_000);
+    const asked = agent.asked.slice(before).flatMap(({ message }) => message.task.inputs);
+    expect([asked.length, new Set(asked).size]).toEqual([5_000, 5_000]);
   });
 
   it('computes embeddings', async () => {

@@ -72,7 +72,7 @@ describe('the exports of the package', () => {
   });
 });
 
-const FORMATTERS = ['parse-ms', 'pretty-bytes', 'pretty-ms'];
+const FORMATTERS = ['pretty-bytes', 'pretty-ms'];
 const FROM_SOURCES = "await (await import('./bin/main.ts')).runProgram()";
 
 describe('what is loaded', () => {

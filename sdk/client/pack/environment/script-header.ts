@@ -87,12 +87,3 @@ export function tomlOf(text: string, where: string, linesBefore = 0): unknown {
     });
   }
 }
-
-/** The Python script that a command starts: `./x.py`, or the first operand of `python`. Shell text counts if it begins in that way. */
-export function scriptOf(run: string | readonly string[]): string | undefined {
-  const [program = '', ...words] = typeof run === 'string' ? run.trim().split(/\s+/) : run;
-  if (program.endsWith('.py')) return program;
-  if (!/^python[\d.]*(\.exe)?$/.test(program)) return undefined;
-  const at = words.findIndex((word, n) => !word.startsWith('-') && !/^-[WX]$/.test(words[n - 1] ?? ''));
-  return at < 0 || words.slice(0, at).some((word) => /^-[a-zA-Z]*[cm]$/.test(word)) ? undefined : words[at];
-}

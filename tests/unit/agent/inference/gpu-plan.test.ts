@@ -168,7 +168,9 @@ it('reads the GPUs of a llama-server', () => {
 it('locks the same node-llama-cpp for the installed package as for a clone, without GPU binaries', () => {
   const [clone, engine] = ['', 'agent/engines/cpu/'].map((folder) => {
     const { packages } = JSON.parse(readFileSync(new URL(`../../../../${folder}package-lock.json`, import.meta.url), 'utf8'));
-    const own = Object.entries(packages as Record<string, { integrity: string }>).filter(([name]) => name.includes('node-llama-cpp'));
+    const own = Object.entries(packages as Record<string, { integrity: string }>).filter(([name]) =>
+      /node-llama-cpp(\/[^/]+)?$/.test(name),
+    );
     return own.map(([name, { integrity }]) => [name, integrity]);
   });
   expect(clone).not.toEqual([]);
