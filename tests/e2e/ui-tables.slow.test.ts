@@ -41,6 +41,8 @@ describeRealGridUi('tables and batches', (ui) => {
       '\ufeffid;Text;team;error\r\n+1;Müller;"MÜLLER\n\nWHO?";\r\n2;slow;"SLOW\n\nWHO?";\r\n',
     );
     await page.getByRole('row', { name: /completed/ }).waitFor();
+    await page.getByText('More options').click();
+    await page.getByLabel('Query', { exact: true }).waitFor();
     await checkView(page, 'table-form');
 
     await page.getByRole('main').getByRole('link', { name: 'Models', exact: true }).click();

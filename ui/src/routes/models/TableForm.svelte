@@ -22,7 +22,7 @@
   import FileDrop from '../jobs/new/FileDrop.svelte';
 
   /** The form of `corpgrid batches run --model`. */
-  const { model, kind }: { model: string; kind: ModelKind } = $props();
+  const { model, kind }: { model: string; kind: ModelKind | undefined } = $props();
   const { key } = useSession();
   const LABELS: Record<string, string> = { '--prompt': 'Prompt', '--ask': 'Question', '--choices': 'Choices', '--schema': 'JSON Schema', '--query': 'Query' };
   /** Patterns skip hidden files. */
@@ -86,6 +86,9 @@
       {#if generatesText(kind)}
         <NumberField label="Tokens of an answer" min={1} step={1} placeholder="1024" bind:value={form.maxTokens} />
         <TextField label="JSON Schema" rows={4} hint="Each field of its object becomes a column." bind:value={form.schema} />
+      {/if}
+      {#if kind === undefined}
+        <TextField label="Query" hint="Only for a reranker. The server has not said what kind this model is." bind:value={form.query} />
       {/if}
     </Fold>
     {#if step !== null}
