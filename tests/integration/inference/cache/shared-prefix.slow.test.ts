@@ -1,3 +1,5 @@
+import { randomUUID } from 'node:crypto';
+
 import type { Token } from 'node-llama-cpp';
 import { describe, expect, it } from 'vitest';
 
@@ -13,6 +15,8 @@ import { type Completed, draftingEngine, draftsOf, FEW_LETTERS } from '../drafts
 const SAMPLING = { maxTokens: 4, temperature: 0, topP: 1, seed: 1, stop: [], logitBias: FEW_LETTERS, logprobs: 0 };
 /** Each character is a token, and no part repeats. */
 const DOCUMENT = Array.from({ length: 300 }, (_, n) => (1_000 + n * 7919).toString(36).slice(-3)).join('');
+/** The tokens of the template before the first message's text. */
+const HEADER = 7;
 const PIECE = 256;
 const FLEX = { priority: -1 };
 
@@ -48,14 +52,32 @@ async function replica(write: (file: string) => void, contextSize = 2_048) {
   const engine = await draftingEngine({ write, contextSize, sequences: 4, change });
   const ask = (request: GenerationRequest, tenant = 'ours'): Promise<Completed> => engine.complete(request, false, true, tenant);
 
-  /** Compares a reply with a fresh computation, and audits it. */
+  /**
+   * Repeats a request with no other beside it, and with as much of its prompt cached. On a CPU, a short batch has another attention kernel
+   * than a long one, which alone can move a log-probability by more than the fixed part of the audit's tolerance.
+   */
+  async function repeatAlone(request: GenerationRequest, cached: number): Promise<Completed> {
+    const tenant = randomUUID();
+    const content = request.messages?.[0]?.content ?? '';
+    const earlier = cached - HEADER < content.length ? `${content.slice(0, cached - HEADER)}#` : content;
+    if (cached > 0) await ask({ ...request, messages: [{ role: 'user', content: earlier }] }, tenant);
+    return ask(request, tenant);
+  }
+
+  /** Compares a reply with computations that share nothing, and audits it with its likelihoods. */
   async function expectCorrect(request: GenerationRequest, reply: Completed): Promise<void> {
     const fresh = await ask({ ...request, deterministic: true }, 'fresh');
     expect(reply.ids).toEqual(fresh.ids);
-    const gaps = fresh.logprobs.map(({ logprob }, at) => Math.abs(logprob - (reply.logprobs[at]?.logprob ?? Infinity)));
-    expect(gaps).toHaveLength(request.sampling.maxTokens);
-    expect(Math.max(...gaps)).toBeLessThan(MAX_LIKELIHOOD_GAP);
-    expect(Math.max(...(await engine.audit({ kind: 'audit', request, tokens: reply.ids, outcome: 'length' })))).toBeLessThan(MAX_GAP);
+    expect(fresh.logprobs).toHaveLength(request.sampling.maxTokens);
+    const gapTo = ({ logprobs }: Completed): number =>
+      Math.max(...logprobs.map(({ logprob }, at) => Math.abs(logprob - (reply.logprobs[at]?.logprob ?? Infinity))));
+    const unshared = gapTo(fresh) < MAX_LIKELIHOOD_GAP ? fresh : await repeatAlone(request, cachedOf(reply));
+    expect(gapTo(unshared)).toBeLessThan(MAX_LIKELIHOOD_GAP);
+    const likelihoods = 'proof' in reply.end ? reply.end.proof?.likelihoods : undefined;
+    const audited = await engine.audit({ kind: 'audit', request, tokens: reply.ids, outcome: 'length', likelihoods });
+    expect(Math.max(...audited.splice(0, reply.ids.length + 1))).toBeLessThan(MAX_GAP);
+    // A hybrid model signs no likelihoods.
+    expect(audited.map((gap) => gap < MAX_LIKELIHOOD_GAP)).toEqual(likelihoods === undefined ? [] : [true]);
   }
 
   /** Resolves with the result of `action`, which runs when a sequence is about to read its second piece. */
