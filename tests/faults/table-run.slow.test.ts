@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFile, readFile } from 'node:fs/promises';
+import { appendFile, readFile, rename } from 'node:fs/promises';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 
@@ -56,6 +56,12 @@ it('every row gets exactly one answer, although the client, a machine and the co
   expect(again).toMatchObject({ code: 1, stderr: expect.stringContaining('line 123: there is no text') });
   expect(JSON.parse(again.stdout)).toMatchObject({ rows: 122, reused: 120, sent: 1, failed: 1 });
   for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...COMMAND, '--table', name)).toMatchObject({ code: 2 });
+
+  // A corrected table is never replaced.
+  await appendFile(path.join(folder, 'out.csv'), 'my note\r\n');
+  expect(await corpgrid(...COMMAND)).toMatchObject({ code: 2, stderr: expect.stringContaining('out.csv has changed') });
+  await rename(path.join(folder, 'out.csv'), path.join(folder, 'corrected.csv'));
+  expect(JSON.parse((await corpgrid(...COMMAND, '--json')).stdout)).toMatchObject({ reused: 121, sent: 0 });
 
   await grid.client.configureModel('echo', { system: 'Be brief.' });
   expect(JSON.parse((await corpgrid(...COMMAND, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });

@@ -30,7 +30,7 @@ import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
 import type { TableOptions } from './batch-table.ts';
-import { withGrid } from './job-commands.ts';
+import { once, repeated, withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
 interface RunOptions extends Omit<TableOptions, 'model' | 'limit' | 'maxTokens'> {
@@ -68,8 +68,6 @@ const TABLE_FLAGS = [
   'table',
 ] as const;
 
-const repeatable = (value: string, earlier: readonly string[] = []): string[] => [...earlier, value];
-
 export function batchCommands(program: Command): void {
   const batches = program.command('batches').description('run batches of model requests on spare capacity');
   withGrid(batches.command('list', { isDefault: true }).description('list batches with their progress'))
@@ -85,12 +83,12 @@ export function batchCommands(program: Command): void {
   withGrid(batches.command('run').argument('[file]', 'a file with one request per line, in the format of OpenAI’s Batch API'))
     .description('ask a model about each row of a table or each file, or run a file of requests')
     .option('--model <name>', 'model to ask about the rows of --csv or --jsonl, or the files of --each')
-    .option('--csv <file>', 'table with a header; its columns are placeholders')
-    .option('--jsonl <file>', 'file with a JSON object on each line; its fields are placeholders')
-    .option('--each <glob>', 'text files, with the placeholders {text}, {file}, {name}, {stem} and {dir}; repeatable', repeatable)
+    .option('--csv <file>', 'table with a header; its columns are placeholders', once)
+    .option('--jsonl <file>', 'file with a JSON object on each line; its fields are placeholders', once)
+    .option('--each <glob>', 'text files, with the placeholders {text}, {file}, {name}, {stem} and {dir}; repeatable', repeated)
     .option('--prompt <text>', 'what the model reads of a row, with placeholders such as {Text} (default for --each: {text})')
-    .option('--ask <column=question>', 'question that follows the prompt, and the column of its answers; repeatable', repeatable)
-    .option('--choices <column=a,b>', 'allowed answers of a column; repeatable', repeatable)
+    .option('--ask <column=question>', 'question that follows the prompt, and the column of its answers; repeatable', repeated)
+    .option('--choices <column=a,b>', 'allowed answers of a column; repeatable', repeated)
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
     .option('--limit <n>', 'ask only about the first rows')

@@ -1,4 +1,4 @@
-import { type Command, Option } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { printJob } from '#bin/terminal/job-summary.ts';
@@ -36,6 +36,12 @@ export function withGrid(command: Command): Command {
 }
 
 export const PRUNE = ['--prune', 'delete the files that only earlier jobs wrote to the same s3:// prefix'] as const;
+
+/** A second value would otherwise silently replace the first. */
+export function once(value: string, earlier: string | undefined): string {
+  if (earlier !== undefined) throw new InvalidArgumentError('This option can be given only once.');
+  return value;
+}
 
 export function repeated(value: string, earlier: readonly string[] = []): string[] {
   return [...earlier, value];

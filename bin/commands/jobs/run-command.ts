@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 
-import { PRUNE, repeated, withGrid, withNotify } from './job-commands.ts';
+import { once, PRUNE, repeated, withGrid, withNotify } from './job-commands.ts';
 import type { RunOptions } from './run/run-options.ts';
 
 const EXAMPLES = `Examples:
@@ -12,12 +12,6 @@ const EXAMPLES = `Examples:
 Placeholders in the command, --env and --output: {shard} and {shards}, and those of the shard source.
 No shell is involved unless the command is one. The shards' standard output is printed in order.
 `;
-
-/** A second value would otherwise silently replace the first. */
-function once(value: string, earlier: string | undefined): string {
-  if (earlier !== undefined) throw new InvalidArgumentError('This option can be given only once.');
-  return value;
-}
 
 function variable(text: string, earlier: readonly string[] = []): string[] {
   if (text.includes('=')) return [...earlier, text];

@@ -2,8 +2,8 @@ import { quotedCell } from '#contract/csv.ts';
 import { MAX_BATCH_LINE_BYTES } from '#contract/inference/batch-limits.ts';
 import { FILE_NAMES } from '#contract/jobs/shard-table.ts';
 import { spelledText } from '#contract/spelled-json.ts';
-import { GridError } from '#runtime/errors.ts';
-import { isUtf8, path, readChunks } from '#runtime/files/file-platform.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { isUtf8, path, readChunks, realpathSync } from '#runtime/files/file-platform.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 
 import { sizeText } from '../pack/amounts.ts';
@@ -33,6 +33,8 @@ export interface InputRow {
   readonly text: string;
   /** Why it cannot be sent. */
   readonly problem?: string;
+  /** It only separates other rows, and is repeated without an answer or an error. */
+  readonly isBlank?: boolean;
 }
 
 export interface InputTable {
@@ -82,14 +84,15 @@ async function readCsv(source: TextSource, wanted: readonly string[]): Promise<I
   function textOf({ line, cells }: CsvRecord): string {
     const text = lines.slice(line - 1, line - 1 + linesOf(cells)).join('');
     // The only cell of a row may contain the new delimiter.
-    const isBare = delimiter !== first?.delimiter && !text.startsWith('"');
+    const isBare = delimiter !== first?.delimiter && text.startsWith(cells[0] ?? '');
     return (
       (isBare ? cells.map((cell) => quotedCell(cell)).join(delimiter) : text.replace(LINE_END, '')) + delimiter.repeat(width - cells.length)
     );
   }
   const rows = records.map((record) => {
-    if (usedWidthOf(record.cells) > 0) checkRecord(record, header, source.name);
-    return { where: `line ${record.line}`, values: record.cells, text: textOf(record) };
+    const isEmpty = usedWidthOf(record.cells) === 0;
+    if (!isEmpty) checkRecord(record, header, source.name);
+    return { where: `line ${record.line}`, values: record.cells, text: textOf(record), isBlank: isEmpty && header.usedWidth > 1 };
   });
   const names = first.cells.slice(0, header.usedWidth).map(columnNameOf);
   const lineEnd = LINE_END.exec(lines[first.line - 2 + linesOf(first.cells)] ?? '')?.[0] ?? '\n';
@@ -124,7 +127,10 @@ async function readFiles(packing: Packing, patterns: readonly string[]): Promise
   const secrets = await withholdSecrets(packing, matched);
   packing.warnings.push(...leftOutLines(packing.leftOut.filter((entry) => !TOOL_FILE.test(entry.path))));
   const rows: InputRow[] = [];
-  for (const { path: file, location, size } of found.filter((each) => !secrets.has(each.path))) {
+  for (const { path: place, location, size } of found.filter((each) => !secrets.has(each.path))) {
+    // The place of a file outside the folder exists only in a job.
+    const isAtPlace = ifPossible(() => realpathSync(path.resolve(packing.folder, place)) === realpathSync(location)) === true;
+    const file = isAtPlace ? place : path.relative(packing.folder, location).replaceAll(path.sep, '/');
     const name = path.basename(file);
     const values = [file, name, name.replace(/(?<=.)\.[^.]*$/s, ''), path.dirname(file)];
     const row = { where: file, values, text: JSON.stringify({ file }) };

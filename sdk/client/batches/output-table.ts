@@ -33,13 +33,10 @@ function* jsonLines({ columns, rows, csv }: InputTable, names: readonly string[]
     yield `{${[...fieldsOf(row), ...added(n).map((cell, at) => field(names[at], cell?.json ?? 'null'))].join(',')}}\n`;
 }
 
-/** A CSV input decides the delimiter, and its rows are repeated as they were written. */
-function* csvLines(
-  { columns, rows, csv }: InputTable,
-  names: readonly string[],
-  added: AddedCells,
-  format: TableFormat,
-): Generator<string> {
+/** A CSV input decides the delimiter unless tabs are asked for, and its rows are repeated as they were written. */
+function* csvLines(table: InputTable, names: readonly string[], added: AddedCells, format: TableFormat): Generator<string> {
+  const { columns, rows } = table;
+  const csv = format === 'tsv' && table.csv?.delimiter !== '\t' ? undefined : table.csv;
   const { delimiter = format === 'tsv' ? '\t' : ',', lineEnd = '\r\n' } = csv ?? {};
   const joined = (cells: readonly string[]): string => columns.map((_, at) => quotedCell(cells[at] ?? '', delimiter)).join(delimiter);
   const line = (own: string, texts: readonly string[]): string =>

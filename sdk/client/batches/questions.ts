@@ -1,6 +1,7 @@
 import { fillPlaceholders, placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
 import { isRecord, parseJson } from '#contract/json-value.ts';
 import { parseSpelled } from '#contract/spelled-json.ts';
+import { nearest } from '#contract/unknown-fields.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { BATCH_ENDPOINTS, type CallableModel } from '../api/models.ts';
@@ -46,7 +47,7 @@ export interface Questions {
 export const CUT = 'cut';
 export const DEFAULT_MAX_TOKENS = 1024;
 const DEFAULT_COLUMN = 'answer';
-/** Other text between braces, such as an example of JSON, stays as it is. */
+/** Other text between braces, such as an example of JSON, stays as it is, unless it resembles the name of a column. */
 const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
 
 /** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
@@ -174,7 +175,9 @@ export function rowFiller(
   const positionOf = (written: string): number => all.indexOf(resolve(written) ?? written);
   const named = names.filter((name) => name !== '').map((name) => `{${name}}`);
   const fix = `write one of ${listed(named, 20)}`;
-  const unknown = placeholdersOf(flags).find((name) => NAME.test(name.trim()) && positionOf(name) < 0);
+  const unusual = names.filter((name) => name !== '' && !NAME.test(name));
+  const isName = (name: string): boolean => NAME.test(name.trim()) || nearest(name, unusual) !== undefined;
+  const unknown = placeholdersOf(flags).find((name) => isName(name) && positionOf(name) < 0);
   if (unknown !== undefined) throw badFlag('--prompt', `{${unknown}} is not a placeholder of this table`, fix);
   const positionsIn = (some: QuestionFlags): number[] =>
     placeholdersOf(some)

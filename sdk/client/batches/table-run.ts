@@ -30,7 +30,7 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
 
 /** What a caller may keep for the next run. */
 export interface StoredAnswers {
-  /** The ended batches that need not be read again. */
+  /** The ended batches whose answers are all among these, so that they need not be read again. */
   readonly batches: readonly string[];
   /** By `custom_id`. */
   readonly answers: ReadonlyMap<string, string>;
@@ -89,13 +89,13 @@ export class TableRun {
   readonly #requests = new Map<string, readonly [row: number, question: Question]>();
   readonly #answers = new Map<string, string>();
   readonly #problems = new Map<string, Problem>();
-  /** The batches of this table that the grid had at the start, and those created since. */
-  readonly #known = new Map<string, Batch>();
+  readonly #collected = new Set<string>();
 
   constructor(host: TableHost, plan: Plan) {
     this.#host = host;
     this.#plan = plan;
-    this.#rows = plan.table.rows.map(({ problem }, row) => {
+    this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
+      if (isBlank === true) return [];
       const fill = plan.fillerOf(row);
       if (problem !== undefined || fill === null) return problem ?? 'there is no text for the prompt';
       return plan.questions.all.map((question) => {
@@ -115,22 +115,22 @@ export class TableRun {
     const missing = new Set(this.#requests.keys());
     for (const [id, answer] of stored.answers) if (missing.delete(id)) this.#answers.set(id, answer);
     const { api, follow, onProgress } = this.#host;
+    const isAllKept = this.#answers.size === stored.answers.size;
+    const running: Batch[] = [];
     for (const found of await this.#retry(() => this.#listBatches())) {
       const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
-      this.#known.set(batch.id, batch);
-      if (!hasEnded(batch) || stored.batches.includes(batch.id) || this.#answers.size === this.#requests.size) continue;
+      if (!hasEnded(batch)) running.push(batch);
+      else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
       // Its files may have been deleted. The requests are then sent again.
-      await this.#retry(() => this.#collect(batch.output_file_id)).catch(() => {});
+      else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collect(batch)).catch(() => {});
     }
     this.#problems.clear();
     for (const id of this.#answers.keys()) missing.delete(id);
     this.counts.reused = this.#answers.size;
-    for (const batch of this.#known.values()) if (!hasEnded(batch) && missing.size > 0) await this.#join(batch, missing);
+    for (const batch of running) if (missing.size > 0) await this.#join(batch, missing);
     for (const lines of this.#parts(missing)) {
       onProgress(`sending ${counted(missing.size, 'request')}`);
-      const batch = await this.#submit(lines);
-      this.#known.set(batch.id, batch);
-      this.batches = [...this.batches, batch];
+      this.batches = [...this.batches, await this.#submit(lines)];
       this.counts.sent += lines.length;
     }
   }
@@ -147,17 +147,16 @@ export class TableRun {
     };
     await follow(poll, (isOver) => isOver);
     for (const batch of this.batches) {
-      await this.#retry(() => this.#collect(batch.output_file_id));
+      await this.#retry(() => this.#collect(batch));
       await this.#retry(async () => {
         for await (const line of linesOfFile<ResponseLine>(api, batch.error_file_id)) this.#problems.set(line.custom_id, failureOf(line));
       });
-      this.#known.set(batch.id, batch);
     }
   }
 
   /** The answers of this run's rows. */
   get stored(): StoredAnswers {
-    return { batches: [...this.#known.values()].filter(hasEnded).map(({ id }) => id), answers: this.#answers };
+    return { batches: [...this.#collected], answers: this.#answers };
   }
 
   /** One for each row that lacks an answer. */
@@ -174,7 +173,7 @@ export class TableRun {
     const notes = failureLines(this.failures());
     if (notes.length === 0) return [];
     notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
-    if (kind === null && this.#answers.size === 0)
+    if (kind === null && this.#answers.size === 0 && this.batches.length > 0)
       notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);
     return notes;
   }
@@ -217,10 +216,12 @@ export class TableRun {
     return data.filter(({ metadata }) => metadata?.['table'] === this.#plan.metadata.table);
   }
 
-  async #collect(file: string | null): Promise<void> {
+  async #collect(batch: Batch): Promise<void> {
     const { fingerprint } = this.#plan.model;
-    for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#host.api, file)) {
+    let hasOthers = false;
+    for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#host.api, batch.output_file_id)) {
       const [, question] = this.#requests.get(id) ?? [];
+      hasOthers ||= question === undefined;
       if (question === undefined || this.#answers.has(id)) continue;
       const isOther = (response?.model_fingerprint ?? fingerprint) !== fingerprint;
       const answer = isOther ? { reason: 'the model or its settings were changed during the run' } : answerOf(response?.body ?? {});
@@ -228,6 +229,7 @@ export class TableRun {
       else if (question.cells(answer) === undefined) this.#problems.set(id, { reason: 'the answer is not a JSON object' });
       else this.#answers.set(id, answer);
     }
+    if (!hasOthers) this.#collected.add(batch.id);
   }
 
   /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */

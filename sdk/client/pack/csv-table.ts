@@ -1,4 +1,5 @@
 import { CsvError, parse } from 'csv-parse';
+import { parse as parseWhole } from 'csv-parse/sync';
 
 import { MAX_COLUMNS, MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -13,6 +14,8 @@ import type { ReadRows, RowSink } from './table-writer.ts';
 const SAMPLE_LINES = 200;
 const MAX_NAME_LENGTH = 200;
 const QUOTING = 'put quotes around a value that contains the delimiter or a quote, and double the quotes inside it';
+/** A value with spaces around its quotes, or one that may have taken in the following rows. It must pass the strict parser. */
+const MEANT_AS_QUOTED = /^\s+"|^".*(\n|"\s+$)/s;
 
 export interface CsvRecord {
   readonly line: number;
@@ -145,13 +148,15 @@ function recordParser(
 ): (lines: readonly string[] | null) => Promise<CsvRecord[]> {
   const records: CsvRecord[] = [];
   let line = skip + 1;
+  const options = { delimiter, record_delimiter: '\n', relax_column_count: true, trim: isPadded, max_record_size: maxRowBytes };
   const parser = parse({
-    delimiter,
-    record_delimiter: '\n',
-    relax_column_count: true,
-    trim: isPadded,
-    max_record_size: maxRowBytes,
-    on_record(cells: string[]) {
+    ...options,
+    // Free text has quotes that nobody has escaped, as in `5" disk`.
+    relax_quotes: true,
+    raw: true,
+    on_record(given: unknown) {
+      const { record: cells, raw } = given as { record: string[]; raw: string };
+      if (cells.some((cell) => MEANT_AS_QUOTED.test(cell))) parseWhole(raw, options);
       records.push({ line, cells, delimiter });
       line += linesOf(cells);
       return null;

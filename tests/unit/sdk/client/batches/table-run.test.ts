@@ -78,9 +78,22 @@ describe('the table that comes back', () => {
     ['a title and sep=', 'sep=|\nTickets\n\nid|text\n1|a\n', 'sep=|\nTickets\n\nid|text|answer|error\n1|a|A|\n'],
     ['unnamed and ragged columns', ',text,\n0,a\n1,b,,\n\n2,c,\n,,\n', ',text,,,answer,error\n0,a,,,A,\n1,b,,,B,\n2,c,,,C,\n'],
     ['taken names', 'text,answer,error\na,1,2\n', 'text,answer,error,result.answer,result.error\na,1,2,A,\n'],
+    ['an empty row', 'n;text\n1;a\n;\n2;b\n', 'n;text;answer;error\n1;a;A;\n;;;\n2;b;B;\n'],
+    ['bare quotes', 'n\ttext\n1\ta 5" disk\n', 'n\ttext\tanswer\terror\n1\ta 5" disk\t"A 5"" DISK"\t\n'],
+    ['bare quotes in one column', 'text\n"a" b, c\nd\n', 'text,answer,error\n"""a"" b, c","""A"" B, C",\nd,D,\n'],
     ['one column', 'text\na, b\nc\n', 'text,answer,error\n"a, b","A, B",\nc,C,\n'],
   ])('keeps a CSV file with %s', async (_what, input, output) => {
     expect(await fakeGrid().run({ 't.csv': input })).toMatchObject({ text: output, failures: [] });
+  });
+
+  it('has tabs if they are asked for', async () => {
+    expect((await fakeGrid().run({ 't.csv': 'n,text\n1,"a b"\n' }, {}, 'tsv')).text).toBe('n\ttext\tanswer\terror\r\n1\ta b\tA B\t\r\n');
+  });
+
+  it('names a file outside the folder by a path that leads to it', async () => {
+    const other = await temporaryFolder('other');
+    await writeFiles(other, { 'o.txt': 'o' });
+    expect((await fakeGrid().run({}, { each: [`${other}/*.txt`] })).text).toContain(`../${other.split('/').at(-1)}/o.txt,O,`);
   });
 
   it('has an encoding that Excel reads like that of the input', async () => {
@@ -167,6 +180,7 @@ it('names a batch after its files, and finds its answers after one was added', a
 
 it.each<[string, Partial<TableFlags>, string]>([
   ['n,text\n1,a\n', { prompt: '{n} costs ${txet}' }, '{txet} is not a placeholder'],
+  ['Q1: Comment,text\n1,a\n', { prompt: '{text} {Q1: Coment}' }, '{Q1: Coment} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: '{txet}' }, '{txet} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: 'Answer like {"a": 1}' }, 'has no placeholder'],
   ['n,text\n1,a\n', { ask: ['Which team?'] }, 'is not a column'],
@@ -206,6 +220,13 @@ describe('a repeated run', () => {
     );
     expect(again.text).toBe('n,text,answer,error\n0,new,now,\n1,a,ok,\n2,cut,now,\n');
     expect(grid.sent.map(promptOf)).toEqual(['new', 'cut']);
+  });
+
+  it('finds the answers of rows that a run in between did not have', async () => {
+    const grid = fakeGrid();
+    let stored;
+    for (const texts of ['ab', 'a', 'a', 'abc', 'c', 'abc']) ({ stored } = await grid.run(table(...Array.from(texts)), {}, 'csv', stored));
+    expect(grid.sent.map(promptOf)).toEqual(['a', 'b', 'c']);
   });
 
   it('does not reuse the answers of a replaced model', async () => {

@@ -39,6 +39,11 @@ describe.each([
     expect(await valuesOf(await pack(csv, words))).toEqual(CLEAN);
   });
 
+  it('keep quotes that nobody has escaped', async () => {
+    const job = await pack('rate\tmode\n5" disk\t"Hi" he said\n1\t"""a""\nb"\n', words);
+    expect(await rowsOf(job)).toMatchObject([{ values: ['5" disk', '"Hi" he said'] }, { values: ['1', '"a"\nb'] }]);
+  });
+
   it('keep decimal commas, quoted line breaks and spaces', async () => {
     const job = await pack('rate;mode\r\n0,1;"a;\r\n""b"""\r\n2,5; c \r\n', words);
     expect(await rowsOf(job)).toMatchObject([
@@ -95,6 +100,7 @@ describe('a CSV file', () => {
     ['line 3 of a.csv repeats the header', 'rate,mode\n1,a\nrate,mode\n2,b\n'],
     ['line 3 of a.csv has a quote that is never closed', 'rate,mode\n1,a\n2,"b\n3,c\n'],
     ['line 2 of a.csv has a stray or unclosed quote', 'rate,mode\n1,"a\n2,"b"\n'],
+    ['line 3 of a.csv has a stray or unclosed quote', 'rate,mode\n1,a\n2, "b"\n'],
     ['line 2 of a.csv has a value longer than 100 KiB', `rate,mode\n1,${'x'.repeat(102_401)}\n`],
     ['line 2 of a.csv is longer than 256 KiB', `rate,mode\n1,${'x'.repeat(300_000)}\n`],
   ])('is refused with: %s', async (message, csv) => {
