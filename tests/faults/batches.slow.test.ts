@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
-import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -84,8 +85,12 @@ it('a damaged output in the agent’s journal costs only its own shard', async (
   // Only the stalled batch is left when every shard has an accepted or a waiting output.
   await expect.poll(async () => (await grid.client.outputs(id)).length + waiting().length).toBe(SHARDS);
   await agent.kill();
-  const [oldest] = waiting().sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
-  const file = path.join(grid.folder, oldest);
+  // The agent does not read an output again that has reached the store.
+  const isStored = (file: string) => existsSync(objectFile(path.join(grid.folder, 'data/objects'), hash('sha256', readFileSync(file))));
+  const [file] = waiting()
+    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+    .map((name) => path.join(grid.folder, name))
+    .filter((one) => !isStored(one));
   writeFileSync(file, readFileSync(file).fill(0, 1_000, 2_000));
   ofAgent.cut();
   await startAgent();
