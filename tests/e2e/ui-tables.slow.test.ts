@@ -45,6 +45,20 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('Query', { exact: true }).waitFor();
     await checkView(page, 'table-form');
 
+    const tabs = { name: 'more.txt', mimeType: 'text/plain', buffer: Buffer.from('id\tText\n1\ta\n2\tb\n3\tc\n') };
+    await page.getByLabel('Files to add').setInputFiles(tabs);
+    await button('Run').click();
+    await page.getByText('tickets.csv is a table, so it must be the only file').waitFor();
+    await page.reload();
+    await page.getByLabel('Files to add').setInputFiles(tabs);
+    await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
+    await page.getByLabel('New column').fill('team');
+    await button('Run').click();
+    await page.getByText('Write the question for the column "team"').waitFor();
+    await page.getByLabel('Question', { exact: true }).fill('who?');
+    await button('Run').click();
+    await page.getByText('3 of 3 rows answered').waitFor();
+
     await page.getByRole('main').getByRole('link', { name: 'Models', exact: true }).click();
     await page.getByRole('heading', { name: 'Models', exact: true }).waitFor();
     expect(await download('Responses of tickets.csv')).toContain('SLOW');

@@ -125,9 +125,11 @@ async function readFiles(packing: Packing, patterns: readonly string[]): Promise
   const named = new Set(patterns.map((pattern) => placeOf(packing, path.resolve(packing.folder, pattern))));
   const matched = found.filter((file) => !named.has(file.path));
   const secrets = await withholdSecrets(packing, matched);
-  packing.warnings.push(...leftOutLines(packing.leftOut.filter((entry) => !TOOL_FILE.test(entry.path))));
+  const isWanted = (file: string): boolean =>
+    !TOOL_FILE.test(file) && !secrets.has(file) && !packing.locations.includes(path.resolve(packing.folder, file));
+  packing.warnings.push(...leftOutLines(packing.leftOut.filter((entry) => isWanted(entry.path))));
   const rows: InputRow[] = [];
-  for (const { path: place, location, size } of found.filter((each) => !secrets.has(each.path))) {
+  for (const { path: place, location, size } of found) {
     // The place of a file outside the folder exists only in a job.
     const isAtPlace = ifPossible(() => realpathSync(path.resolve(packing.folder, place)) === realpathSync(location)) === true;
     const file = isAtPlace ? place : path.relative(packing.folder, location).replaceAll(path.sep, '/');
@@ -135,6 +137,7 @@ async function readFiles(packing: Packing, patterns: readonly string[]): Promise
     const values = [file, name, name.replace(/(?<=.)\.[^.]*$/s, ''), path.dirname(file)];
     const row = { where: file, values, text: JSON.stringify({ file }) };
     try {
+      if (secrets.has(place)) throw new GridError('BAD_SPEC', 'the file looks secret, and is sent only if it is given by its name');
       if (size > MAX_BATCH_LINE_BYTES) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_BATCH_LINE_BYTES)}`);
       const bytes = await joinChunks(readChunks(location));
       const source = { name: file, bytes: [bytes], warn: (text: string) => void packing.warnings.push(text) };

@@ -26,7 +26,7 @@ export interface ResponseLine {
   readonly error: ResponseBody['error'];
 }
 
-/** `where` names a request or a row. Failures with the same `code` are reported together; the default is the reason. */
+/** `where` names a request or a row. */
 export interface Failure {
   readonly where: string;
   readonly reason: string;
@@ -60,9 +60,9 @@ export function isCut({ choices = [], incomplete_details: incomplete }: Response
   return incomplete?.reason === 'max_output_tokens' || choices.some((choice) => choice.finish_reason === 'length');
 }
 
-/** One line for each of the most frequent kinds of failure, with the reason of its first case. */
+/** One line for each of the most frequent reasons. Those that differ only in numbers are reported with those of the first case. */
 export function failureLines(failures: readonly Failure[]): string[] {
-  const groups = [...Map.groupBy(failures, ({ code, reason }) => code ?? reason).values()].sort((a, b) => b.length - a.length);
+  const groups = [...Map.groupBy(failures, ({ reason }) => reason.replaceAll(/\d+/g, '')).values()].sort((a, b) => b.length - a.length);
   const lines = groups.slice(0, MAX_REASONS).map((group) => {
     const places = [...new Set(group.map(({ where }) => where))];
     return `${listed(places, 3)}: ${group[0]?.reason}`;

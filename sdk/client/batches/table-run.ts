@@ -63,7 +63,11 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const table = await readInputTable(packing, given, placeholdersOf(flags));
   const places = table.rows.map(({ where }) => where);
   const name = csv ?? jsonl ?? listed(places, 1);
-  const metadata = { table: digestOf(model.fingerprint, flags.prompt, csv ?? jsonl ?? each), model: model.id, name: name.slice(0, 200) };
+  const metadata = {
+    table: digestOf(model.fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]),
+    model: model.id,
+    name: name.slice(0, 200),
+  };
   const fillerOf = rowFiller(table, flags);
   return new TableRun(host, { model, questions, table: { ...table, rows: table.rows.slice(0, limit) }, fillerOf, metadata });
 }

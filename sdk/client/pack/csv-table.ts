@@ -31,7 +31,7 @@ interface Header extends CsvRecord {
   readonly usedWidth: number;
 }
 
-/** One shard for each row, with every named column as a value. `wanted` are the job's placeholders, which help to find the header. */
+/** One shard for each row, with every column as a value. `wanted` are the job's placeholders, which help to find the header. */
 export async function readCsv(packing: Packing, source: TextSource, wanted: readonly string[], table: RowSink): Promise<ReadRows> {
   const { name, warn } = source;
   const unnamed = new Set<number>();
@@ -43,7 +43,7 @@ export async function readCsv(packing: Packing, source: TextSource, wanted: read
       const usedWidth = usedWidthOf(cells);
       if (usedWidth === 0) continue;
       if (header === undefined) {
-        header = headerOf(record, source, wanted);
+        header = withUnnamed(headerOf(record, source, wanted), records);
         review = new CsvReview(name, header.names, wanted);
         continue;
       }
@@ -67,6 +67,15 @@ export async function readCsv(packing: Packing, source: TextSource, wanted: read
   return { columns: header.names, packs: [], csv: { delimiter: delimiterOf(header), columns: header.names.length } };
 }
 
+/** Names the columns that have values in the first `records` but no name, such as the index that pandas and R write. */
+function withUnnamed(header: Header, records: readonly CsvRecord[]): Header {
+  const all = header.cells.slice(0, header.usedWidth).map((cell, at) => {
+    const name = `column ${at + 1}`;
+    return columnNameOf(cell) || (!header.names.includes(name) && records.some(({ cells }) => cells[at]?.trim()) ? name : '');
+  });
+  return { ...header, names: all.filter((name) => name !== ''), positions: all.flatMap((name, at) => (name === '' ? [] : at)) };
+}
+
 /** The delimiter for more columns. A table of one column has shown none. */
 export function delimiterOf({ cells, delimiter }: CsvRecord): string {
   return cells.length === 1 && delimiter === '\t' ? ',' : delimiter;
@@ -81,7 +90,7 @@ export function checkRecord({ line, cells }: CsvRecord, header: Header, name: st
     throw lineError(name, line, problem, `give every row one field per column, and remove titles and notes; ${QUOTING}`);
   }
   const values = positions.map((at) => cells[at] ?? '');
-  if (names.length > 1 && values.every((value, n) => value === names[n])) {
+  if (names.length > 1 && positions.every((at) => cells[at] === columnNameOf(header.cells[at] ?? ''))) {
     throw lineError(name, line, 'repeats the header', 'remove that line');
   }
   return values;
@@ -132,9 +141,10 @@ export async function* readRecords(
       source.warn(`the header of ${source.name} is in line ${layout.skip + 1}; the text above it was skipped as a title`);
     }
     const parser = recordParser(source.name, layout, maxRowBytes);
-    yield await parser(sample.slice(layout.skip));
-    for await (const lines of batches) yield await parser(lines);
-    yield await parser(null);
+    // The parser holds a line back, which the first batch of a short file must have.
+    const first = await parser(sample.slice(layout.skip));
+    for await (const lines of batches) yield first.splice(0).concat(await parser(lines));
+    yield first.concat(await parser(null));
   } finally {
     await batches.return(undefined);
   }

@@ -3,6 +3,7 @@
   import { onDestroy } from 'svelte';
 
   import { generatesText, type ModelKind } from '#contract/inference/model-kind.ts';
+  import type { TableSource } from '#sdk/client/batches/input-table.ts';
   import type { TableFlags } from '#sdk/client/batches/table-run.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -36,17 +37,34 @@
   let task: UploadTask<TableRunner> | null = null;
   onDestroy(() => task?.close());
 
-  const only = $derived(files.length === 1 ? (files[0]?.path ?? '') : '');
-  const source = $derived(/\.[ct]sv$/i.test(only) ? { csv: only } : /\.(jsonl|ndjson)$/i.test(only) ? { jsonl: only } : { each: ['**'] });
+  const refusal = (message: string): GridProblem => new GridProblem({ code: 'BAD_REQUEST', message });
 
-  function flagsOf(): TableFlags {
+  async function sourceOf(): Promise<TableSource> {
+    const shown = files.filter(({ path }) => !/(^|\/)\./.test(path));
+    const [first] = shown;
+    if (first === undefined) throw refusal('Add a table or some text files first.');
+    const table = shown.find(({ path }) => /\.([ct]sv|jsonl|ndjson)$/i.test(path))?.path;
+    if (table !== undefined && shown.length > 1) throw refusal(`${table} is a table, so it must be the only file. Remove the others.`);
+    if (table !== undefined) return /sv$/i.test(table) ? { csv: table } : { jsonl: table };
+    // Excel saves a table with tabs as .txt.
+    if (shown.length === 1 && /^[^\n\t]+\t/.test(await first.file.slice(0, 4_096).text())) return { csv: first.path };
+    return { each: ['**', ...shown.flatMap(({ path }) => (path.includes('/') ? [] : path))] };
+  }
+
+  function flagsOf(source: TableSource): TableFlags {
+    for (const { column, text, choices } of questions) {
+      if (column.includes('=')) throw refusal(`The name of the column "${column}" cannot contain "=".`);
+      if (column.trim() && !(text + choices).trim()) throw refusal(`Write the question for the column "${column}".`);
+    }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
     return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
   }
 
   async function run(): Promise<void> {
-    if (files.length === 0) throw new GridProblem({ code: 'BAD_REQUEST', message: 'Add a table or some text files first.' });
+    const source = await sourceOf();
+    const flags = flagsOf(source);
+    const only = source.csv ?? source.jsonl ?? '';
     const format = 'jsonl' in source || kind === 'embeddings' ? 'jsonl' : 'csv';
     const name = `${only.replace(/^.*\/|\.\w+$/g, '') || 'files'}-answers.${format === 'csv' && /\.tsv$/i.test(only) ? 'tsv' : format}`;
     const all = form.schema.trim() ? [...files, { path: SCHEMA_FILE, file: new File([form.schema], SCHEMA_FILE) }] : files;
@@ -55,7 +73,7 @@
     task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
-      result = { name, ...(await task.call((remote) => remote.run(key, all, flagsOf(), format, onProgress), (path) => LABELS[path] ?? 'Files')) };
+      result = { name, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
     } finally {

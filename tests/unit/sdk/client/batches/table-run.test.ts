@@ -129,10 +129,14 @@ describe('the table that comes back', () => {
     expect(grid.sent.map(promptOf)).toEqual(['$a ```\ncosts {name}\n\nWho?', '$a ```\ncosts {name}\n\nIs a.txt late?']);
   });
 
-  it('has no row for a secret, unless a pattern is its name', async () => {
+  it('has an error for a secret, unless a pattern is its name', async () => {
     const files = { 'a.txt': 'a', 'key.txt': `-----BEGIN RSA PRIVATE KEY-----\n${'MIIEow'.repeat(11)}\n` };
-    expect((await fakeGrid().run(files, { each: ['*.txt'] })).text).not.toContain('key.txt');
-    expect((await fakeGrid().run(files, { each: ['key.txt'] })).text).toContain('key.txt');
+    const grid = fakeGrid();
+    expect((await grid.run(files, { each: ['*.txt'] })).failures).toEqual([
+      { where: 'key.txt', reason: expect.stringContaining('secret') },
+    ]);
+    expect(grid.sent.map(promptOf)).toEqual(['a']);
+    expect(await grid.run(files, { each: ['*.txt', 'key.txt'] })).toMatchObject({ text: expect.stringContaining('BEGIN'), failures: [] });
   });
 
   it('has the continuation of a model without a chat template', async () => {
@@ -155,6 +159,12 @@ describe('the table that comes back', () => {
     const grid = fakeGrid((body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { message: 'no chats' } }), null);
     expect(await grid.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).toMatchObject({ text: 'n,text,score,error\n1,a,1,\n', notes: [] });
     expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes.at(-1)).toContain('models set m --kind embeddings');
+  });
+
+  it('has a note for each reason, also if their codes are equal', async () => {
+    const grid = fakeGrid((body) => ({ error: { code: 'invalid', message: `bad ${promptOf(body)}` } }));
+    const { notes } = await grid.run({ 't.csv': 'n,text\n1,a 1\n2,b\n3,a 2\n' });
+    expect(notes.slice(0, 2)).toEqual(['line 2, line 4: bad a 1', 'line 3: bad b']);
   });
 
   it('has the reasons in the column that the notes name', async () => {

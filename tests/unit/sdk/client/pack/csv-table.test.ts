@@ -61,6 +61,17 @@ describe('a CSV file', () => {
     expect([shardCommandOf(job.spec, 0, row).argv, job.warnings]).toEqual([['3.10', 'fast'], []]);
   });
 
+  it('keeps an index without a name', async () => {
+    const job = await pack(',rate,mode\nid7,1,a\n');
+    expect([await valuesOf(job), job.warnings]).toEqual([
+      [
+        ['column 1', 'rate', 'mode'],
+        ['id7', '1', 'a'],
+      ],
+      [],
+    ]);
+  });
+
   it('with one column keeps the delimiters in its values', async () => {
     expect(await valuesOf(await pack('name\nDoe, Jo\nRoe, Al\n', ['{name}']))).toEqual([['name'], ['Doe, Jo'], ['Roe, Al']]);
   });
@@ -83,7 +94,7 @@ describe('a CSV file', () => {
 
   it.each([
     ['the header of a.csv is in line 3; the text above it was skipped as a title', 'Exported,today\n\nrate,mode\n1,a\n'],
-    ['column 1 of a.csv has no name in line 1, so its values are left out', ',rate,mode\n0,1,a\n'],
+    ['column 1 of a.csv has no name in line 1, so its values are left out', `,rate,mode\n${',1,a\n'.repeat(100_000)}0,1,a\n`],
     ['{shard} is built in, so the column "shard" of a.csv does not reach the program; rename the column', 'rate,mode,shard\n1,a,x\n'],
   ])('gets the warning: %s', async (warning, csv) => {
     expect((await pack(csv)).warnings).toContain(warning);
@@ -98,6 +109,7 @@ describe('a CSV file', () => {
     ['line 2 of a.csv has 3 fields, but the header in line 1 has 2', 'rate,mode\n0,1,a\n0,2,b\n'],
     ['line 3 of a.csv has 1 field, but the header in line 1 has 2', 'rate,mode\n1,a\nTotal\n'],
     ['line 3 of a.csv repeats the header', 'rate,mode\n1,a\nrate,mode\n2,b\n'],
+    ['line 3 of a.csv repeats the header', ',rate,mode\n0,1,a\n,rate,mode\n0,2,b\n'],
     ['line 3 of a.csv has a quote that is never closed', 'rate,mode\n1,a\n2,"b\n3,c\n'],
     ['line 2 of a.csv has a stray or unclosed quote', 'rate,mode\n1,"a\n2,"b"\n'],
     ['line 3 of a.csv has a stray or unclosed quote', 'rate,mode\n1,a\n2, "b"\n'],
