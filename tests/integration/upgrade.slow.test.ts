@@ -1,5 +1,7 @@
 import assert from 'node:assert';
+import { randomUUID } from 'node:crypto';
 import { copyFile, cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { machine } from 'node:os';
 import path from 'node:path';
 
 import * as fc from 'fast-check';
@@ -46,6 +48,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
   let fences: string[];
   let oldJob: JobSummary;
   let halfDone: JobSummary;
+  const oldCached: JobSummary[] = [];
   let oldSchedule: object;
   let oldModel: ModelReport;
   let oldChat: Awaited<ReturnType<typeof chat>>;
@@ -58,6 +61,14 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     const { code, stdout, stderr } = await runCorpgrid(withJson, env, grid.folder, program);
     expect(code, `corpgrid ${args.join(' ')}: ${stdout}${stderr}`).toBe(0);
     return JSON.parse(stdout) as T;
+  }
+
+  /** Posts a job's stored spec. The current CLI would add its view of the machine, which makes it another command. */
+  async function repeat({ id }: JobSummary): Promise<JobSummary> {
+    const again = await grid.client.post('/api/jobs', { id: randomUUID(), spec: await grid.client.get(`/api/jobs/${id}/spec`) });
+    const summary = (): Promise<JobSummary> => grid.client.job((again as JobSummary).id);
+    await waitUntil('the repeated job is done', async () => (await summary()).state === 'done');
+    return summary();
   }
 
   async function filesIn(folder: string): Promise<Record<string, string>> {
@@ -89,7 +100,9 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     grid = await startGrid({ program: released });
     model = file('tiny.gguf');
     writeTinyLlama(model);
-    oldAgent = await grid.startAgent('old', { program: released, models: [model] });
+    // The first release's sandbox has no ld.so.cache, so its Node must take its libraries from a folder that the loader searches anyway.
+    const environment = format === 1 ? { LD_LIBRARY_PATH: `/usr/lib/${machine()}-linux-gnu` } : {};
+    oldAgent = await grid.startAgent('old', { program: released, models: [model], environment });
     await untilPresent(grid, [oldAgent.device]);
     ({ key } = await json<{ key: string }>(released, 'keys', 'create', 'application'));
 
@@ -106,7 +119,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     oldModel = await json<ModelReport>(released, 'models', 'pull', 'windowed.gguf');
     if (format >= 3) {
       await writeFiles(file('many'), Object.fromEntries(Array.from({ length: 300 }, (_, n) => [String(n), 'x'])));
-      for (const folder of ['many', 'texts']) await json(released, ...countFiles(folder));
+      for (const folder of ['many', 'texts']) oldCached.push(await json(released, ...countFiles(folder)));
       const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
       const args = ['run', '--json', '--no-workdir', '--input', 'many', '--array', '1-2', '--', 'sh', '-c', FAILS_ON_LINKS];
       halfDone = JSON.parse((await runCorpgrid(args, env, grid.folder, released)).stdout) as JobSummary;
@@ -210,13 +223,12 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
   });
 
   it.runIf(format === 5)('reuses no result of agents that did not notice damaged files', async () => {
-    for (const reused of [0, 1]) expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused });
+    for (const job of oldCached) for (const reused of [0, 1]) expect(await repeat(job)).toMatchObject({ reused });
   });
 
-  it.runIf(format >= 6)('reuses the cached results of the release', async () => {
-    // The release did not collect the changed files.
-    const onlyStdout = (folder: string) => countFiles(folder).toSpliced(1, 0, '--output', 'none');
-    for (const folder of ['many', 'texts']) expect(await json(CORPGRID, ...onlyStdout(folder))).toMatchObject({ reused: 1 });
+  it.runIf(format >= 6)('reuses the cached results of the release for its specs, and runs a command of the CLI once more', async () => {
+    for (const job of oldCached) expect(await repeat(job)).toMatchObject({ reused: 1 });
+    for (const reused of [0, 1]) expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused });
   });
 
   it.runIf(format === 3 || format === 4)('keeps no result of a release that gave commands links in place of inputs', async () => {
