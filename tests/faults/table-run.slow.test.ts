@@ -80,3 +80,20 @@ it('a model that is changed during a run gives no mixed table', async () => {
   expect(await run).toMatchObject({ code: 1, stderr: expect.stringContaining('line 3: the model or its settings were changed') });
   expect(JSON.parse((await corpgrid(...COMMAND, '--json')).stdout)).toMatchObject({ reused: 0, sent: 2, failed: 0 });
 });
+
+it('an answer under earlier settings does not get the fingerprint of the later ones', async () => {
+  const upstream = await echoUpstream((prompt) => prompt === 'late');
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,late\n' });
+  await grid.client.configureModel('echo', { system: 'Be brief.' });
+  await corpgrid(...COMMAND, '--no-wait');
+  await waitUntil('the request is in flight', () => upstream.held.length > 0);
+  await grid.client.configureModel('echo', { system: 'Be exact.' });
+  upstream.release();
+  await waitUntil('the batch has ended', async () => (await grid.client.batches(1)).data[0]?.status === 'completed');
+  const [{ output_file_id: file }] = (await grid.client.batches(1)).data;
+  const { response } = await (await grid.client.openFile(file)).json();
+  expect(response.model_fingerprint).not.toBe((await grid.client.callableModel('echo')).fingerprint);
+});

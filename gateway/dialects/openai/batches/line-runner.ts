@@ -148,14 +148,15 @@ export class LineRunner {
     const { context, by, running, input, lanes } = this.#options;
     const { randomId, host, services } = context.args;
     const requestId = randomId();
-    const { customId, model, response } = await running.guard.step(async () => {
+    const { customId, model, before, response } = await running.guard.step(async () => {
       const { custom_id: id, body } = await input.read(line);
       if (running.models.has(body['model'])) this.#models.add(String(body['model']));
-      return { customId: id, model: body['model'], ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
+      const known = { customId: id, model: body['model'], before: await this.#fingerprintsOf(body['model']) };
+      return { ...known, ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
     }, 'waiting');
     const answer = await response;
-    // The model is looked up after the answer, because it may have been replaced while the line waited.
-    const found = answer.status === 200 ? await findModel(context, by, String(model)).catch(() => null) : null;
+    // The settings apply at the start, but the file may be replaced while the line waits.
+    const fingerprints = new Set([...before, ...(answer.status === 200 ? await this.#fingerprintsOf(model) : [])]);
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
@@ -172,13 +173,19 @@ export class LineRunner {
           request_id: requestId,
           body,
           headers,
-          model_fingerprint: found ? fingerprintOf(found) : undefined,
+          model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
         },
         error: null,
       };
       await this.#record({ line, failed: status !== 200, ...(await services.retrying(() => keepAnswer(context, result))) });
       return null;
     });
+  }
+
+  /** Empty if the model is not found. */
+  async #fingerprintsOf(model: unknown): Promise<string[]> {
+    const found = await findModel(this.#options.context, this.#options.by, String(model)).catch(() => null);
+    return found ? [fingerprintOf(found)] : [];
   }
 
   /** Resolves when the request has been started or refused. */
