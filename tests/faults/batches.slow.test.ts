@@ -87,10 +87,11 @@ it('a damaged output in the agent’s journal costs only its own shard', async (
   await agent.kill();
   // The agent does not read an output again that has reached the store.
   const isStored = (file: string) => existsSync(objectFile(path.join(grid.folder, 'data/objects'), hash('sha256', readFileSync(file))));
-  const [file] = waiting()
+  const file = waiting()
     .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
     .map((name) => path.join(grid.folder, name))
-    .filter((one) => !isStored(one));
+    .find((one) => !isStored(one));
+  if (file === undefined) throw new Error('every output is stored');
   writeFileSync(file, readFileSync(file).fill(0, 1_000, 2_000));
   ofAgent.cut();
   await startAgent();
