@@ -58,7 +58,7 @@ export async function withEngine<T>(
     }
     return use(
       { ...model, convert },
-      `the model runs on ONNX Runtime, on CPUs${isPoolingUnknown ? ', with mean pooling and without normalization' : ''}`,
+      `the model runs on ONNX Runtime, on CPUs${isPoolingUnknown ? ', with mean pooling and normalization' : ''}`,
     );
   }
 

@@ -60,7 +60,16 @@ async function sendMail({ services: { smtp }, gridUrl }: Sender, notice: NoticeR
   const connection = connect({ host, port: Number(url.port || (secure ? 465 : 25)), signal }).on('error', () => undefined);
   await once(connection, 'connect');
   const { title, detail, link } = wordsOf(notice, gridUrl());
-  const sending = createTransport({ host, secure, auth, connection, requireTLS: auth !== undefined && !isLoopback(url.href) }).sendMail({
+  // Relays refuse the default greeting of a host without a domain.
+  const name = /@([\w.-]+)>?\s*$/.exec(from)?.[1];
+  const sending = createTransport({
+    name,
+    host,
+    secure,
+    auth,
+    connection,
+    requireTLS: auth !== undefined && !isLoopback(url.href),
+  }).sendMail({
     from,
     to: notice.target.to.slice('mailto:'.length),
     subject: `CorpGrid: ${title}`,

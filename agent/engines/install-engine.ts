@@ -79,8 +79,12 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
   const staging = await newStagingFolder(path.dirname(target));
   const files = path.join(staging, path.basename(target));
   try {
-    if (build === undefined && options.stateFolder === undefined) await runNpm(path.dirname(pins), staging, options);
-    else await fetchPackages(packages, files, options);
+    if (build === undefined && options.stateFolder === undefined) {
+      await runNpm(path.dirname(pins), staging, options);
+      // npm drops an optional package after any error, and still succeeds.
+      const missing = packages.find((one) => 'folder' in one && !existsSync(path.join(staging, one.folder)));
+      if (missing !== undefined && 'name' in missing) throw new Error(`npm could not download or unpack ${missing.name}`);
+    } else await fetchPackages(packages, files, options);
     for (const pattern of UNUSED_FILES)
       for await (const name of glob(pattern, { cwd: files })) await rm(path.join(files, name), RECURSIVELY);
     for (const [name, to] of Object.entries(build?.links ?? {})) await symlink(to, path.join(files, name));

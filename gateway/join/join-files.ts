@@ -39,7 +39,7 @@ export async function describeJoinFiles(): Promise<JoinFiles> {
     return hash;
   }
   const nodePackages = await lockedPackages(NODE_LOCKFILE);
-  const nodeFor = (name: string): string | undefined => nodePackages.find((each) => each.name === `node-${name}`)?.sha512;
+  const nodeFor = (name: string): string | undefined => nodePackages.find((each) => each.name.endsWith(`-${name}`))?.sha512;
 
   const steps = new Map<string, string[]>();
   for (const platform of Object.keys(UNAME)) {

@@ -33,6 +33,7 @@ const Entry = z.object({
   integrity: z.string().optional(),
   os: Names,
   cpu: Names,
+  libc: Names,
 });
 const Lockfile = z.object({ packages: z.record(z.string(), Entry) });
 
@@ -40,11 +41,12 @@ function allows(names: readonly string[] | undefined, name: string): boolean {
   return names === undefined || (!names.includes(`!${name}`) && (names.includes(name) || names.every((each) => each.startsWith('!'))));
 }
 
-/** The packages of a lockfile: all of them, or those that npm would install on one platform. */
+/** The packages of a lockfile: all of them, or those that npm would install on one platform, which on Linux has glibc. */
 export async function lockedPackages(file: string, platform?: Platform): Promise<LockedPackage[]> {
   const { packages } = Lockfile.parse(JSON.parse(await readFile(file, 'utf8')));
-  return Object.entries(packages).flatMap(([folder, { name, version = '', integrity = '', os, cpu }]) => {
-    if (folder === '' || (platform !== undefined && !(allows(os, platform.os) && allows(cpu, platform.cpu)))) return [];
+  return Object.entries(packages).flatMap(([folder, { name, version = '', integrity = '', os, cpu, libc }]) => {
+    const fits = platform === undefined || (allows(os, platform.os) && allows(cpu, platform.cpu) && allows(libc, 'glibc'));
+    if (folder === '' || !fits) return [];
     if (!integrity.startsWith('sha512-')) throw new Error(`${file} has no SHA-512 for ${folder}`);
     const sha512 = Buffer.from(integrity.slice('sha512-'.length), 'base64').toString('hex');
     return [{ folder, name: name ?? folder.split('node_modules/').at(-1) ?? '', version, sha512 }];

@@ -56,7 +56,8 @@ export async function packOnnx(folder: string): Promise<ByteFile> {
     [`${ONNX}.attention.causal`]: false,
     // Sentence Transformers gives a model without modules mean pooling.
     [`${ONNX}.pooling_type`]: { u32: isReranker ? ONNX_POOLING.rank : (pooling ?? ONNX_POOLING.mean) },
-    [ENCODER_KEYS.normalize]: normalize,
+    // An export without modules does not say whether its original normalizes, like a GGUF file from another source.
+    [ENCODER_KEYS.normalize]: normalize || (!isReranker && !(await sizeOf(folder, 'modules.json'))),
     [ENCODER_KEYS.trim]: !isReranker,
     [ENCODER_KEYS.lowercase]: lowercase && !isReranker,
   };

@@ -36,6 +36,7 @@ export async function startWebhook(respond: (response: ServerResponse, path: str
 /** It takes the user `grid` with the password `p@ss`, and has no mailbox `nobody`. With `tls` it takes that password only after STARTTLS. */
 export async function startSmtp(tls?: Tls, refusal = 'wrong password') {
   const mails: { readonly to: string[]; readonly source: string }[] = [];
+  const greetings: string[] = [];
   const server = new SMTPServer({
     ...(tls ?? { disabledCommands: ['STARTTLS'], allowInsecureAuth: true }),
     disableReverseLookup: true,
@@ -44,7 +45,8 @@ export async function startSmtp(tls?: Tls, refusal = 'wrong password') {
       username === 'grid' && password === 'p@ss' ? done(null, { user: username }) : done(new Error(refusal)),
     onRcptTo: ({ address }, _session, done) =>
       done(address.startsWith('nobody@') ? Object.assign(new Error('no such user'), { responseCode: 550 }) : undefined),
-    onData(stream, { envelope }, done) {
+    onData(stream, { envelope, hostNameAppearsAs }, done) {
+      greetings.push(hostNameAppearsAs);
       void text(stream).then((source) => {
         // Undoes the soft line breaks of quoted-printable.
         mails.push({ to: envelope.rcptTo.map(({ address }) => address), source: source.replaceAll('=\r\n', '') });
@@ -54,5 +56,5 @@ export async function startSmtp(tls?: Tls, refusal = 'wrong password') {
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => new Promise<void>((resolve) => server.close(() => resolve())));
-  return { url: `smtp://grid:p%40ss@127.0.0.1:${(server.server.address() as AddressInfo).port}`, mails };
+  return { url: `smtp://grid:p%40ss@127.0.0.1:${(server.server.address() as AddressInfo).port}`, mails, greetings };
 }

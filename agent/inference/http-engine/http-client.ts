@@ -164,7 +164,7 @@ export function codeOf(status: number, reason: string): GenerationFailure {
     return 'UNSUPPORTED';
   if (status === 500 && /jinja|TemplateError|roles must alternate|parse tool call arguments/i.test(reason)) return 'PROMPT';
   // The reply has left the format that llama-server should have enforced.
-  if (status === 500 && reason.includes('Failed to parse input at pos')) return 'GRAMMAR';
+  if (status === 500 && /Failed to parse input at pos|does not match the expected/.test(reason)) return 'GRAMMAR';
   if (status !== 400 && status !== 413 && status !== 422) return 'UPSTREAM';
   if (/context|too (long|many tokens)|maximum.*tokens/i.test(reason)) return 'CONTEXT_LENGTH';
   if (/grammar|schema/i.test(reason)) return 'GRAMMAR';

@@ -58,7 +58,7 @@ async function defaultContext(http: HttpClient, models: readonly Model[]): Promi
     if (trained <= atLeast) continue;
     // A request without a prompt only loads the model, and reloads one that another client loaded with its own context.
     const now = await http
-      .post('/api/generate', { model: name, stream: false }, z.unknown(), signal)
+      .post('/api/generate', { model: name, stream: false, shift: false }, z.unknown(), signal)
       .then(running)
       .catch(() => []);
     const context = now.find((model) => model.name === name)?.context_length;

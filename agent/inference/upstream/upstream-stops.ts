@@ -8,13 +8,16 @@ import type { RequestForm } from './upstream-request.ts';
 
 /** The agent applies the stop strings to every reply. The server gets them too where it would stop at the same place, which saves work. */
 
+/** The limit of OpenAI, and the default of vLLM. */
+const MAX_SERVER_STOPS = 4;
+
 function withoutStops(request: GenerationRequest): GenerationRequest {
   return { ...request, sampling: { ...request.sampling, stop: [] } };
 }
 
 /**
  * Withholds the stop strings if the server would match them in the model's own syntax of calls, drop the log-probabilities of their tokens,
- * or leave open which one it found.
+ * leave open which one it found, or refuse so many.
  *
  * @param namesStop the server reports the string at which it stopped
  */
@@ -23,7 +26,7 @@ export function withServerStops(request: GenerationRequest, namesStop: boolean):
   if (sampling.stop.length === 0) return request;
   const mayCall = toolUse !== undefined && toolUse.choice !== 'none';
   const isWithheld = mayCall || sampling.logprobs !== undefined || (sampling.includeStop === true && !namesStop);
-  return { ...(isWithheld ? withoutStops(request) : request), countsEachEvent: true };
+  return { ...(isWithheld || sampling.stop.length > MAX_SERVER_STOPS ? withoutStops(request) : request), countsEachEvent: true };
 }
 
 /** Finds the stop strings in the answer. The empty line after the reasoning is not a part of it. */

@@ -23,13 +23,17 @@ function requiredVariables(): Record<string, string> {
 /** The PATH has Windows' own programs, and those folders of the agent's PATH that are below Program Files. */
 function environmentOf({ tmp }: TreeFolders): Record<string, string> {
   const system = path.join(systemRoot(), 'System32');
-  const programFiles = `${process.env['ProgramFiles'] ?? 'C:\\Program Files'}\\`.toLowerCase();
+  const programs = process.env['ProgramFiles'] ?? 'C:\\Program Files';
+  const programFiles = `${programs}\\`.toLowerCase();
   const installed = (process.env['PATH'] ?? '').split(path.delimiter).filter((folder) => folder.toLowerCase().startsWith(programFiles));
   return {
     ...requiredVariables(),
     PATH: [system, systemRoot(), path.join(system, 'WindowsPowerShell', 'v1.0'), ...installed].join(path.delimiter),
     PATHEXT: '.COM;.EXE;.BAT;.CMD',
     ComSpec: path.join(system, 'cmd.exe'),
+    // nvidia-smi fails without these two.
+    ProgramFiles: programs,
+    ProgramW6432: programs,
     // Windows points TEMP and TMP to the container's own folder.
     TEMP: tmp,
     TMP: tmp,

@@ -84,7 +84,7 @@ export type AssistantBlock = z.infer<typeof AssistantBlock>;
 const Message = z.discriminatedUnion('role', [
   z.strictObject({ role: z.literal('user'), content: textOr(UserBlock) }),
   z.strictObject({ role: z.literal('assistant'), content: textOr(AssistantBlock) }),
-  z.strictObject({ role: z.literal('system'), content: textOr(TextBlock) }),
+  z.strictObject({ role: z.literal('system'), content: textOr(orIgnored(TextBlock, ['text'])).default('') }),
 ]);
 
 /** Only custom tools are used. Any other tool runs on Anthropic's servers, or has a schema that only Anthropic's models know. */

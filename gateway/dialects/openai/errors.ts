@@ -43,8 +43,8 @@ function reply(status: number, code: string | null, message: string, param: stri
  *
  * @param promptField the request field that holds the prompt; a model's refusal names it
  */
-export function openAiError(error: unknown, requestId: string, promptField = 'messages'): OpenAiErrorReply {
-  if (error instanceof ModelRefused) return refusalOf(error, promptField);
+export function openAiError(error: unknown, requestId: string, promptField = 'messages', ifTooLong = ''): OpenAiErrorReply {
+  if (error instanceof ModelRefused) return refusalOf(error, promptField, ifTooLong);
   if (error instanceof RateLimited && error.admission.limit === 'budget') return reply(429, 'insufficient_quota', error.message);
   if (error instanceof BadChatRequest) return reply(400, error.openAiCode, error.message, error.path ?? null);
   const { status, code, message, path } = describeError(error, requestId);
@@ -52,11 +52,15 @@ export function openAiError(error: unknown, requestId: string, promptField = 'me
   return reply(status, CODES[code] ?? code.toLowerCase(), message, path);
 }
 
-function refusalOf({ failure: { code, reason, promptTokens }, contextSize, isList }: ModelRefused, param: string): OpenAiErrorReply {
+function refusalOf(
+  { failure: { code, reason, promptTokens }, contextSize, isList }: ModelRefused,
+  param: string,
+  ifTooLong: string,
+): OpenAiErrorReply {
   if (code === 'CONTEXT_LENGTH') {
     // An upstream's refusal has no token count.
     const found = isList || promptTokens === 0 ? reason : `However, your ${param} resulted in ${promptTokens} tokens.`;
-    const text = `This model's maximum context length is ${contextSize === undefined ? 'exceeded' : `${contextSize} tokens`}. ${found} Please reduce the length of the ${param}.`;
+    const text = `This model's maximum context length is ${contextSize === undefined ? 'exceeded' : `${contextSize} tokens`}. ${found} Please reduce the length of the ${param}${ifTooLong}.`;
     return reply(400, 'context_length_exceeded', text, param);
   }
   if (code === 'CONTENT_FILTER') return reply(400, 'content_filter', reason, param);

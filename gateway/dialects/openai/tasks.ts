@@ -13,6 +13,8 @@ import { parseEmbeddingRequest, parseRerankRequest, parseScoreRequest } from './
 
 /** `POST /v1/embeddings`, `/v1/rerank` and `/v1/score`: tasks that return numbers instead of text. */
 
+const OR_TRUNCATE = ', or send "truncate": true';
+
 /** This error is known only once the model has returned a vector. */
 function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {
   const why = `Invalid value for 'dimensions': this model's vectors have ${max}.`;
@@ -42,7 +44,7 @@ export async function embeddingWhole(context: InferenceContext, call: EndpointCa
       }));
       return { status: 200, body: { object: 'list', data, model, usage: { prompt_tokens: promptTokens, total_tokens: promptTokens } } };
     },
-    formatError: (error) => openAiError(error, call.requestId, 'input'),
+    formatError: (error) => openAiError(error, call.requestId, 'input', OR_TRUNCATE),
   });
 }
 
@@ -83,7 +85,7 @@ export async function rerankWhole(context: InferenceContext, call: EndpointCall)
       const usage = { prompt_tokens: promptTokens, total_tokens: promptTokens };
       return { status: 200, body: { id: `rerank-${context.args.randomId()}`, object: 'list', model, results, usage } };
     },
-    formatError: (error) => openAiError(error, call.requestId, field),
+    formatError: (error) => openAiError(error, call.requestId, field, OR_TRUNCATE),
   });
 }
 

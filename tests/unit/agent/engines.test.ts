@@ -5,12 +5,14 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import { ENGINES, pinsOf } from '#agent/engines/engines.ts';
+import { lockedPackages } from '#runtime/release/locked-packages.ts';
 import { pinnedBuilds } from '#runtime/release/pinned-archives.ts';
 import { newInstallation } from '#tests/support/new-installation.ts';
 import { installAsPinnedNpm } from '#tests/support/pinned-npm.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-const WORKING_NPM = '#!/bin/sh\necho "$*" >> "$CALLS"\n[ -e package-lock.json ] && /bin/mkdir -p node_modules/node-llama-cpp\n';
+const PACKAGES = (await lockedPackages(pinsOf('cpu'), { os: process.platform, cpu: process.arch })).map(({ folder }) => folder);
+const npmWith = (folders: string[]) => `#!/bin/sh\necho "$*" >> "$CALLS"\n[ -e package-lock.json ] && /bin/mkdir -p ${folders.join(' ')}\n`;
 const FAILING_NPM = '#!/bin/sh\n/bin/mkdir node_modules\necho "npm error code ENOTFOUND" >&2\nexit 1\n';
 
 /** Installs the `cpu` engine twice at once, in a tree that is no clone because it has no lockfile. */
@@ -37,10 +39,15 @@ it('every archive of an engine is pinned at its publisher', () => {
 
 describe.runIf(process.platform !== 'win32')('an engine of the installed package', () => {
   it('is installed into the cache without install scripts, also by two callers at once', async () => {
-    const { file, errors, installed, folder } = await install(WORKING_NPM);
+    const { file, errors, installed, folder } = await install(npmWith(PACKAGES));
     expect([errors, installed, path.dirname(folder)]).toEqual([[null, null], true, file('cache/engines')]);
     expect(await readdir(folder)).toEqual(['node_modules']);
     expect(await readFile(file('calls'), 'utf8')).toMatch(/^ci --ignore-scripts/);
+  });
+
+  it('is not installed if npm has dropped an optional package', async () => {
+    const { errors, installed } = await install(npmWith(PACKAGES.filter((folder) => !folder.includes('@node-llama-cpp/'))));
+    expect([errors[0], installed]).toEqual([expect.stringContaining('npm could not download or unpack @node-llama-cpp/'), false]);
   });
 
   it('reports that the machine has no npm', async () => {

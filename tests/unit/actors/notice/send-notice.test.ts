@@ -237,10 +237,11 @@ describe('users’ text', () => {
 
 describe('mail', () => {
   it('reaches an SMTP server, and a name adds no header', async () => {
-    const { url, mails } = await startSmtp();
+    const { url, mails, greetings } = await startSmtp();
     const { noticeTo, send } = await senderOf([], { smtp: url });
     expect(await send({ ...(await noticeTo('mailto:ana+grid@corp.test')), name: 'a\r\nBcc: eve@corp.test' })).toBeNull();
     expect(mails).toMatchObject([{ to: ['ana+grid@corp.test'] }]);
+    expect(greetings).toEqual(['corp.test']);
     const lines = mails[0]?.source.split('\r\n');
     expect(lines).toEqual(expect.arrayContaining(['From: grid@corp.test', 'Auto-Submitted: auto-generated', 'shard 0: exit code 3', LINK]));
     expect(lines?.filter((line) => /^(Bcc|Subject):/.test(line))).toEqual([expect.stringMatching(/^Subject: /)]);

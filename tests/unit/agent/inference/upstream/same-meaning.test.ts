@@ -61,6 +61,12 @@ async function serverOf(traits: Partial<UpstreamTraits>, replies: Record<string,
   return { ask, run, scores, bodies: (path = CHAT) => calls.filter((each) => each.path === path).map(({ body }) => body as Body) };
 }
 
+it('more stop strings than vLLM takes are applied by the agent alone', async () => {
+  const { ask, bodies } = await serverOf({}, { [CHAT]: saying({ content: 'one five six' }) });
+  expect(await ask({ sampling: { ...SAMPLING, stop: ['1', '2', '3', '4', 'five'] } })).toMatchObject({ outcome: 'stop', text: 'one ' });
+  expect(bodies()[0]).not.toHaveProperty('stop');
+});
+
 describe('a stop string', () => {
   const request = { thinking: 'auto', sampling: { ...SAMPLING, stop: ['\n\n'] } } satisfies Partial<GenerationRequest>;
   const answer = [{ content: '\n\nParis.\n' }, { content: '\nBye.' }];
@@ -90,6 +96,7 @@ it('a cut call in the history reaches the server as an object', async () => {
 it.each([
   ['PROMPT', 'Failed to parse tool call arguments as JSON'],
   ['PROMPT', 'Failed to parse input at pos 22'],
+  ['PROMPT', 'The model produced output that does not match the expected peg-native format'],
   ['UNSUPPORTED', 'image input is not supported'],
 ])('a permanent error with status 500 is %s (%s)', async (code, error) => {
   expect(await (await serverOf({}, { [CHAT]: json({ error }, 500) })).ask({})).toMatchObject({ code });

@@ -66,6 +66,13 @@ describe('a request of the Messages API', () => {
     expect(ignored).toEqual(['system[].total_tokens']);
   });
 
+  it('accepts the system messages of the beta API that have no text', () => {
+    const { request } = parse({
+      messages: [user('a'), { role: 'system', output_config: { effort: 'low' } }, { role: 'system', content: [{ type: 'tool_removal' }] }],
+    });
+    expect(request.messages).toEqual([{ role: 'user', content: 'a' }]);
+  });
+
   it('joins the messages of one role, and puts tool results first', () => {
     const result = { type: 'tool_result', tool_use_id: 't1', is_error: true, content: [text('no'), IMAGE] };
     expect(messagesOf(user('a'), user([text('b')]), assistant('c'), assistant([USE]), user([text('d'), result]))).toEqual([
