@@ -5,6 +5,8 @@ import { counted } from '../pack/amounts.ts';
 
 /** Describes the state of batches. */
 
+const QUIET_MS = 60_000;
+
 /** Why a batch has failed as a whole, as for invalid lines. */
 export function problemLines({ errors }: Batch): string[] {
   return (errors?.data ?? []).map(({ line, param, message }) =>
@@ -21,6 +23,7 @@ export function progressMeter(now: () => number = Date.now): (batches: readonly 
   let first: { readonly at: number; readonly done: number } | undefined;
   let left = '';
   let seen = 0;
+  const startedAt = now();
   return (batches) => {
     const sum = (name: keyof Batch['request_counts']): number => batches.reduce((all, batch) => all + batch.request_counts[name], 0);
     const total = sum('total');
@@ -29,6 +32,8 @@ export function progressMeter(now: () => number = Date.now): (batches: readonly 
     const done = sum('completed') + failed;
     // The time before the first answer includes the loading of the model.
     if (done > failed) first ??= { at: now(), done };
+    else if (now() - startedAt >= QUIET_MS) left = '; `corpgrid models` shows whether the model is ready';
+    if (done > failed && done === first?.done) left = '';
     // An unchanged line is not repeated in a log.
     if (first !== undefined && done > first.done && done !== seen)
       left = `, about ${roughDuration(Math.ceil(((total - done) * (now() - first.at)) / (done - first.done) / 1_000))} left`;

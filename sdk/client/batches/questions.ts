@@ -40,7 +40,7 @@ export interface Questions {
   readonly endpoint: string;
   readonly all: readonly Question[];
   /** The other fields of each request. An answer stays valid if they change. */
-  readonly limits: object;
+  readonly limits: { readonly max_tokens?: number };
 }
 
 /** The code of a failure that more tokens may fix. */
@@ -62,6 +62,7 @@ export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionF
     if (flag !== undefined) throw badFlag(flag, `${id} returns numbers, and cannot answer questions`, 'choose a chat model');
     if (kind === 'embeddings') return { endpoint: BATCH_ENDPOINTS.embeddings, all: [vectorQuestion(prompt)], limits: {} };
     if (query === undefined) throw badFlag('--query', `${id} is a reranker, and needs a query`, 'give the text to compare each row with');
+    if (prompt === '') throw badFlag('--prompt', 'a reranker needs the text to score', 'give its placeholder, such as {Text}');
     const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)] });
     return { endpoint: BATCH_ENDPOINTS.rerank, all: [{ columns: ['score'], body, cells: (text) => [{ text, json: text }] }], limits: {} };
   }
@@ -143,8 +144,10 @@ function vectorQuestion(template: string): Question {
 }
 
 /** The answer in a response as it is stored, or why it is none. */
-export function answerOf(body: ResponseBody): string | Omit<Failure, 'where'> {
-  if (isCut(body)) return { code: CUT, reason: 'the answer was cut at the limit of tokens or the end of the context' };
+export function answerOf(body: ResponseBody, { limits }: Questions): string | Omit<Failure, 'where'> {
+  const hasTokensLeft = (body.usage?.completion_tokens ?? Infinity) < (limits.max_tokens ?? 0);
+  if (isCut(body) && hasTokensLeft) return { reason: 'the answer was cut at the end of the context; ask for a shorter one' };
+  if (isCut(body)) return { code: CUT, reason: 'the answer was cut at the limit of tokens' };
   const [choice] = body.choices ?? [];
   const answer =
     (choice?.message?.content ?? choice?.text)?.trim() ?? body.data?.[0]?.embedding ?? body.results?.[0]?.relevance_score ?? '';

@@ -14,6 +14,7 @@ export interface ResponseBody {
     readonly text?: string;
     readonly message?: { content: string | null; tool_calls?: unknown };
   }[];
+  readonly usage?: { readonly completion_tokens?: number };
   readonly incomplete_details?: { readonly reason: string } | null;
   readonly data?: readonly { readonly embedding: string }[];
   readonly results?: readonly { readonly relevance_score: number }[];

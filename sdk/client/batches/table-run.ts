@@ -228,7 +228,9 @@ export class TableRun {
       hasOthers ||= question === undefined;
       if (question === undefined || this.#answers.has(id)) continue;
       const isOther = (response?.model_fingerprint ?? fingerprint) !== fingerprint;
-      const answer = isOther ? { reason: 'the model or its settings were changed during the run' } : answerOf(response?.body ?? {});
+      const answer = isOther
+        ? { reason: 'the model or its settings were changed during the run' }
+        : answerOf(response?.body ?? {}, this.#plan.questions);
       if (typeof answer !== 'string') this.#problems.set(id, answer);
       else if (question.cells(answer) === undefined) this.#problems.set(id, { reason: 'the answer is not a JSON object' });
       else this.#answers.set(id, answer);

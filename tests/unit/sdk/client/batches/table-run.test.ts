@@ -152,6 +152,7 @@ describe('the table that comes back', () => {
     expect(JSON.parse(vectors.text)).toEqual({ n: '1', text: 'a', embedding: [0.5, -1], error: null });
     const reranker = fakeGrid(() => ({ results: [{ relevance_score: 0 }] }), 'rerank');
     expect((await reranker.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).text).toBe('n,text,score,error\n1,a,0,\n');
+    await expect(reranker.run({ 't.csv': 'n,text\n1,a\n' }, { prompt: undefined, query: '{text}' })).rejects.toThrow('text to score');
     expect(reranker.sent).toEqual([{ model: 'm', query: 'q', documents: ['a'] }]);
   });
 
@@ -159,6 +160,12 @@ describe('the table that comes back', () => {
     const grid = fakeGrid((body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { message: 'no chats' } }), null);
     expect(await grid.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).toMatchObject({ text: 'n,text,score,error\n1,a,1,\n', notes: [] });
     expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes.at(-1)).toContain('models set m --kind embeddings');
+  });
+
+  it('tells an answer that the context has cut from one that needs more tokens', async () => {
+    const grid = fakeGrid((body) => ({ ...said('half', 'length'), usage: { completion_tokens: Number(promptOf(body)) } }));
+    const { failures } = await grid.run({ 't.csv': 'n,text\na,10\nb,7\n' }, { maxTokens: 10 });
+    expect(failures).toMatchObject([{ code: 'cut' }, { code: undefined, reason: expect.stringContaining('end of the context') }]);
   });
 
   it('has a note for each reason, also if their codes are equal', async () => {
@@ -296,8 +303,9 @@ it('estimates the time left without the loading of the model', () => {
     now = seconds * 1_000;
     return describe([{ status: 'in_progress', request_counts: { total: 100, completed, failed: 0 } } as Batch]);
   };
-  expect([at(0, 0), at(60, 10), at(70, 20)]).toEqual([
+  expect([at(0, 0), at(60, 0), at(60, 10), at(70, 20)]).toEqual([
     '0 of 100 requests answered',
+    '0 of 100 requests answered; `corpgrid models` shows whether the model is ready',
     '10 of 100 requests answered',
     '20 of 100 requests answered, about 1m 20s left',
   ]);
