@@ -48,6 +48,7 @@ it('every row gets exactly one answer, although the client, a machine and the co
     `id;Text;answer;error\r\n${rows.map((row) => `${row};${row.split(';')[1].toUpperCase()};\r\n`).join('')}`;
   expect(await readFile(path.join(folder, 'out.csv'), 'utf8')).toBe(table(ROWS));
   expect(await batches()).toMatchObject([{ request_counts: { total: 120, completed: 120, failed: 0 } }]);
+  await expect(grid.client.openFile((await batches())[0].input_file_id)).rejects.toMatchObject({ status: 404 });
 
   // A trial keeps the other answers, and an empty row fails the command.
   expect(await corpgrid(...COMMAND, '--limit', '2')).toMatchObject({ code: 0 });

@@ -31,6 +31,7 @@ import { saveFile } from '#sdk/client/save-file.ts';
 
 import type { TableOptions } from './batch-table.ts';
 import { once, repeated, withGrid } from './job-commands.ts';
+import { interruptible } from '../interruptible.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
 interface RunOptions extends Omit<TableOptions, 'model' | 'limit' | 'maxTokens'> {
@@ -160,7 +161,11 @@ async function run(file: string, options: RunOptions): Promise<void> {
   const poll = (): Promise<Batch> => client.batch(created.id);
   const describe = progressMeter();
   const lineOf = (batch: Batch): string => `${batch.id}: ${batch.status}, ${describe([batch])}`;
-  await finish(client, await withProgress((progress) => follow(poll, hasEnded, listenerOf(progress, lineOf))), options);
+  await interruptible(async (signal) => {
+    const wayBack = `\`${CLI} batches results ${created.id} --out DIR\` downloads the responses`;
+    signal.addEventListener('abort', () => note(`the batch continues: ${wayBack}, and \`${CLI} batches cancel ${created.id}\` stops it`));
+    await finish(client, await withProgress((progress) => follow(poll, hasEnded, listenerOf(progress, lineOf), { signal })), options);
+  });
 }
 
 /** The file as UTF-8, and the endpoint of its first request. The gateway reports what is wrong with the requests. */

@@ -37,7 +37,7 @@ export interface StoredAnswers {
 }
 
 export interface TableHost {
-  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
+  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'deleteFile' | 'createBatch' | 'batches' | 'batch'>;
   /** Repeats `poll` until `isOver`, also through an outage of the grid. */
   readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
   readonly onProgress: (text: string) => void;
@@ -236,6 +236,8 @@ export class TableRun {
       else this.#answers.set(id, answer);
     }
     if (!hasOthers) this.#collected.add(batch.id);
+    // The grid would keep the rows for good. An earlier run may have deleted them.
+    await this.#host.api.deleteFile(batch.input_file_id).catch(() => {});
   }
 
   /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */

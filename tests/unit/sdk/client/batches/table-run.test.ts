@@ -28,6 +28,7 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
     callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint }),
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
     openFile: async (id) => new Response(files[Number(id)]),
+    deleteFile: async (id) => (files[Number(id)] = ''),
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
       const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
