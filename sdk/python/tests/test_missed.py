@@ -62,6 +62,18 @@ def test_a_file_is_missed_although_another_was_sent_from_above_the_project(tmp_p
     assert [text.partition("files=")[2] for text in texts(recwarn)] == ['["a.txt"]).']
 
 
+@pytest.mark.skipif(os.name != "posix", reason="only there do absolute paths count")
+def test_a_library_of_the_loaders_cache_is_not_missed(
+    tmp_path: Path, recwarn: pytest.WarningsRecorder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project = Project(tmp_path, "../lib/libgcc.so.1", "../lib/libown.so.1")
+    cache = tmp_path / "ld.so.cache"
+    cache.write_text(f"\0{tmp_path}/lib/libgcc.so.1\0")
+    monkeypatch.setattr(record, "_LOADER_CACHE", cache)
+    project.observe(missing=[f"{tmp_path}/lib/libgcc.so.1", f"{tmp_path}/lib/libown.so.1"])
+    assert [text.partition(" on its worker")[0] for text in texts(recwarn)] == ["a call found no ../lib/libown.so.1"]
+
+
 def test_delivered_and_later_files_are_not_missed(tmp_path: Path, recwarn: pytest.WarningsRecorder) -> None:
     project = Project(tmp_path, "out/1.txt", "later.txt")
     project.outputs.written[project.folder / "out/1.txt"] = b""

@@ -24,6 +24,7 @@ MIRROR = ".corpgrid-files"
 _GIT = re.compile(r"(^|/)\.git(/|$)")
 _PROGRAM_OR_SETTING = re.compile(r"/(usr/(local/)?)?s?bin/[^/]+$|/etc/")
 _SYSTEM = re.compile(r"/(usr|s?bin|lib\w*|etc|var|proc|sys|dev|run)/|/[^/]*$")
+_LOADER_CACHE = Path("/etc/ld.so.cache")
 _NOTICEABLE_SECONDS = 0.25
 
 
@@ -122,10 +123,17 @@ class MissFinder:
             return path.is_file() and path not in self._origin.sent
         if project.is_relative_to(path) or (path.is_relative_to(sys.prefix) and not project.is_relative_to(sys.prefix)):
             return False
+        if miss.how == "absolute" and _is_system_library(path):
+            return False
         if miss.how in ("absolute", "home"):
             # A traceback looks for the client's source files, and libraries look for the folders of their settings.
             return path.suffix != ".py" and (path.is_file() or (path.is_dir() and "/." not in path.as_posix()))
         return path not in self._origin.sent
+
+
+def _is_system_library(path: Path) -> bool:
+    """A machine's loader first tries the path in its cache. If the sandbox hides that, as below /opt, it takes the copy in /usr."""
+    return _LOADER_CACHE.exists() and os.fsencode(path) + b"\0" in _LOADER_CACHE.read_bytes()
 
 
 def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
