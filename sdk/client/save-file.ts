@@ -1,4 +1,5 @@
-import { mkdir, realpath, rm, stat, writeFile } from 'node:fs/promises';
+import { randomUUID } from 'node:crypto';
+import { chmod, mkdir, realpath, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { Refusal } from '#runtime/actor/errors.ts';
@@ -7,7 +8,8 @@ import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 /**
- * Writes a file atomically, and creates its folder. A symbolic link is followed. A pipe, terminal or other device is written directly.
+ * Writes a file atomically, and creates its folder. A file keeps its permissions, and a symbolic link is followed.
+ * A pipe, terminal or other device is written directly.
  *
  * @param option the option that named the file, for the error message
  * @throws GridError BAD_REQUEST if the file cannot be written; a `Refusal` from `content` is passed on
@@ -17,7 +19,7 @@ export async function saveFile(file: string, content: string | AsyncIterable<Uin
     await mkdir(path.dirname(file), { recursive: true });
     const found = await stat(file).catch(nullIfMissing);
     if (found === null) await replace(file, content);
-    else if (found.isFile()) await replace(await realpath(file), content);
+    else if (found.isFile()) await replace(await realpath(file), content, found.mode & 0o777);
     else await writeFile(file, content);
   } catch (cause) {
     if (Refusal.is(cause)) throw cause;
@@ -29,10 +31,11 @@ export async function saveFile(file: string, content: string | AsyncIterable<Uin
   }
 }
 
-async function replace(file: string, content: string | AsyncIterable<Uint8Array>): Promise<void> {
-  const part = `${file}.part`;
+async function replace(file: string, content: string | AsyncIterable<Uint8Array>, mode?: number): Promise<void> {
+  const part = `${file}.${randomUUID().slice(0, 8)}.part`;
   try {
-    await writeFile(part, content);
+    await writeFile(part, content, { mode });
+    if (mode !== undefined) await chmod(part, mode);
     await rename(part, file);
   } catch (error) {
     await rm(part, { force: true }).catch(() => undefined);

@@ -48,10 +48,11 @@ describeRealGridUi('tables and batches', (ui) => {
     const tabs = { name: 'more.txt', mimeType: 'text/plain', buffer: Buffer.from('id\tText\n1\ta\n2\tb\n3\tc\n') };
     await page.getByLabel('Files to add').setInputFiles(tabs);
     await button('Run').click();
-    await page.getByText('tickets.csv is a table, so it must be the only file').waitFor();
+    await page.getByText('{Text} is not a placeholder').waitFor();
     await page.reload();
     await page.getByLabel('Files to add').setInputFiles(tabs);
     await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
+    await page.getByLabel('This file is a table').check();
     await page.getByLabel('New column').fill('team');
     await button('Run').click();
     await page.getByText('Write the question for the column "team"').waitFor();

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFile, readFile, rename } from 'node:fs/promises';
+import { appendFile, chmod, readFile, rename, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 
@@ -51,7 +51,9 @@ it('every row gets exactly one answer, although the client, a machine and the co
   await expect(grid.client.openFile((await batches())[0].input_file_id)).rejects.toMatchObject({ status: 404 });
 
   // A trial keeps the other answers, and an empty row fails the command.
+  await chmod(path.join(folder, 'out.csv'), 0o600);
   expect(await corpgrid(...COMMAND, '--limit', '2')).toMatchObject({ code: 0 });
+  expect((await stat(path.join(folder, 'out.csv'))).mode & 0o777).toBe(0o600);
   await appendFile(path.join(folder, 'in.csv'), '120;new\r\n121;\r\n');
   const again = await corpgrid(...COMMAND, '--json');
   expect(again).toMatchObject({ code: 1, stderr: expect.stringContaining('line 123: there is no text') });

@@ -66,6 +66,8 @@ const TABLE_FLAGS = [
   'query',
   'limit',
   'maxTokens',
+  'truncate',
+  'fresh',
   'table',
 ] as const;
 
@@ -83,15 +85,17 @@ export function batchCommands(program: Command): void {
 
   withGrid(batches.command('run').argument('[file]', 'a file with one request per line, in the format of OpenAI’s Batch API'))
     .description('ask a model about each row of a table or each file, or run a file of requests')
-    .option('--model <name>', 'model to ask about the rows of --csv or --jsonl, or the files of --each')
+    .option('--model <name>', 'model to ask about the rows of --csv or --jsonl, or the files of --each', once)
     .option('--csv <file>', 'table with a header; its columns are placeholders', once)
     .option('--jsonl <file>', 'file with a JSON object on each line; its fields are placeholders', once)
     .option('--each <glob>', 'text files, with the placeholders {text}, {file}, {name}, {stem} and {dir}; repeatable', repeated)
-    .option('--prompt <text>', 'what the model reads of a row, with placeholders such as {Text} (default for --each: {text})')
+    .option('--prompt <text>', 'what the model reads of a row, with placeholders such as {Text} (default for --each: {text})', once)
     .option('--ask <column=question>', 'question that follows the prompt, and the column of its answers; repeatable', repeated)
     .option('--choices <column=a,b>', 'allowed answers of a column; repeatable', repeated)
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
+    .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
+    .option('--fresh', 'ask again, also about rows that have an answer')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')

@@ -1,10 +1,13 @@
-import { closeSync, createReadStream, openSync, readSync, statSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { closeSync, createReadStream, openSync, readSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import { throughRestarts } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -25,17 +28,26 @@ export interface WrittenTable {
   readonly unread: number;
 }
 
-function startOf(file: string): string {
+function* blocksOf(file: string): Generator<Buffer> {
   const descriptor = openSync(file, 'r');
   const buffer = Buffer.alloc(64 * 1024);
   try {
-    return buffer.toString('utf8', 0, readSync(descriptor, buffer));
+    for (let length = readSync(descriptor, buffer); length > 0; length = readSync(descriptor, buffer)) yield buffer.subarray(0, length);
   } finally {
     closeSync(descriptor);
   }
 }
 
-/** A table replaces only an earlier table: a typo must not overwrite the input file of `--csv`. @throws GridError BAD_REQUEST */
+function hashOf(file: string): string {
+  return blocksOf(file)
+    .reduce((hash, block) => hash.update(block), createHash('sha256'))
+    .digest('hex');
+}
+
+/** The client's cache has the hash of the table that was last written to a file. */
+const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
+
+/** A table replaces only an earlier table that nobody has edited: a typo must not overwrite the input file of `--csv`. @throws GridError BAD_REQUEST */
 export function checkTableFile(file: string): void {
   if (file === TO_STDOUT) return;
   if (file === '' || /(\.(xlsx?|ods|json|jsonl|tsv|parquet)|\/)$/i.test(file))
@@ -43,14 +55,19 @@ export function checkTableFile(file: string): void {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isDirectory() === true)
     throw badFlag('--table', `${file} is a folder`, `name a file, such as ${path.join(file, 'table.csv')}`);
-  if (found?.isFile() !== true || found.size === 0 || HEADER.test(startOf(file))) return;
-  throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, 'move it away, or name another file');
+  if (found?.isFile() !== true || found.size === 0) return;
+  const fix = 'move it away, or name another file';
+  const [start] = blocksOf(file);
+  if (!HEADER.test(String(start))) throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, fix);
+  const written = readScan(recordOf(file));
+  if (written !== null && written !== hashOf(file)) throw badFlag('--table', `${file} has changed since CorpGrid wrote it`, fix);
 }
 
 async function save(file: string, chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<string> {
   if (file !== TO_STDOUT) {
     checkTableFile(file);
     await saveFile(file, chunks, '--table');
+    if (statSync(file).isFile()) writeScan(recordOf(file), hashOf(file));
     return path.resolve(file);
   }
   await writeToStdout(chunks, signal);

@@ -20,6 +20,7 @@ export interface QuestionFlags {
   readonly choices?: readonly string[] | undefined;
   readonly query?: string | undefined;
   readonly maxTokens?: number | undefined;
+  readonly truncate?: boolean | undefined;
 }
 
 export interface Cell {
@@ -47,12 +48,15 @@ export interface Questions {
 export const CUT = 'cut';
 export const DEFAULT_MAX_TOKENS = 1024;
 const DEFAULT_COLUMN = 'answer';
-/** Other text between braces, such as an example of JSON, stays as it is, unless it resembles the name of a column. */
+/** Other text between braces, such as an example of JSON, stays as it is, unless it resembles a placeholder. */
 const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
+/** As in `{Price:.2f}` and `{row["Text"]}`. */
+const PYTHON_FIELD = /^[\p{L}\p{N}_ ]+(:[.,<>^+\d]|\[)/u;
 
 /** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
 export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
   const { prompt, ask = [], choices = [], query, maxTokens = DEFAULT_MAX_TOKENS } = flags;
+  const truncate = flags.truncate === true || undefined;
   // Not every upstream reveals the kind of its models.
   const kind = known ?? (query === undefined ? 'chat' : 'rerank');
   if (kind === 'transcription') throw badFlag('--model', `${id} transcribes speech`, 'use `corpgrid transcribe`');
@@ -60,12 +64,13 @@ export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionF
   if (kind === 'embeddings' || kind === 'rerank') {
     const flag = ask.length > 0 ? '--ask' : choices.length > 0 ? '--choices' : schema === undefined ? undefined : '--schema';
     if (flag !== undefined) throw badFlag(flag, `${id} returns numbers, and cannot answer questions`, 'choose a chat model');
-    if (kind === 'embeddings') return { endpoint: BATCH_ENDPOINTS.embeddings, all: [vectorQuestion(prompt)], limits: {} };
+    if (kind === 'embeddings') return { endpoint: BATCH_ENDPOINTS.embeddings, all: [vectorQuestion(prompt, truncate)], limits: {} };
     if (query === undefined) throw badFlag('--query', `${id} is a reranker, and needs a query`, 'give the text to compare each row with');
     if (prompt === '') throw badFlag('--prompt', 'a reranker needs the text to score', 'give its placeholder, such as {Text}');
-    const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)] });
+    const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)], truncate });
     return { endpoint: BATCH_ENDPOINTS.rerank, all: [{ columns: ['score'], body, cells: (text) => [{ text, json: text }] }], limits: {} };
   }
+  if (truncate) throw badFlag('--truncate', `${id} would lose the question at the end of a prompt`, 'omit this option');
   if (kind === 'text' && (choices.length > 0 || schema !== undefined))
     throw badFlag(
       choices.length > 0 ? '--choices' : '--schema',
@@ -73,6 +78,7 @@ export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionF
       'choose a chat model',
     );
   const allowed = new Map(choices.map((text) => pairOf(text, '--choices', 'team=billing,login')));
+  if (allowed.size < choices.length) throw badFlag('--choices', 'a column has two lists', 'join them with a comma');
   const asked = ask.map((text) => pairOf(text, '--ask', 'team=Which team should answer?'));
   // Without a question, the prompt itself is one.
   if (asked.length === 0) for (const column of allowed.keys()) asked.push([column, '']);
@@ -131,11 +137,11 @@ function schemaQuestion(template: string, schema: unknown): Question {
   };
 }
 
-function vectorQuestion(template: string): Question {
+function vectorQuestion(template: string, truncate: true | undefined): Question {
   return {
     columns: ['embedding'],
     // A quarter of the size of the numbers as text.
-    body: (fill) => ({ input: fill(template), encoding_format: 'base64' }),
+    body: (fill) => ({ input: fill(template), encoding_format: 'base64', truncate }),
     cells(answer) {
       const text = JSON.stringify([...new Float32Array(Uint8Array.from(Buffer.from(answer, 'base64')).buffer)]);
       return [{ text, json: text }];
@@ -175,23 +181,26 @@ export function rowFiller(
 ): (row: number) => ((text: string) => string) | null {
   const all = [...names, 'shard', 'shards'];
   const resolve = resolverOf(all);
-  const positionOf = (written: string): number => all.indexOf(resolve(written) ?? written);
+  // For files, `{Text}` more likely means a column of a table that was not read as one.
+  const positionOf = (written: string): number => all.indexOf(labels.length > 0 ? written : (resolve(written) ?? written));
   const named = names.filter((name) => name !== '').map((name) => `{${name}}`);
   const fix = `write one of ${listed(named, 20)}`;
   const unusual = names.filter((name) => name !== '' && !NAME.test(name));
-  const isName = (name: string): boolean => NAME.test(name.trim()) || nearest(name, unusual) !== undefined;
+  const isName = (name: string): boolean => NAME.test(name.trim()) || PYTHON_FIELD.test(name) || nearest(name, unusual) !== undefined;
   const unknown = placeholdersOf(flags).find((name) => isName(name) && positionOf(name) < 0);
   if (unknown !== undefined) throw badFlag('--prompt', `{${unknown}} is not a placeholder of this table`, fix);
   const positionsIn = (some: QuestionFlags): number[] =>
     placeholdersOf(some)
       .map(positionOf)
       .filter((at) => names[at] !== undefined);
-  const used = [positionsIn({ prompt: flags.prompt }), positionsIn(flags)].find((positions) => positions.length > 0);
-  if (used === undefined) throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
-  const contents = used.filter((at) => !labels.includes(names[at] ?? ''));
+  const inPrompt = positionsIn({ prompt: flags.prompt });
+  const ofQuestions = [...(flags.ask ?? []), flags.query ?? ''].map((prompt) => positionsIn({ prompt }));
+  const used = inPrompt.length > 0 ? [inPrompt] : ofQuestions;
+  if (used.flat().length === 0) throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
+  const contents = used.map((positions) => positions.filter((at) => !labels.includes(names[at] ?? '')));
   return (row) => {
     const values = [...names.map((_, at) => rows[row]?.values[at] ?? ''), String(row), String(rows.length)];
-    if (contents.length > 0 && contents.every((at) => values[at]?.trim() === '')) return null;
+    if (contents.some((positions) => positions.length > 0 && positions.every((at) => values[at]?.trim() === ''))) return null;
     const valueOf = (name: string): string | undefined => values[positionOf(name)];
     return (template) => partsOf(template).reduce((text, part) => text + fillPlaceholders(part, valueOf), '');
   };

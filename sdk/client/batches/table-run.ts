@@ -1,4 +1,5 @@
 import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
+import { generatesText } from '#contract/inference/model-kind.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import type { Batch, CallableModel } from '../api/models.ts';
@@ -26,6 +27,8 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   /** The path of a JSON Schema. */
   readonly schema?: string | undefined;
   readonly limit?: number | undefined;
+  /** Uses no answers of ended batches. */
+  readonly fresh?: boolean | undefined;
 }
 
 /** What a caller may keep for the next run. */
@@ -69,13 +72,21 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     name: name.slice(0, 200),
   };
   const fillerOf = rowFiller(table, flags);
-  return new TableRun(host, { model, questions, table: { ...table, rows: table.rows.slice(0, limit) }, fillerOf, metadata });
+  return new TableRun(host, {
+    model,
+    questions,
+    table: { ...table, rows: table.rows.slice(0, limit) },
+    fillerOf,
+    metadata,
+    isFresh: given.fresh === true,
+  });
 }
 
 interface Plan {
   readonly model: CallableModel;
   readonly questions: Questions;
   readonly table: InputTable;
+  readonly isFresh: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   readonly metadata: { readonly table: string; readonly model: string; readonly name: string };
 }
@@ -117,13 +128,14 @@ export class TableRun {
   /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
   async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
     const missing = new Set(this.#requests.keys());
-    for (const [id, answer] of stored.answers) if (missing.delete(id)) this.#answers.set(id, answer);
+    for (const [id, answer] of stored.answers) if (!this.#plan.isFresh && missing.delete(id)) this.#answers.set(id, answer);
     const { api, follow, onProgress } = this.#host;
     const isAllKept = this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
     for (const found of await this.#retry(() => this.#listBatches())) {
       const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
       if (!hasEnded(batch)) running.push(batch);
+      else if (this.#plan.isFresh) continue;
       else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
       // Its files may have been deleted. The requests are then sent again.
       else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collect(batch)).catch(() => {});
@@ -174,10 +186,18 @@ export class TableRun {
   /** Says why rows have failed, and what to do. Empty if none has. */
   failureNotes(): string[] {
     const { id, kind } = this.#plan.model;
-    const notes = failureLines(this.failures());
+    const failures = this.failures();
+    const notes = failureLines(failures);
     if (notes.length === 0) return [];
+    if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
+      notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
     notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
-    if (kind === null && this.#answers.size === 0 && this.batches.length > 0)
+    if (
+      kind === null &&
+      this.batches.length > 0 &&
+      this.batches.every(({ output_file_id: file }) => file === null) &&
+      this.#answers.size === 0
+    )
       notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);
     return notes;
   }
@@ -240,11 +260,13 @@ export class TableRun {
     await this.#host.api.deleteFile(batch.input_file_id).catch(() => {});
   }
 
-  /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */
+  /** A batch delivers only at its end, so one that mostly has other requests or fewer tokens is not worth the wait. */
   async #join(batch: Batch, missing: Set<string>): Promise<void> {
+    const { limits } = this.#plan.questions;
     const ids = await this.#retry(async () => {
       const read: string[] = [];
-      for await (const line of linesOfFile<{ custom_id: string }>(this.#host.api, batch.input_file_id)) read.push(line.custom_id);
+      const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(this.#host.api, batch.input_file_id);
+      for await (const { custom_id: id, body } of lines) if ((body.max_tokens ?? 0) >= (limits.max_tokens ?? 0)) read.push(id);
       return read;
     }).catch(() => []);
     const useful = ids.filter((id) => missing.has(id));

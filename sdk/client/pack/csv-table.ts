@@ -1,6 +1,6 @@
 import { CsvError, parse } from 'csv-parse';
-import { parse as parseWhole } from 'csv-parse/sync';
 
+import { quotedCell } from '#contract/csv.ts';
 import { MAX_COLUMNS, MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -14,8 +14,8 @@ import type { ReadRows, RowSink } from './table-writer.ts';
 const SAMPLE_LINES = 200;
 const MAX_NAME_LENGTH = 200;
 const QUOTING = 'put quotes around a value that contains the delimiter or a quote, and double the quotes inside it';
-/** A value with spaces around its quotes, or one that may have taken in the following rows. It must pass the strict parser. */
-const MEANT_AS_QUOTED = /^\s+"|^".*(\n|"\s+$)/s;
+const STRAY_QUOTE = 'has a stray or unclosed quote';
+const PADDED_QUOTES = /^\s+"|^".*"\s+$/;
 
 export interface CsvRecord {
   readonly line: number;
@@ -158,15 +158,25 @@ function recordParser(
 ): (lines: readonly string[] | null) => Promise<CsvRecord[]> {
   const records: CsvRecord[] = [];
   let line = skip + 1;
-  const options = { delimiter, record_delimiter: '\n', relax_column_count: true, trim: isPadded, max_record_size: maxRowBytes };
+  let lineWithBareQuote: number | undefined;
+  let hasLineBreaks = false;
   const parser = parse({
-    ...options,
+    delimiter,
+    record_delimiter: '\n',
+    relax_column_count: true,
+    trim: isPadded,
+    max_record_size: maxRowBytes,
     // Free text has quotes that nobody has escaped, as in `5" disk`.
     relax_quotes: true,
     raw: true,
     on_record(given: unknown) {
       const { record: cells, raw } = given as { record: string[]; raw: string };
-      if (cells.some((cell) => MEANT_AS_QUOTED.test(cell))) parseWhole(raw, options);
+      const bare = cells.filter((cell) => cell.includes('"') && !raw.includes(quotedCell(cell)));
+      if (bare.length > 0) lineWithBareQuote ??= line;
+      hasLineBreaks ||= linesOf(cells) > 1;
+      // In a file without quoting, a quote at the start of a value would take in the following rows.
+      if (hasLineBreaks && lineWithBareQuote !== undefined) throw lineError(name, lineWithBareQuote, STRAY_QUOTE, QUOTING);
+      if (bare.some((cell) => PADDED_QUOTES.test(cell))) throw lineError(name, line, STRAY_QUOTE, QUOTING);
       records.push({ line, cells, delimiter });
       line += linesOf(cells);
       return null;
@@ -190,5 +200,5 @@ function recordParser(
 function problemOf({ code, message }: CsvError, maxRowBytes: number): string {
   if (code === 'CSV_QUOTE_NOT_CLOSED') return 'has a quote that is never closed';
   if (code === 'CSV_MAX_RECORD_SIZE') return `starts a row of more than ${sizeText(maxRowBytes)}, or has a quote that is never closed`;
-  return code.includes('QUOTE') ? 'has a stray or unclosed quote' : `is not valid CSV: ${message}`;
+  return code.includes('QUOTE') ? STRAY_QUOTE : `is not valid CSV: ${message}`;
 }

@@ -9,6 +9,7 @@
   import { useSession } from '../../app/context.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
+  import CheckField from '../../parts/CheckField.svelte';
   import Fold from '../../parts/Fold.svelte';
   import Form from '../../parts/Form.svelte';
   import { count, counted } from '../../parts/format.ts';
@@ -28,9 +29,10 @@
   const LABELS: Record<string, string> = { '--prompt': 'Prompt', '--ask': 'Question', '--choices': 'Choices', '--schema': 'JSON Schema', '--query': 'Query' };
   /** Patterns skip hidden files. */
   const SCHEMA_FILE = '.schema.json';
+  const TABLE = /\.([ct]sv|jsonl|ndjson)$/i;
 
   let files = $state.raw<readonly DroppedFile[]>([]);
-  const form = $state({ prompt: '', query: '', schema: '', limit: null as number | null, maxTokens: null as number | null });
+  const form = $state({ prompt: '', query: '', schema: '', isTable: false, truncate: false, limit: null as number | null, maxTokens: null as number | null });
   const questions = $state([{ column: '', text: '', choices: '' }]);
   let step = $state<string | null>(null);
   let result = $state.raw<(AnsweredTable & { name: string }) | null>(null);
@@ -39,16 +41,14 @@
 
   const refusal = (message: string): GridProblem => new GridProblem({ code: 'BAD_REQUEST', message });
 
-  async function sourceOf(): Promise<TableSource> {
-    const shown = files.filter(({ path }) => !/(^|\/)\./.test(path));
+  const shown = $derived(files.map(({ path }) => path).filter((path) => !/(^|\/)\./.test(path)));
+
+  function sourceOf(): TableSource {
     const [first] = shown;
     if (first === undefined) throw refusal('Add a table or some text files first.');
-    const table = shown.find(({ path }) => /\.([ct]sv|jsonl|ndjson)$/i.test(path))?.path;
-    if (table !== undefined && shown.length > 1) throw refusal(`${table} is a table, so it must be the only file. Remove the others.`);
-    if (table !== undefined) return /sv$/i.test(table) ? { csv: table } : { jsonl: table };
-    // Excel saves a table with tabs as .txt.
-    if (shown.length === 1 && /^[^\n\t]+\t/.test(await first.file.slice(0, 4_096).text())) return { csv: first.path };
-    return { each: ['**', ...shown.flatMap(({ path }) => (path.includes('/') ? [] : path))] };
+    if (shown.length > 1 && shown.every((path) => TABLE.test(path))) throw refusal('Add one table at a time, and remove the others.');
+    if (shown.length === 1 && (form.isTable || TABLE.test(first))) return /\.(jsonl|ndjson)$/i.test(first) ? { jsonl: first } : { csv: first };
+    return { each: ['**', ...shown.filter((path) => !path.includes('/'))] };
   }
 
   function flagsOf(source: TableSource): TableFlags {
@@ -58,11 +58,11 @@
     }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
-    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
   }
 
   async function run(): Promise<void> {
-    const source = await sourceOf();
+    const source = sourceOf();
     const flags = flagsOf(source);
     const only = source.csv ?? source.jsonl ?? '';
     const format = 'jsonl' in source || kind === 'embeddings' ? 'jsonl' : 'csv';
@@ -86,6 +86,9 @@
 <Section title="Run on a table" hint="The same table comes back with the answers. A second run sends only new and failed rows.">
   <Form submit="Run" onsubmit={run}>
     <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each." onchange={(next) => (files = next)} />
+    {#if shown.length === 1 && !TABLE.test(shown[0] ?? '')}
+      <CheckField label="This file is a table with a header" hint="Otherwise the whole file is one row." bind:checked={form.isTable} />
+    {/if}
     <TextField label="Prompt" rows={2} bind:value={form.prompt} hint={'What the model reads of a row. {Text} stands for the column Text, and {text} for the text of a file.'} />
     {#if generatesText(kind)}
       {#each questions as question, at (at)}
@@ -104,6 +107,8 @@
       {#if generatesText(kind)}
         <NumberField label="Tokens of an answer" min={1} step={1} placeholder="1024" bind:value={form.maxTokens} />
         <TextField label="JSON Schema" rows={4} hint="Each field of its object becomes a column." bind:value={form.schema} />
+      {:else}
+        <CheckField label="Truncate long texts" hint="The model reads the start of a text that does not fit its context." bind:checked={form.truncate} />
       {/if}
       {#if kind === undefined}
         <TextField label="Query" hint="Only for a reranker. The server has not said what kind this model is." bind:value={form.query} />

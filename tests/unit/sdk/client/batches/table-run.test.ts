@@ -157,6 +157,18 @@ describe('the table that comes back', () => {
     expect(reranker.sent).toEqual([{ model: 'm', query: 'q', documents: ['a'] }]);
   });
 
+  it('has the vector of a long text after the advice was followed', async () => {
+    const tooLong = { error: { code: 'context_length_exceeded', message: 'too long' } };
+    const grid = fakeGrid((body) => (body.truncate ? { data: [{ embedding: 'AAAAAA==' }] } : tooLong), 'embeddings');
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes[1]).toContain('add --truncate');
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n' }, { truncate: true })).failures).toEqual([]);
+  });
+
+  it('has an error for a row that is empty for one question', async () => {
+    const { failures } = await fakeGrid().run({ 't.csv': 'n,text\n1,\n2,b\n' }, { prompt: undefined, ask: ['a=Say {n}', 'b=Say {text}'] });
+    expect(failures).toEqual([{ where: 'line 2', reason: 'there is no text for the prompt' }]);
+  });
+
   it('has scores for a query if the kind of the model is unknown', async () => {
     const grid = fakeGrid((body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { message: 'no chats' } }), null);
     expect(await grid.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).toMatchObject({ text: 'n,text,score,error\n1,a,1,\n', notes: [] });
@@ -199,11 +211,14 @@ it('names a batch after its files, and finds its answers after one was added', a
 it.each<[string, Partial<TableFlags>, string]>([
   ['n,text\n1,a\n', { prompt: '{n} costs ${txet}' }, '{txet} is not a placeholder'],
   ['Q1: Comment,text\n1,a\n', { prompt: '{text} {Q1: Coment}' }, '{Q1: Coment} is not a placeholder'],
+  ['n,text\n1,a\n', { prompt: '{text} {n:.2f}' }, '{n:.2f} is not a placeholder'],
+  ['n,Text\n1,a\n', { csv: undefined, each: ['*'], prompt: '{Text}' }, '{Text} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: '{txet}' }, '{txet} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: 'Answer like {"a": 1}' }, 'has no placeholder'],
   ['n,text\n1,a\n', { ask: ['Which team?'] }, 'is not a column'],
   ['n,text\n1,a\n', { ask: ['a=x', 'a=y'] }, 'two answers'],
   ['n,text\n1,a\n', { ask: ['team=x'], choices: ['taem=a,b'] }, 'no question has'],
+  ['n,text\n1,a\n', { choices: ['x=a,b', 'x=c,d'] }, 'two lists'],
   ['n,text\n1,a\n', { query: 'q' }, 'not a reranker'],
   ['n,text\n1,a\n', { schema: 't.csv' }, 'not the JSON Schema'],
   ['n,text\n1,a\n2,b,c\n', {}, 'line 3 of t.csv has 3 fields'],
@@ -274,6 +289,21 @@ describe('a repeated run', () => {
     expect((await grid.run(table('a', 'b', 'c', 'd'))).failures).toEqual([]);
     expect(grid.sent.map(promptOf)).toEqual(['a', 'b', 'c', 'd']);
     expect(grid.batches).toHaveLength(3);
+  });
+
+  it('does not join a batch with fewer tokens', async () => {
+    const grid = fakeGrid();
+    await (await grid.plan(table('a'), { maxTokens: 5 })).start();
+    await grid.run(table('a'), { maxTokens: 500 });
+    expect(grid.sent).toMatchObject([{ max_tokens: 500 }]);
+  });
+
+  it('asks again with --fresh, and later runs have the new answers', async () => {
+    const grid = fakeGrid(() => said('old'));
+    const { stored } = await grid.run(table('a'));
+    grid.reply = () => said('new');
+    expect((await grid.run(table('a'), { fresh: true }, 'csv', stored)).text).toContain('0,a,new,');
+    expect([(await grid.run(table('a'))).text, grid.sent.length]).toEqual([expect.stringContaining('0,a,new,'), 2]);
   });
 
   it('creates no second batch if the response to the first was lost', async () => {

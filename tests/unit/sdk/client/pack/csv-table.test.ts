@@ -40,8 +40,8 @@ describe.each([
   });
 
   it('keep quotes that nobody has escaped', async () => {
-    const job = await pack('rate\tmode\n5" disk\t"Hi" he said\n1\t"""a""\nb"\n', words);
-    expect(await rowsOf(job)).toMatchObject([{ values: ['5" disk', '"Hi" he said'] }, { values: ['1', '"a"\nb'] }]);
+    const job = await pack('rate\tmode\n5" disk\t"Hi" he said\n1\t"""a"" b"\n', words);
+    expect(await rowsOf(job)).toMatchObject([{ values: ['5" disk', '"Hi" he said'] }, { values: ['1', '"a" b'] }]);
   });
 
   it('keep decimal commas, quoted line breaks and spaces', async () => {
@@ -113,6 +113,7 @@ describe('a CSV file', () => {
     ['line 3 of a.csv has a quote that is never closed', 'rate,mode\n1,a\n2,"b\n3,c\n'],
     ['line 2 of a.csv has a stray or unclosed quote', 'rate,mode\n1,"a\n2,"b"\n'],
     ['line 3 of a.csv has a stray or unclosed quote', 'rate,mode\n1,a\n2, "b"\n'],
+    ['line 2 of a.csv has a stray or unclosed quote', 'rate\tmode\n1\t"Good" she said\n2\t"cut\n3\tc\n4\t5"\n'],
     ['line 2 of a.csv has a value longer than 100 KiB', `rate,mode\n1,${'x'.repeat(102_401)}\n`],
     ['line 2 of a.csv is longer than 256 KiB', `rate,mode\n1,${'x'.repeat(300_000)}\n`],
   ])('is refused with: %s', async (message, csv) => {
