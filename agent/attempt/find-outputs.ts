@@ -175,8 +175,14 @@ class OutputFinder {
     const { name, real } = given;
     const location = path.join(workdir, real, '/');
     const stats = lstatSync(location);
-    const entries = await listFolder(location, stats);
     const inputs = input?.type === 'folder' ? input : undefined;
+    const upper = inputs && changes && path.join(changes, real);
+    const upperStats = upper ? lstatSync(upper, { throwIfNoEntry: false }) : undefined;
+    const written = upper && upperStats ? await listFolder(upper, upperStats) : [];
+    const changed = upper ? new Set(written.map((entry) => entry.name)) : undefined;
+    // The lower layers may have a stand-in for each other shard. An overlay marks a deleted file with a device.
+    const isAllInUpper = changed !== undefined && inputs?.isWithin(changed, captured?.hidden ?? []) === true && !this.#namesPathIn(name);
+    const entries = isAllInUpper ? written.filter((entry) => !entry.isCharacterDevice()) : await listFolder(location, stats);
     const looksLikeCache = CACHE_NAMES.has(path.posix.basename(real)) || entries.some((entry) => CACHE_TAGS.has(entry.name));
     const isCache = looksLikeCache && name !== '' && keepsCaches !== true && inputs?.isOwn !== true;
     // Nearly every Python program writes bytecode, which nobody misses.
@@ -186,9 +192,6 @@ class OutputFinder {
     this.#missing.delete(name);
 
     const countBefore = this.#found.size + this.#links.length;
-    const upper = inputs && changes && path.join(changes, real);
-    const upperStats = upper ? lstatSync(upper, { throwIfNoEntry: false }) : undefined;
-    const changed = upper ? new Set((upperStats ? await listFolder(upper, upperStats) : []).map((entry) => entry.name)) : undefined;
     for (const entry of entries) {
       const child = join(name, entry.name);
       if (changed?.has(entry.name) === false && !this.#named.has(child) && !this.#restored.has(child)) continue;
@@ -214,6 +217,10 @@ class OutputFinder {
     const guardsChanges = 'mode' in entry && !isEmpty && (patterns === undefined || isPrivate);
     const isChanged = hasOtherMode || (inputs === undefined && (isEmpty || input !== undefined));
     if (guardsChanges || (isChanged && isWanted(folder))) this.#found.set(name, entry);
+  }
+
+  #namesPathIn(folder: string): boolean {
+    return this.#restored.size > 0 || this.#named.values().some((name) => name.startsWith(join(folder, '')));
   }
 
   async #visitEntry(place: Place, entry: Dirent, input: Input): Promise<void> {

@@ -101,6 +101,11 @@ export class InputFolder {
     return below.length === 0 ? child : child.at(below.join('/'));
   }
 
+  /** Whether nothing is `missing`. */
+  isWithin(present: ReadonlySet<string>, ignored: readonly Layer[]): boolean {
+    return this.#parts.every(({ layer, branch }) => ignored.includes(layer) || branch.keys().every((name) => present.has(name)));
+  }
+
   /** The names in it, apart from those that are `present`, and those that only the `ignored` layers have. */
   missing(present: ReadonlySet<string>, ignored: readonly Layer[]): Set<string> {
     const names = new Set<string>();
