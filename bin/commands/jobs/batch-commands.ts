@@ -67,7 +67,7 @@ const TABLE_FLAGS = [
   'limit',
   'maxTokens',
   'truncate',
-  'fresh',
+  'revision',
   'table',
 ] as const;
 
@@ -95,7 +95,7 @@ export function batchCommands(program: Command): void {
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
-    .option('--fresh', 'ask again, also about rows that have an answer')
+    .option('--revision <text>', 'reuse only the answers of runs with this text; a new one asks about all rows again', once)
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')

@@ -51,7 +51,7 @@ const DEFAULT_COLUMN = 'answer';
 /** Other text between braces, such as an example of JSON, stays as it is, unless it resembles a placeholder. */
 const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
 /** As in `{Price:.2f}` and `{row["Text"]}`. */
-const PYTHON_FIELD = /^[\p{L}\p{N}_ ]+(:[.,<>^+\d]|\[)/u;
+const PYTHON_FIELD = /^[\p{L}\p{N}_ ]+(:([.,<>^+\d]\S*|[dfs])$|\[)/u;
 
 /** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
 export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
@@ -171,37 +171,39 @@ function partsOf(template: string): string[] {
 }
 
 /**
- * Returns a function that gives the filler of a row's placeholders, or null if the row has no text for them.
+ * Returns a function that gives the filler of a row's placeholders. That returns '' if the row has no text for a template.
  *
  * @throws GridError BAD_CONFIGURATION if a placeholder is unknown, or none is used
  */
-export function rowFiller(
-  { names, labels = [], rows }: InputTable,
-  flags: QuestionFlags,
-): (row: number) => ((text: string) => string) | null {
+export function rowFiller({ names, labels = [], rows }: InputTable, flags: QuestionFlags): (row: number) => (text: string) => string {
   const all = [...names, 'shard', 'shards'];
   const resolve = resolverOf(all);
   // For files, `{Text}` more likely means a column of a table that was not read as one.
   const positionOf = (written: string): number => all.indexOf(labels.length > 0 ? written : (resolve(written) ?? written));
   const named = names.filter((name) => name !== '').map((name) => `{${name}}`);
-  const fix = `write one of ${listed(named, 20)}`;
+  const orTable = labels.length > 0 ? '; if the file is a table, give it as --csv, or say so in the form' : '';
+  const fix = `write one of ${listed(named, 20)}${orTable}`;
   const unusual = names.filter((name) => name !== '' && !NAME.test(name));
   const isName = (name: string): boolean => NAME.test(name.trim()) || PYTHON_FIELD.test(name) || nearest(name, unusual) !== undefined;
   const unknown = placeholdersOf(flags).find((name) => isName(name) && positionOf(name) < 0);
   if (unknown !== undefined) throw badFlag('--prompt', `{${unknown}} is not a placeholder of this table`, fix);
-  const positionsIn = (some: QuestionFlags): number[] =>
-    placeholdersOf(some)
+  const positionsIn = (prompt: string): number[] =>
+    placeholdersOf({ prompt })
       .map(positionOf)
       .filter((at) => names[at] !== undefined);
-  const inPrompt = positionsIn({ prompt: flags.prompt });
-  const ofQuestions = [...(flags.ask ?? []), flags.query ?? ''].map((prompt) => positionsIn({ prompt }));
-  const used = inPrompt.length > 0 ? [inPrompt] : ofQuestions;
-  if (used.flat().length === 0) throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
-  const contents = used.map((positions) => positions.filter((at) => !labels.includes(names[at] ?? '')));
+  const inPrompt = positionsIn(flags.prompt);
+  if (!placeholdersOf(flags).some((name) => names[positionOf(name)] !== undefined))
+    throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
   return (row) => {
     const values = [...names.map((_, at) => rows[row]?.values[at] ?? ''), String(row), String(rows.length)];
-    if (contents.some((positions) => positions.length > 0 && positions.every((at) => values[at]?.trim() === ''))) return null;
     const valueOf = (name: string): string | undefined => values[positionOf(name)];
-    return (template) => partsOf(template).reduce((text, part) => text + fillPlaceholders(part, valueOf), '');
+    function isEmpty(positions: readonly number[]): boolean {
+      const contents = positions.filter((at) => !labels.includes(names[at] ?? ''));
+      return contents.length > 0 && contents.every((at) => values[at]?.trim() === '');
+    }
+    return (template) =>
+      isEmpty(inPrompt) || isEmpty(positionsIn(template))
+        ? ''
+        : partsOf(template).reduce((text, part) => text + fillPlaceholders(part, valueOf), '');
   };
 }

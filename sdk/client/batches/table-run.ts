@@ -27,8 +27,8 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   /** The path of a JSON Schema. */
   readonly schema?: string | undefined;
   readonly limit?: number | undefined;
-  /** Uses no answers of ended batches. */
-  readonly fresh?: boolean | undefined;
+  /** Answers are reused only between runs with the same one. */
+  readonly revision?: string | undefined;
 }
 
 /** What a caller may keep for the next run. */
@@ -49,6 +49,8 @@ export interface TableHost {
 /** A character has at most three bytes, and the rest of the form needs room too. */
 const MAX_BATCH_CHARACTERS = FILE_LIMIT / 3 - 1_024;
 const SEARCHED_BATCHES = 100;
+/** Takes the place of an id. */
+const NO_TEXT = 'there is no text for the prompt';
 
 type Problem = Omit<Failure, 'where'>;
 
@@ -78,7 +80,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     table: { ...table, rows: table.rows.slice(0, limit) },
     fillerOf,
     metadata,
-    isFresh: given.fresh === true,
+    revision: given.revision ?? '',
   });
 }
 
@@ -86,7 +88,7 @@ interface Plan {
   readonly model: CallableModel;
   readonly questions: Questions;
   readonly table: InputTable;
-  readonly isFresh: boolean;
+  readonly revision: string;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   readonly metadata: { readonly table: string; readonly model: string; readonly name: string };
 }
@@ -112,9 +114,12 @@ export class TableRun {
     this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
       if (isBlank === true) return [];
       const fill = plan.fillerOf(row);
-      if (problem !== undefined || fill === null) return problem ?? 'there is no text for the prompt';
+      if (problem !== undefined) return problem;
       return plan.questions.all.map((question) => {
-        const id = digestOf(plan.model.fingerprint, question.body(fill));
+        const texts: string[] = [];
+        const body = question.body((template) => (texts[texts.length] = fill(template)));
+        if (texts.includes('')) return NO_TEXT;
+        const id = digestOf(plan.model.fingerprint, plan.revision, body);
         if (!this.#requests.has(id)) this.#requests.set(id, [row, question]);
         return id;
       });
@@ -128,14 +133,13 @@ export class TableRun {
   /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
   async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
     const missing = new Set(this.#requests.keys());
-    for (const [id, answer] of stored.answers) if (!this.#plan.isFresh && missing.delete(id)) this.#answers.set(id, answer);
+    for (const [id, answer] of stored.answers) if (missing.delete(id)) this.#answers.set(id, answer);
     const { api, follow, onProgress } = this.#host;
     const isAllKept = this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
     for (const found of await this.#retry(() => this.#listBatches())) {
       const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
       if (!hasEnded(batch)) running.push(batch);
-      else if (this.#plan.isFresh) continue;
       else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
       // Its files may have been deleted. The requests are then sent again.
       else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collect(batch)).catch(() => {});
@@ -226,6 +230,7 @@ export class TableRun {
     if (typeof ids === 'string') return { reason: ids };
     const id = ids.find((each) => !this.#answers.has(each));
     if (id === undefined) return undefined;
+    if (id === NO_TEXT) return { reason: NO_TEXT };
     const ended = this.batches.find(({ status }) => status !== 'completed');
     const { reason, code } = this.#problems.get(id) ?? {};
     return { reason: reason ?? (ended && problemLines(ended)[0]) ?? `the batch ended as ${ended?.status} without an answer`, code };
@@ -281,9 +286,8 @@ export class TableRun {
     let lines: string[] = [];
     let length = 0;
     for (const [id, [row, question]] of this.#requests) {
-      const fill = ids.has(id) ? fillerOf(row) : null;
-      if (fill === null) continue;
-      const body = { model: model.id, ...question.body(fill), ...questions.limits };
+      if (!ids.has(id)) continue;
+      const body = { model: model.id, ...question.body(fillerOf(row)), ...questions.limits };
       const line = `${JSON.stringify({ custom_id: id, method: 'POST', url: questions.endpoint, body })}\n`;
       if (line.length > MAX_BATCH_LINE_BYTES) {
         this.#problems.set(id, { reason: `the request is longer than ${sizeText(MAX_BATCH_LINE_BYTES)}` });

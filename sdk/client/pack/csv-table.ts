@@ -176,6 +176,7 @@ function recordParser(
       hasLineBreaks ||= linesOf(cells) > 1;
       // In a file without quoting, a quote at the start of a value would take in the following rows.
       if (hasLineBreaks && lineWithBareQuote !== undefined) throw lineError(name, lineWithBareQuote, STRAY_QUOTE, QUOTING);
+      if (delimiter === '\t' && isSeveralRows(raw, cells)) throw lineError(name, line, STRAY_QUOTE, QUOTING);
       if (bare.some((cell) => PADDED_QUOTES.test(cell))) throw lineError(name, line, STRAY_QUOTE, QUOTING);
       records.push({ line, cells, delimiter });
       line += linesOf(cells);
@@ -195,6 +196,12 @@ function recordParser(
       if (lines === null) parser.end(done);
       else parser.write(`${lines.join('\n')}\n`, done);
     });
+}
+
+/** Whether each line of a record with line breaks would be a whole row. Unlike commas, tabs are rare inside values. */
+function isSeveralRows(raw: string, cells: readonly string[]): boolean {
+  const lines = raw.replace(/\n$/, '').split('\n');
+  return cells.length > 1 && lines.length > 1 && lines.every((line) => line.split('\t').length === cells.length);
 }
 
 function problemOf({ code, message }: CsvError, maxRowBytes: number): string {

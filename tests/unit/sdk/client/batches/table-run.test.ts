@@ -165,8 +165,8 @@ describe('the table that comes back', () => {
   });
 
   it('has an error for a row that is empty for one question', async () => {
-    const { failures } = await fakeGrid().run({ 't.csv': 'n,text\n1,\n2,b\n' }, { prompt: undefined, ask: ['a=Say {n}', 'b=Say {text}'] });
-    expect(failures).toEqual([{ where: 'line 2', reason: 'there is no text for the prompt' }]);
+    const { text } = await fakeGrid().run({ 't.csv': 'n,text\n1,\n2,b\n' }, { prompt: undefined, ask: ['a=Say {n}', 'b=Say {text}'] });
+    expect(text).toBe('n,text,a,b,error\n1,,SAY 1,,there is no text for the prompt\n2,b,SAY 2,SAY B,\n');
   });
 
   it('has scores for a query if the kind of the model is unknown', async () => {
@@ -298,12 +298,14 @@ describe('a repeated run', () => {
     expect(grid.sent).toMatchObject([{ max_tokens: 500 }]);
   });
 
-  it('asks again with --fresh, and later runs have the new answers', async () => {
+  it('uses no answer of another revision, also for a row that has failed', async () => {
     const grid = fakeGrid(() => said('old'));
     const { stored } = await grid.run(table('a'));
+    grid.reply = () => ({ error: { message: 'busy' } });
+    expect((await grid.run(table('a'), { revision: '2' }, 'csv', stored)).failures).toHaveLength(1);
     grid.reply = () => said('new');
-    expect((await grid.run(table('a'), { fresh: true }, 'csv', stored)).text).toContain('0,a,new,');
-    expect([(await grid.run(table('a'))).text, grid.sent.length]).toEqual([expect.stringContaining('0,a,new,'), 2]);
+    for (const _ of [1, 2]) expect((await grid.run(table('a'), { revision: '2' }, 'csv', stored)).text).toContain('0,a,new,');
+    expect(grid.sent).toHaveLength(3);
   });
 
   it('creates no second batch if the response to the first was lost', async () => {

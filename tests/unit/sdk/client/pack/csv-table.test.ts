@@ -114,6 +114,7 @@ describe('a CSV file', () => {
     ['line 2 of a.csv has a stray or unclosed quote', 'rate,mode\n1,"a\n2,"b"\n'],
     ['line 3 of a.csv has a stray or unclosed quote', 'rate,mode\n1,a\n2, "b"\n'],
     ['line 2 of a.csv has a stray or unclosed quote', 'rate\tmode\n1\t"Good" she said\n2\t"cut\n3\tc\n4\t5"\n'],
+    ['line 3 of a.csv has a stray or unclosed quote', 'rate\tmode\n1\ta\n2\t"cut\n3\tc\n4\t5"\n'],
     ['line 2 of a.csv has a value longer than 100 KiB', `rate,mode\n1,${'x'.repeat(102_401)}\n`],
     ['line 2 of a.csv is longer than 256 KiB', `rate,mode\n1,${'x'.repeat(300_000)}\n`],
   ])('is refused with: %s', async (message, csv) => {
