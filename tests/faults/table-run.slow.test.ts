@@ -100,3 +100,13 @@ it('an answer under earlier settings does not get the fingerprint of the later o
   const { response } = await (await grid.client.openFile(file)).json();
   expect(response.model_fingerprint).not.toBe((await grid.client.callableModel('echo')).fingerprint);
 });
+
+it('the table of a job is replaced only until it has been edited', async () => {
+  const grid = await startTestGrid();
+  await grid.startAgent('a');
+  const { folder, corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n' });
+  const run = () => corpgrid('run', '--csv', 'in.csv', '--table', 'out.csv', '--', 'echo', '{Text}');
+  expect([await run(), await run()]).toMatchObject([{ code: 0 }, { code: 0 }]);
+  await appendFile(path.join(folder, 'out.csv'), 'my note\r\n');
+  expect(await run()).toMatchObject({ code: 2, stderr: expect.stringContaining('out.csv has changed') });
+});

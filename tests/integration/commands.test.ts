@@ -280,11 +280,6 @@ it('retries with the first run’s --apply, stdout and table, and keeps a file t
   const files = await readFiles(folder);
   expect(files, retried.stderr).toMatchObject({ 'b.txt': 'b2', 't.csv': expect.stringContaining('b.txt') });
   expect([retried.code, files['a.txt']]).toEqual([0, 'mine']);
-  await writeFiles(folder, { 't.csv': files['t.csv'].replace('b.txt', 'fixed') });
-  expect(await corpgrid('run', '--table', 't.csv', '--', 'true')).toMatchObject({
-    code: 2,
-    stderr: expect.stringContaining('has changed'),
-  });
 });
 
 it('keeps the parameters of each file, when a retry takes the present files', async () => {
