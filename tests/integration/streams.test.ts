@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
+import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
 import { connect } from '#sdk/index.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
@@ -36,8 +37,12 @@ it('prints the stdout of a single failed shard once, and says if a part is missi
   ]);
   for (const { code, stdout, stderr } of whole)
     expect([code, stdout, /incomplete|\n50\n/.test(stderr)], stderr).toEqual([1, numbers(100), false]);
-  expect([several.stdout, long.stdout.length]).toEqual(['', 2 ** 20]);
-  expect(long.stderr).toContain(`lacks ${numbers(300_000).length - 2 ** 20} of its`);
+  expect(several.stdout).toBe('');
+  // The store keeps the whole chunk in which the tail begins, and the agent's timer decides where chunks begin.
+  const all = numbers(300_000);
+  const tailBytes = Math.max(LOG_TAIL_BYTES, long.stdout.length - LOG_HEAD_BYTES);
+  expect(long.stdout === all.slice(0, LOG_HEAD_BYTES) + all.slice(-tailBytes)).toBe(true);
+  expect(long.stderr).toContain(`lacks ${all.length - long.stdout.length} of its ${all.length} bytes`);
 });
 
 it('gives the SDK the stdout of a job with declared outputs', async () => {
