@@ -141,12 +141,11 @@ export class ShardChecker {
   }
 
   #compare([kind, subject, detail]: Observation): Found {
-    const { scope, software, needsOwnFile } = this.#origin;
+    const { scope, needsOwnFile } = this.#origin;
     if (kind === 'input') return this.#origin.hasEmptyInput ? undefined : differenceAt(kind, '');
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
-    // An image takes the place of the user's software.
-    if (kind === 'unfound') return scope === 'user' && software !== 'image' ? this.#softwareAt(subject) : undefined;
+    if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
     if (named === undefined || belongsToMachine(named) || this.disk.isExcluded(named)) return undefined;
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;

@@ -20,10 +20,10 @@ const GAPS: Readonly<Record<string, string>> = {
   unrecorded: 'ran on a machine that cannot watch commands, or a restart lost the record',
 };
 
-const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string) => string>> = {
+const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string, origin: JobOrigin) => string>> = {
   entry: (names) => `lacked ${names}`,
   listing: (names) => `listed ${names} without some entries`,
-  software: (names) => `ran on a machine without ${names}`,
+  software: (names, { software }) => `ran ${software === 'image' ? 'in an image' : 'on a machine'} without ${names}`,
   input: () => 'read the standard input, which was not sent',
   secret: (names) => `tried to read ${names}, which was withheld because it looks secret`,
   unreadable: (names) => `looked for ${names}, which you may not read`,
@@ -35,7 +35,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string) => string
 
 /** What else the user can do than to add the options that send it. */
 const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
-  software: '--clean accepts a machine without it',
+  software: 'If the command does not need that software, use --clean',
   input: 'If the command needs no input, run it with < /dev/null',
   secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
   unreadable: '--exclude hides it from the command',
@@ -51,14 +51,15 @@ function who(shards: readonly CheckedShard[]): string {
 const differencesOf = ({ misses, withheld }: CheckedShard): Difference[] => [...misses, ...withheld];
 
 /** What these shards have lacked, as one sentence without its end. */
-export function describeMarks(shards: readonly CheckedShard[], { root }: JobOrigin): string {
+export function describeMarks(shards: readonly CheckedShard[], origin: JobOrigin): string {
+  const { root } = origin;
   const nameOf = (location: string): string => (location === root ? '.' : shortPath(location, { workdir: root, home: homedir() }));
   const clauses = Object.entries(DIFFERENCES).flatMap(([kind, text]) => {
     const ofKind = (shard: CheckedShard): string[] => differencesOf(shard).flatMap((each) => (each.kind === kind ? each.location : []));
     const affected = shards.filter((shard) => ofKind(shard).length > 0);
     return affected.length === 0
       ? []
-      : `${who(affected)} ${text(listed([...new Set(affected.flatMap(ofKind))].map(nameOf), MAX_NAMED_FILES))}`;
+      : `${who(affected)} ${text(listed([...new Set(affected.flatMap(ofKind))].map(nameOf), MAX_NAMED_FILES), origin)}`;
   });
   return clauses.join('; ');
 }

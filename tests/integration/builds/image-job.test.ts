@@ -15,23 +15,16 @@ it('builds an image once, runs commands in it, and shows the lock of a job', asy
   const image = `${registry.url.host}/shell:latest`;
   // The image has only a shell, while the machine has `env` too.
   const script = 'test -e /usr/bin/env || echo "{index} in the image"';
-  for (const index of ['1', '2']) {
-    const run = await corpgrid(
-      'run',
-      '--name',
-      `in-${index}`,
-      '--image',
-      image,
-      '--array',
-      index,
-      '--no-workdir',
-      '--',
-      'sh',
-      '-c',
-      script,
-    );
-    expect(run, run.stderr).toMatchObject({ code: 0, stdout: `${index} in the image\n` });
-  }
+  const run = (index: string, ...flags: string[]) =>
+    corpgrid('run', ...flags, '--name', `in-${index}`, '--image', image, '--array', index, '--no-workdir', '--', 'sh', '-c', script);
+  const lacking = await run('1');
+  expect(lacking).toMatchObject({
+    code: 1,
+    stdout: '1 in the image\n',
+    stderr: expect.stringMatching(/image without \/usr\/bin\/env.*--clean/),
+  });
+  const clean = await run('2', '--clean');
+  expect(clean, clean.stderr).toMatchObject({ code: 0, stdout: '2 in the image\n' });
 
   const jobs = await grid.client.jobs(10);
   expect(jobs.filter(({ name }) => name.startsWith('build '))).toHaveLength(1);
