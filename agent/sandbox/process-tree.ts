@@ -241,7 +241,9 @@ export interface CommandChecks {
   readonly project: string;
   /** The shard's own file or folder, or ''. */
   readonly ownPath: string;
+  /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
+  readonly hasPipedInput: boolean;
 }
 
 export interface TreeCommand {

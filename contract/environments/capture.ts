@@ -36,6 +36,8 @@ export const Capture = z.object({
   settingFiles: z.tuple([ObjectRef.shape.sha256, ObjectRef.shape.size]).optional(),
   /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
   hasUnsentInput: z.literal(true).optional(),
+  /** The client's standard input is a pipe, so a shard's is one too. In place of an unsent input it has one NUL byte. */
+  hasPipedInput: z.literal(true).optional(),
   /** The absolute path of the working directory. */
   workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),
   /** For /etc/passwd. */
@@ -51,6 +53,9 @@ export const Capture = z.object({
   hasOuterOutputs: z.literal(true).optional(),
 });
 export type Capture = z.infer<typeof Capture>;
+
+export const InputView = Capture.pick({ hasUnsentInput: true, hasPipedInput: true });
+export type InputView = z.infer<typeof InputView>;
 
 /** Where a sandbox has the working directory, unless it is at the user's own path. */
 export const WORK_PATH = '/work';

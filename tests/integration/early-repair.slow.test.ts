@@ -96,12 +96,42 @@ it('sends piped input only to a single shard that reads it, and reuses no result
   expect((await shell(`seq 2 | corpgrid run -- sh -c 'read x && ${RATE}'`)).stdout).toBe('42\n');
 });
 
+it('gives a shard a standard input of the local type', async () => {
+  const { shell } = await home({
+    'project/go.sh': 'if [ -p /dev/stdin ]; then echo pipe $(wc -c); elif [ -f /dev/stdin ]; then echo file $(wc -c); else echo none; fi',
+  });
+  const inputs = ['GO', 'GO < rate', 'GO < empty', 'true | GO', 'seq 200000 | GO'];
+  const all = (go: string): string => `touch empty; ${inputs.map((line) => line.replace('GO', go)).join('; ')}`;
+  const local = await shell(all('sh go.sh'));
+  for (const flags of ['', '--capture'])
+    expect(await shell(all(`corpgrid run ${flags} -- sh go.sh`))).toMatchObject({ code: 0, stdout: local.stdout, warnings: [] });
+  expect((await shell('seq 200000 | corpgrid run --stdin --array 0-1 -- sh go.sh {index}')).stdout).toBe('pipe 1288895\n'.repeat(2));
+  expect(await shell('seq 200000 | corpgrid run --stdin -- head -n 1')).toMatchObject({ code: 0, stdout: '1\n' });
+});
+
+it('repeats the shards whose pipe ends without data only after they have read it', async () => {
+  const { shell } = await home();
+  const run = await shell(`{ ${until('^job ')}; } | corpgrid run --array 0-1 -- sh -c "wc -c" {index} 2> ~/log; cat ~/log >&2`);
+  expect(run).toMatchObject({ code: 0, stdout: '0\n0\n', warnings: [], stderr: expect.stringContaining('repeats 2 shards') });
+});
+
+it.for(['notes', 'results/notes'])('lets a wildcard find earlier downloads, beside %s', async (own) => {
+  const { shell } = await home({
+    'project/names.sh': 'find . -name "*.out"',
+    'project/sum.sh': 'cat */*/*.out; true',
+    [`project/${own}`]: '',
+  });
+  await shell('corpgrid run -- sh -c "mkdir deep; echo 7 > deep/a.out"');
+  expect(await shell('corpgrid run -- sh names.sh')).toMatchObject({ code: 0, stdout: './results/deep/a.out\n', trials: 0 });
+  expect(await shell('corpgrid run -- sh sum.sh')).toMatchObject({ code: 0, stdout: '7\n', warnings: [] });
+});
+
 it('fails several shards that read piped input, unless it is empty', async () => {
   const { shell } = await home();
   const count = 'corpgrid run --array 0-1 -- sh -c "wc -l" {index}';
   expect(await shell(`seq 5 | ${count}`)).toMatchObject({ code: 1, stderr: expect.stringMatching(/< \/dev\/null.*--stdin/) });
   const empty = await shell(`true | ${count}`);
-  expect(empty, empty.stderr).toMatchObject({ code: 0, stdout: '0\n0\n' });
+  expect(empty, empty.stderr).toMatchObject({ code: 0, stdout: '0\n0\n', jobs: [expect.any(String)] });
   expect(await shell(`corpgrid results ${empty.jobs[0]}`)).toMatchObject({ code: 0 });
 });
 

@@ -71,6 +71,7 @@ export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
     project: surroundingsOf(view.workdir),
     ownPath,
     hasUnsentInput: view.hasUnsentInput === true,
+    hasPipedInput: view.hasPipedInput === true,
   };
 }
 

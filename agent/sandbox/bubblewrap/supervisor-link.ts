@@ -28,9 +28,9 @@ export function listOf(fields: readonly Field[]): Field[] {
 
 /** The arguments of `start_checks` in checks.pl. */
 export function checkFields(checks: CommandChecks | undefined): Field[] {
-  return checks === undefined
-    ? []
-    : [checks.usesSystem ? SYSTEM_PATH.source : '', checks.home, checks.project, checks.ownPath, Number(checks.hasUnsentInput)];
+  if (checks === undefined) return [];
+  const { usesSystem, home, project, ownPath, hasUnsentInput, hasPipedInput } = checks;
+  return [usesSystem ? SYSTEM_PATH.source : '', home, project, ownPath, Number(hasUnsentInput), Number(hasPipedInput)];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

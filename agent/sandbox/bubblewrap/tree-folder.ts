@@ -146,11 +146,10 @@ async function populate(
     ...etcOf(addresses, asksDns, isWhole ? options.root : { user: user?.user, home: homeFolder === undefined ? paths.home : HOME_PATH }),
     ...(hidesResolver && { 'resolv.conf': 'nameserver 127.0.0.1\n' }),
   };
-  const generated = [
-    ['in/empty', ''],
-    ['in/supervisor.pl', SUPERVISOR],
-    ...Object.entries(etc).map(([name, text]) => [`etc/${name}`, text]),
-  ] as [string, string][];
+  const generated = [['in/supervisor.pl', SUPERVISOR], ...Object.entries(etc).map(([name, text]) => [`etc/${name}`, text])] as [
+    string,
+    string,
+  ][];
   await Promise.all(generated.map(([name, text]) => writeFile(at(name), text).then(() => chmod(at(name), 0o444))));
   await chmod(at('in'), 0o755);
 
@@ -234,7 +233,7 @@ async function populate(
       if (stdoutPath !== undefined) linkSync(stdoutPath, at('out', 'stdout'));
       if (switchesUser && stdoutPath !== undefined) chmodSync(stdoutPath, 0o666);
       return {
-        stdin: hasInput ? '/corpgrid/in/stdin' : '/corpgrid/in/empty',
+        stdin: hasInput ? '/corpgrid/in/stdin' : '/dev/null',
         stdout: stdoutPath === undefined ? '' : '/corpgrid/out/stdout',
         sourceOf: (file) => `/corpgrid/in/${names.get(file)}`,
         async release() {

@@ -4,7 +4,6 @@
 # STAND_IN_TIME of ../process-tree.ts, in seconds.
 my $STAND_IN_TIME = 31_622_399;
 my ($MAX_CHECK_BYTES, $CHECK_BATCH, $MAX_FOUND, $MAX_TRIES, $SEARCH_SECONDS) = (16_000_000, 256, 50_000, 20, 1);
-my ($SEALABLE_CLOEXEC, $F_ADD_SEALS, $ALL_SEALS) = (3, 1033, 15);
 # The client searches these files for variables and imports. Packages and hidden folders are not the project's own code.
 my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba|z)?sh|slurm|sbatch|pbs|awk|jq|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml)|[Mm]akefile|Snakefile)\z};
 my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|lib/python\d|\.\w)};
@@ -14,7 +13,7 @@ my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|jso
 my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
-my ($home, $project, $own_path, $unsent_input);
+my ($home, $project, $own_path);
 my (@checks, $check_bytes, %sources, %python_folders);
 # By the name of a program, library or package: whether any folder has it, and since when each path in the system folders has lacked it.
 my (%found, %unfound);
@@ -97,20 +96,13 @@ sub set_up_checks {
 
 # Begins the checks of a command, and returns the path of its standard input.
 sub start_checks {
-  (my $input_path, my $pattern, $home, $project, $own_path, my $has_unsent_input) = @_;
+  (my $input_path, my $pattern, $home, $project, $own_path, my @input_flags) = @_;
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();
   %found = %unfound = %sources = %python_folders = ();
-  ($check_bytes, $unsent_input) = ();
-  return $input_path if !$has_unsent_input || -s $input_path;
-  # Every read of a file in memory sets its access time, also if the file is empty.
-  my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;
-  return $input_path if $descriptor < 0;
-  open $unsent_input, '<&=', $descriptor or die "cannot open the input: $!\n";
-  fcntl $unsent_input, $F_ADD_SEALS, 0 + $ALL_SEALS or die "cannot seal the input: $!\n";
-  utime 1, 1, $unsent_input;
-  return "/proc/self/fd/$descriptor";
+  $check_bytes = 0;
+  return start_input($input_path, @input_flags);
 }
 
 sub packages_in {
@@ -133,7 +125,7 @@ sub unfound_before {
 }
 
 sub take_uses {
-  tell_use('input', '') if $unsent_input && (stat $unsent_input)[8] != 1;
+  tell_use('input', '') if has_read_unsent_input();
   return splice @checks;
 }
 

@@ -96,7 +96,7 @@ sub serve_call {
 sub serve_until {
   my ($timeout, $readers, $writers) = @_;
   my @read = (@listeners, map { fileno $_ } @$readers, $from_commands // (), $name_server // ());
-  my $polled = pack '(i s x2)*', map({ ($_, $POLLIN) } @read), map { (fileno $_, $POLLOUT) } @{ $writers // [] };
+  my $polled = pack '(i s x2)*', map({ ($_, $POLLIN) } @read), map { (fileno $_, $POLLOUT) } @{ $writers // [] }, $input_writer // ();
   my $time = defined $timeout ? pack('q2', int $timeout, 1e9 * ($timeout - int $timeout)) : 0;
   my $count = length($polled) / 8;
   my $start;
@@ -111,6 +111,7 @@ sub serve_until {
   }
   $watch_seconds += now($CLOCK_PROCESS_CPUTIME) - $start if defined $start;
   my @events = unpack '(x6 s)*', $polled;
+  feed_input() if $input_writer && $events[-1];
   for my $descriptor (splice @listeners) {
     my $event = shift @events;
     $is_held = 0;

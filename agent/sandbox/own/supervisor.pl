@@ -71,13 +71,13 @@ sub on_denied {
 my (undef, $work, $tmp, $tmp_link, $stdin_path, $stdout_path, $last_kept, $filter, @fields) = receive();
 my ($argv, $environment, $limits, $landlock, $listening, $checks) = map { [take_list(\@fields)] } 1 .. 6;
 set_up_listening(@$listening);
+# Perl closes the descriptors that it has opened when it executes a program. That covers what the agent has inherited.
+my @inherited = map { open my $file, '<&=', $_; $file } grep { $_ > $last_kept } names('/proc/self/fd');
 if (@$checks) { set_up_checks(); $stdin_path = start_checks($stdin_path, @$checks) }
 for (my $at = 4; $at < @$landlock; $at += 2) { $allowed{ $landlock->[$at] } |= 0 + $landlock->[ $at + 1 ] }
 if ($tmp_link ne $tmp) { symlink $tmp, $tmp_link or die "cannot create $tmp_link: $!\n"; $made_link = $tmp_link }
 open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
 if ($stdout_path ne '') { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }
-# Perl closes the descriptors that it has opened when it executes a program. That covers what the agent has inherited.
-my @inherited = map { open my $file, '<&=', $_; $file } grep { $_ > $last_kept } names('/proc/self/fd');
 pipe my $errors, my $errors_end or die "pipe: $!\n";
 $main = fork // die "cannot start a process: $!\n";
 if ($main == 0) {

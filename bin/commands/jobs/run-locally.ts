@@ -47,7 +47,7 @@ import { interruptible } from '../interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
 import { rowAt, writeSettingFiles, writeShardFiles } from './run/local-files.ts';
-import { isInputEmpty } from './run/standard-input.ts';
+import { isInputEmpty, isPiped } from './run/standard-input.ts';
 import { type GridOptions, parseWhole } from '../settings.ts';
 import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
 
@@ -241,7 +241,7 @@ async function missedLocally(
 ): Promise<Missed> {
   if (spec.watch === false || origin === undefined || localViewIn(spec.env) === undefined) return { warnings: [], notes: [] };
   const record = recordOfShard(shard, watched, seconds);
-  const isEmpty = record.observations.some(({ kind }) => kind === 'input') && (await isInputEmpty());
+  const isEmpty = record.observations.some(({ kind }) => kind === 'input') && !isPiped() && (await isInputEmpty());
   return capturedMisses(record, checkMerged(record, isEmpty ? { ...origin, hasEmptyInput: true } : origin), origin);
 }
 

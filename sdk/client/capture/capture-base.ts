@@ -25,7 +25,7 @@ export function baseOf(first: FirstUpload, secrets: SecretFiles, isWhole: boolea
   const scope = isWhole ? undefined : first.view.scope;
   const given = userSettings(workdir, job, packing.options.variables ?? process.env, scope);
   const becomesWhole = scope !== first.view.scope;
-  const view = becomesWhole ? { ...given.capture, hasUnsentInput: first.view.hasUnsentInput } : first.view;
+  const view = becomesWhole ? { ...given.capture, ...packing.options.inputView } : first.view;
   const capture = { ...view, workdir, home };
   const bundles = first.spec.bundles?.slice(0, first.spec.bundles.length - (environment?.bundles?.length ?? 0));
   // The captured programs replace the active environment.

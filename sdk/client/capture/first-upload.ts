@@ -50,6 +50,23 @@ export function isOuterInput({ folder }: Packing, workdir: string, name: string)
   return real !== undefined && !(real === location && folder === workdir && pathBelow(folder, real));
 }
 
+/**
+ * The downloads that shards do not see unless a trial has used them. They would change the key of a job with `cache` at its second run,
+ * a job with `from` has those files already, and nothing could send them to a schedule or a job of the SDK. Other jobs get their names,
+ * like those of any unsent file.
+ */
+function hiddenDownloads({
+  packing: { written, options },
+  job,
+  spec,
+  workdir,
+}: Pick<FirstUpload, 'packing' | 'job' | 'spec' | 'workdir'>): string[] {
+  const hides = job.cache === true || spec.from !== undefined || options.isScheduled === true || options.captureHost === undefined;
+  const isHidden = (location: string, destination: string): boolean =>
+    isCapturedInAdvance(job) ? location === destination : hides && path.dirname(location) === workdir;
+  return [...written].flatMap(([location, { destination }]) => (isHidden(location, destination) ? location : []));
+}
+
 export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>): FirstUpload {
   const { packing, job, spec, workdir, home, shardFiles } = given;
   const isInPlace = (file: FoundFile): boolean => file.location === path.join(workdir, file.path);
@@ -63,9 +80,7 @@ export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others
     if (mapShardCount(spec) === 1) addSteps(sent, location);
     else addSteps(shardFolders, path.dirname(location));
   const others = Array.from(packing.times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !isOwn(each));
-  // A job must not depend on its own earlier download. `capture` sends what its trial uses of a folder that also has the user's files.
-  const written = [...packing.written].flatMap(([each, { destination }]) => (isCapturedInAdvance(job) && each !== destination ? [] : each));
-  const disk = new UserDisk(workdir, home, written, undefined, job.exclude);
+  const disk = new UserDisk(workdir, home, hiddenDownloads(given), undefined, job.exclude);
   return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
 }
 
@@ -84,9 +99,9 @@ export function recipeOf(
   { capture, variables }: UserSettings,
 ): JobOrigin['recipe'] {
   if ((job.notify ?? options.pipeline) !== undefined || job.stdin === OWN_STDIN) return undefined;
-  const { outFolders = [], startsLikeUser = false, jobFile } = options;
+  const { outFolders = [], startsLikeUser = false, jobFile, inputView } = options;
   const { VIRTUAL_ENV = '', CONDA_PREFIX = '', PATH = '' } = options.variables ?? {};
   const ofSoftware = Object.entries({ VIRTUAL_ENV, CONDA_PREFIX, PATH, HOME: home }).filter(([, value]) => value !== '');
   const sent = { ...Object.fromEntries(capture.variables ?? []), ...variables, ...Object.fromEntries(ofSoftware) };
-  return { job, options: { variables: sent, outFolders: [...outFolders], startsLikeUser, jobFile }, packedAt: startedAt };
+  return { job, options: { variables: sent, outFolders: [...outFolders], startsLikeUser, jobFile, inputView }, packedAt: startedAt };
 }

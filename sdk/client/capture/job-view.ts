@@ -17,6 +17,7 @@ import type { JobCapture } from './capture-job.ts';
 import { cacheName } from './capture-list.ts';
 import { builtPrefixes, type FirstUpload, firstUploadOf, recipeOf } from './first-upload.ts';
 import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
+import { UserDisk } from './user-disk.ts';
 import { deactivated, userSettings } from './user-settings.ts';
 
 /** Gives a plain command its view of this machine (decision 0113). Every run pays for this file, so it leaves the rest to a repair. */
@@ -29,8 +30,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
   const workdir = isFolder(given) ? realpathSync(given) : folder;
   const local = options.variables ?? process.env;
   const settings = userSettings(workdir, job, deactivated(local, job, environment), options.startsLikeUser === true ? 'user' : 'project');
-  const hasUnsentInput = options.hasUnsentInput === true && job.stdin === undefined;
-  const view = { ...settings.capture, ...(hasUnsentInput && { hasUnsentInput }) };
+  const view = { ...settings.capture, ...options.inputView };
   const software = [job.environment, local['VIRTUAL_ENV'], local['CONDA_PREFIX']];
   const listName =
     options.again?.listName ?? cacheName(workdir, view.scope, programOf(job, workdir), software, job.constraints, job.workdir === false);
@@ -41,6 +41,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
       const open = async (): Promise<JobCapture> => new (await import('./capture-job.ts')).JobCapture(first, listName);
       const origin = {
         captureList: listName,
+        outFolders: [...first.disk.written],
         withheldVariables: [...settings.withheld],
         replaced: builtPrefixes(first),
         recipe: recipeOf(first, settings),
@@ -83,16 +84,20 @@ function programOf({ run = [], cache }: FileWork, workdir: string): unknown {
 
 /** A job with `cache` has fewer names, except while all are those of the last run without it, whose results it can then reuse. */
 function chooseNames(first: FirstUpload): PackedObject[] {
-  const { job, spec, workdir } = first;
+  const { job, spec, workdir, home } = first;
   const scan = cacheName('names', workdir, job.run);
   const earlier = readScan(scan);
   if (spec.cache === true && earlier === null) return namesOf(first);
-  const all = namesOf({ ...first, spec: { ...spec, cache: undefined } });
-  const digest = all[0]?.ref.sha256 ?? '';
-  if (digest === earlier) return all;
-  if (spec.cache === true) return namesOf(first);
-  writeScan(scan, digest);
-  return all;
+  const digestOf = (objects: readonly PackedObject[]): string => objects[0]?.ref.sha256 ?? '';
+  if (spec.cache !== true) {
+    const all = namesOf(first);
+    if (digestOf(all) !== earlier) writeScan(scan, digestOf(all));
+    return all;
+  }
+  // The last run has seen the present downloads, unless it has made them.
+  const candidates = [first.disk, new UserDisk(workdir, home, [], undefined, job.exclude)];
+  const variants = candidates.values().map((disk) => namesOf({ ...first, disk, spec: { ...spec, cache: undefined } }));
+  return variants.find((all) => digestOf(all) === earlier) ?? namesOf(first);
 }
 
 /** The bundle of stand-ins, unless every folder lists in a shard as it does here. */

@@ -64,12 +64,18 @@ export function selectStandIns(
   // A step gets such a file from its source.
   const isStale = (entry: Dirent, location: string): boolean =>
     entry.isFile() && packing.options.pipeline?.sourceOf(pathBelow(workdir, location) ?? '') !== undefined;
+  // Downloads are named at any depth, so that a search of the project needs no repair because of an earlier run.
+  const downloads = new Set<string>();
   for (const folder of folders) {
+    if (downloads.has(folder) && !tried.has(folder) && found.entries.size > MAX_UNLISTED_NAMES) continue;
     const entries = disk.entriesIn(folder)?.map((entry) => ({ entry, location: path.join(folder, entry.name) }));
     if (entries === undefined) continue;
     const isGiven = (location: string): boolean => sent.has(location) || (others.has(location) && !shardFolders.has(location));
-    for (const { entry, location } of isCapturedInAdvance(job) || pathBelow(workdir, folder) === null ? [] : entries)
-      if (entry.isDirectory() && (isGiven(location) || shardFolders.has(location))) folders.add(location);
+    for (const { entry, location } of isCapturedInAdvance(job) || pathBelow(workdir, folder) === null ? [] : entries) {
+      if (!entry.isDirectory()) continue;
+      if (!isCached && (downloads.has(folder) || packing.written.has(location))) downloads.add(location);
+      if (isGiven(location) || shardFolders.has(location) || downloads.has(location)) folders.add(location);
+    }
     const hasPython = entries.some(({ entry }) => entry.name.endsWith('.py')) || (folder === workdir && /python/.test(String(job.run)));
     if (isCached && !tried.has(folder) && !hasPython) continue;
     const all = entries.filter(({ entry, location }) => !tree?.has(location) && !isGiven(location) && !isStale(entry, location));

@@ -25,7 +25,7 @@ export function startCapture(packing: Packing, job: FileWork): Capturing {
   const { capture, variables, withheld } = settings;
   const outputs = job.outputs?.map((pattern) => outputPatternOf(pattern, capture));
   const hasOuterOutputs = outputs?.some((pattern, n) => pattern !== job.outputs?.[n] && pattern.startsWith(`${OUTER_OUTPUTS}/`));
-  const view = { ...capture, ...(hasOuterOutputs && { hasOuterOutputs }) };
+  const view = { ...capture, ...packing.options.inputView, ...(hasOuterOutputs && { hasOuterOutputs }) };
   for (const [n, name] of (job.inputs ?? []).entries()) checkInput(packing, name, `inputs[${n}]`);
   const inputs = job.inputs?.filter((name) => !isOuterInput(packing, workdir, name));
   // Search paths decide which files a program uses, and so do the installed packages.

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { Capture, localViewIn } from '#contract/environments/capture.ts';
+import { Capture, InputView, localViewIn } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { path } from '#runtime/files/file-platform.ts';
@@ -66,6 +66,7 @@ export const JobOrigin = z.object({
         outFolders: z.array(z.string()),
         startsLikeUser: z.boolean(),
         jobFile: z.string().optional(),
+        inputView: InputView.optional(),
       }),
       packedAt: z.number(),
     })

@@ -1,4 +1,5 @@
 import type { WantedEnvironment } from '#contract/api/environments.ts';
+import type { InputView } from '#contract/environments/capture.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -85,8 +86,8 @@ export interface PackOptions {
   readonly hasNoFile?: boolean;
   /** The shards start like the local command, with the user's variables and home folder. Otherwise only the project counts. */
   readonly startsLikeUser?: boolean;
-  /** The standard input is a pipe or a file that the job does not name. */
-  readonly hasUnsentInput?: boolean;
+  /** What shards must know of the CLI's standard input. */
+  readonly inputView?: InputView | undefined;
   /** The variables of the user's shell. */
   readonly variables?: Readonly<Record<string, string | undefined>>;
   /** With a builder, a command of the active virtual or conda environment gets the same packages. */

@@ -25,7 +25,7 @@ import { gridBuilder } from './grid-builder.ts';
 import { localCommand } from './local-command.ts';
 import { planTerminal } from './local-terminal.ts';
 import type { RunOptions } from './run-options.ts';
-import { hasUnsentInput, standardInput } from './standard-input.ts';
+import { inputViewOf, standardInput } from './standard-input.ts';
 import { withRepairer } from './with-repairer.ts';
 
 const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
@@ -126,7 +126,7 @@ export function packCommand(
             onlyShard: options.local === true && /^\d+$/.test(options.shard ?? '') ? Number(options.shard) : undefined,
           },
           standardInput,
-          hasUnsentInput: job.publish === undefined && hasUnsentInput(options),
+          inputView: job.publish === undefined ? inputViewOf(options) : undefined,
           onProgress,
         }),
       ] as const,

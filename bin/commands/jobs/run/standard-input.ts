@@ -4,12 +4,16 @@ import { Socket } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 
 import { note } from '#bin/terminal/print.ts';
+import type { InputView } from '#contract/environments/capture.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
+import { loadKoffi } from '#runtime/os/koffi.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 
 /** How long a probe waits for the first data, and how long a socket may then pause. */
 const FIRST_DATA_MS = 2_000;
 const SOCKET_PAUSE_MS = 10_000;
+const POLLIN = 0x1;
+const POLLHUP = 0x10;
 
 let isRead = false;
 let isProbed = false;
@@ -25,13 +29,33 @@ export function standardInput(): AsyncIterable<Uint8Array> {
   return process.stdin;
 }
 
-/** Whether the standard input may have data that the job does not name. It reads nothing: the data may belong to a `while read` loop. */
-export function hasUnsentInput({ stdin, csv, jsonl, lines }: JobFlags): boolean {
+/** Describes the standard input to the job's shards. It reads nothing: the data may belong to a `while read` loop. */
+export function inputViewOf({ stdin, csv, jsonl, lines }: JobFlags): InputView {
   const input = ifPossible(() => fstatSync(0));
-  if (stdin === true || lines === '-' || input === undefined || !(input.isFIFO() || input.isSocket() || (input.isFile() && input.size > 0)))
-    return false;
-  const rows = [csv, jsonl, lines].map((name = '') => ifPossible(() => statSync(name)));
-  return !rows.some((file) => file?.ino === input.ino && file.dev === input.dev);
+  if (lines === '-' || jsonl !== undefined || input === undefined) return {};
+  const rows = [csv, lines].map((name = '') => ifPossible(() => statSync(name)));
+  if (rows.some((file) => file?.ino === input.ino && file.dev === input.dev)) return {};
+  if (isPiped()) return { hasPipedInput: true, ...(stdin !== true && !hasPipeEnded() && { hasUnsentInput: true }) };
+  return stdin !== true && (input.isFIFO() || input.isSocket() || input.isFile()) ? { hasUnsentInput: true } : {};
+}
+
+/** On Windows, programs give a child a pipe where others give it a socket. */
+export function isPiped(): boolean {
+  return process.platform !== 'win32' && fstatSync(0).isFIFO();
+}
+
+/** Whether the pipe is empty and has no writer, as under cron. Node can find that out only by reading. */
+function hasPipeEnded(): boolean {
+  const isMac = process.platform === 'darwin';
+  // The fields of `struct pollfd`: the descriptor in two halves, the requested events, and those that have occurred.
+  const polled = Int16Array.of(0, 0, POLLIN, 0);
+  ifPossible(() =>
+    loadKoffi()
+      .load(isMac ? '/usr/lib/libSystem.B.dylib' : 'libc.so.6')
+      .func('int poll(void *, unsigned long, int)')(polled, 1, 0),
+  );
+  // macOS reports the end of a pipe as data, but has the number of unread bytes as its size.
+  return isMac ? polled[3] === (POLLHUP | POLLIN) && fstatSync(0).size === 0 : polled[3] === POLLHUP;
 }
 
 /**

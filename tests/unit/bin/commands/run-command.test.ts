@@ -35,6 +35,8 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
     expect.stringMatching(/^input files: 1 file, \d+ B, uploaded$/),
   ]);
 
+  // A job file does not know the --out folder, and would send its files and their times.
+  rmSync(path.join(folder, 'out'), { recursive: true });
   writeFileSync(path.join(folder, 'in/a.txt'), 'changed');
   const second = await runCorpgrid(['run', ...flags, '--json', ...command], env, folder);
   expect(
@@ -44,7 +46,5 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
   ).toEqual(['already on the grid', 'already on the grid', 'uploaded']);
 
   const printed = await runCorpgrid(['run', ...flags, '--print', ...command], {}, folder);
-  // A job file does not know the --out folder, and would send its files and their times.
-  rmSync(path.join(folder, 'out'), { recursive: true });
   expect(specs[1]).toEqual((await packIn(folder, printed.stdout)).spec);
 });
