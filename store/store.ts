@@ -260,7 +260,7 @@ export interface Store
 
   /** Stores a new batch. */
   saveBatch(batch: Omit<BatchRow, 'cancelAt' | 'suspicion'>): Promise<void>;
-  /** Writes only if `holder` holds the batch, and returns whether it did. */
+  /** Writes only if `holder` holds the batch, and returns whether it did. It also deletes the file of `spentInputOf`. */
   updateBatch(id: string, holder: string, update: BatchUpdate): Promise<boolean>;
   findBatch(id: string): Promise<BatchRow | null>;
   /** Newest first. */

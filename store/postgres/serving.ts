@@ -2,6 +2,7 @@ import { type InferEntity, type MikroORM, raw } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 
 import { ApiFile, ApiKeyLimits, Batch } from '../entities/serving.ts';
+import { spentInputOf } from '../rules/batch-input.ts';
 import { storableText } from '../rules/storable-text.ts';
 import type { BatchResultRow, BatchRow, FileRow } from '../rows.ts';
 import type { Store } from '../store.ts';
@@ -61,9 +62,13 @@ export function servingMethods(orm: MikroORM): Serving {
     async saveBatch({ id, tenant, apiKey, owner = null, open, body, createdAt }) {
       await orm.em.fork().upsert(Batch, { id, tenant, apiKey, owner, open, body: storableText(body), createdAt });
     },
-    async updateBatch(id, holder, { body, ...update }) {
-      return (await orm.em.fork().nativeUpdate(Batch, { id, holder }, { ...update, ...(body && { body: storableText(body) }) })) === 1;
-    },
+    updateBatch: (id, holder, { body, ...update }) =>
+      orm.em.fork().transactional(async (em) => {
+        const isHeld = (await em.nativeUpdate(Batch, { id, holder }, { ...update, ...(body && { body: storableText(body) }) })) === 1;
+        const input = spentInputOf({ ...update, body });
+        if (isHeld && input !== undefined) await em.nativeDelete(ApiFile, { id: input });
+        return isHeld;
+      }),
     async findBatch(id) {
       const row = await orm.em.fork().findOne(Batch, { id });
       return row && batchRow(row);

@@ -201,6 +201,21 @@ export function storeRecordsContract(open: OpenStore): void {
       expect(await store.findUnwanted(9, 9)).toEqual([result.object]);
     });
 
+    it('deletes the input of a batch when its holder closes it, if its metadata asks for that', async () => {
+      const { store } = await Scene.open(open);
+      const file = { id: 'file-1', tenant: 'acme', purpose: 'batch', filename: 'a', sha256: 'a'.repeat(64), size: 1, createdAt: 3 };
+      await store.saveFile(file);
+      await store.saveBatch({ id: 'batch-1', tenant: 'acme', apiKey: 'key-1', open: true, body: '{}', createdAt: 3 });
+      await store.holdBatches('a', 1, 2);
+      async function staysAfter(holder: string, isOpen: boolean, metadata: object | null): Promise<boolean> {
+        await store.updateBatch('batch-1', holder, { open: isOpen, body: JSON.stringify({ input_file_id: file.id, metadata }) });
+        return (await store.findFile(file.id)) !== null;
+      }
+      const asks = { delete_input: 'true' };
+      expect([await staysAfter('a', true, asks), await staysAfter('b', false, asks)]).toEqual([true, true]);
+      expect([await staysAfter('a', false, null), await staysAfter('a', false, asks)]).toEqual([true, false]);
+    });
+
     it('adds the risk of a batch to its suspicion once, and only if its holder is lost', async () => {
       const { store } = await Scene.open(open);
       await store.saveBatch({ id: 'batch-1', tenant: 'acme', apiKey: 'key-1', open: true, body: '{}', createdAt: 3 });

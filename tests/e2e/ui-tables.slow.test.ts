@@ -25,7 +25,7 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('Prompt', { exact: true }).fill('{Txet}');
     await button('Run').click();
     await page.getByText('{Txet} is not a placeholder').waitFor();
-    await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
+    await page.getByLabel('Prompt', { exact: true }).fill('{{Text}}');
     await page.getByLabel('New column').fill('team');
     await page.getByLabel('Question', { exact: true }).fill('who?');
     await button('Run').click();
@@ -48,7 +48,7 @@ describeRealGridUi('tables and batches', (ui) => {
     const tabs = { name: 'more.txt', mimeType: 'text/plain', buffer: Buffer.from('id\tText\n1\ta\n2\tb\n3\tc\n') };
     await page.getByLabel('Files to add').setInputFiles(tabs);
     await button('Run').click();
-    await page.getByText('{Text} is not a placeholder').waitFor();
+    await page.getByText('{{Text}} is not a placeholder').waitFor();
     await page.reload();
     await page.getByLabel('Files to add').setInputFiles(tabs);
     await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
@@ -59,6 +59,14 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('Question', { exact: true }).fill('who?');
     await button('Run').click();
     await page.getByText('3 of 3 rows answered').waitFor();
+
+    await page.reload();
+    const texts = { 'a.txt': 'a', 'desktop.ini': 'x', 'files-answers.csv': 'file,answer,error\r\na.txt,A,\r\n' };
+    const selected = Object.entries(texts).map(([name, text]) => ({ name, mimeType: 'text/plain', buffer: Buffer.from(text) }));
+    await page.getByLabel('Files to add').setInputFiles(selected);
+    await button('Run').click();
+    await page.getByText('1 of 2 rows answered').waitFor();
+    await page.getByText('files-answers.csv: the file looks like an earlier result').waitFor();
 
     await page.getByRole('main').getByRole('link', { name: 'Models', exact: true }).click();
     await page.getByRole('heading', { name: 'Models', exact: true }).waitFor();

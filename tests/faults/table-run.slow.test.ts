@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFile, chmod, readFile, rename, stat } from 'node:fs/promises';
+import { appendFile, chmod, readdir, readFile, rename, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 
@@ -15,6 +15,14 @@ import { startTestGrid } from './grid-under-test.ts';
 
 const ROWS = Array.from({ length: 120 }, (_, n) => `${n};row ${n}`);
 const COMMAND = ['batches', 'run', '--model', 'echo', '--csv', 'in.csv', '--prompt', '{Text}', '--table', 'out.csv'];
+
+async function hasLostInput({ client }: Awaited<ReturnType<typeof startTestGrid>>): Promise<boolean> {
+  const [{ input_file_id: file }] = (await client.batches(1)).data;
+  return client.openFile(file).then(
+    (response) => response.text().then(() => false),
+    (error: { status?: number }) => error.status === 404,
+  );
+}
 
 it('every row gets exactly one answer, although the client, a machine and the coordinator are stopped during the run', async () => {
   const upstream = await echoUpstream((prompt) => Number(/^row (\d+)$/.exec(prompt)?.[1]) >= 70);
@@ -48,7 +56,7 @@ it('every row gets exactly one answer, although the client, a machine and the co
     `id;Text;answer;error\r\n${rows.map((row) => `${row};${row.split(';')[1].toUpperCase()};\r\n`).join('')}`;
   expect(await readFile(path.join(folder, 'out.csv'), 'utf8')).toBe(table(ROWS));
   expect(await batches()).toMatchObject([{ request_counts: { total: 120, completed: 120, failed: 0 } }]);
-  await expect(grid.client.openFile((await batches())[0].input_file_id)).rejects.toMatchObject({ status: 404 });
+  await waitUntil('the rows are deleted', () => hasLostInput(grid));
 
   // A trial keeps the other answers, and an empty row fails the command.
   await chmod(path.join(folder, 'out.csv'), 0o600);
@@ -60,11 +68,12 @@ it('every row gets exactly one answer, although the client, a machine and the co
   expect(JSON.parse(again.stdout)).toMatchObject({ rows: 122, reused: 120, sent: 1, failed: 1 });
   for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...COMMAND, '--table', name)).toMatchObject({ code: 2 });
 
-  // A corrected table is never replaced.
+  // A corrected table moves aside.
   await appendFile(path.join(folder, 'out.csv'), 'my note\r\n');
-  expect(await corpgrid(...COMMAND)).toMatchObject({ code: 2, stderr: expect.stringContaining('out.csv has changed') });
-  await rename(path.join(folder, 'out.csv'), path.join(folder, 'corrected.csv'));
-  expect(JSON.parse((await corpgrid(...COMMAND, '--json')).stdout)).toMatchObject({ reused: 121, sent: 0 });
+  const { edited, ...counts } = JSON.parse((await corpgrid(...COMMAND, '--json')).stdout);
+  expect(counts).toMatchObject({ reused: 121, sent: 0 });
+  expect(await readFile(path.join(edited.folder, 'out.csv'), 'utf8')).toContain('my note');
+  expect((await readdir(folder)).filter((name) => name.startsWith('replaced'))).toEqual(['replaced-table']);
 
   await grid.client.configureModel('echo', { system: 'Be brief.' });
   expect(JSON.parse((await corpgrid(...COMMAND, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });
@@ -101,12 +110,43 @@ it('an answer under earlier settings does not get the fingerprint of the later o
   expect(response.model_fingerprint).not.toBe((await grid.client.callableModel('echo')).fingerprint);
 });
 
-it('the table of a job is replaced only until it has been edited', async () => {
+it('a folder gives the same rows in each run, and --no-wait leaves none of them on the grid', async () => {
+  const upstream = await echoUpstream(() => false);
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const files = { 'docs/a.txt': 'a', 'docs/more/b.txt': 'b', 'docs/desktop.ini': 'x', 'docs/.DS_Store': 'x', 'docs/.draft.txt': 'x' };
+  const { folder, corpgrid } = await userFolder(grid, files);
+  const run = (...more: string[]) => corpgrid('batches', 'run', '--model', 'echo', '--each', 'docs', ...more);
+  expect(await run('--table', 'docs/first.csv', '--no-wait')).toMatchObject({ code: 0 });
+  await waitUntil('the rows are deleted', () => hasLostInput(grid));
+  expect(await run('--table', 'docs/first.csv')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('.draft.txt: the file is hidden'),
+  });
+  const second = await run('--table', 'docs/second.csv', '--exclude', '.draft.txt');
+  expect(second).toMatchObject({ code: 0, stderr: '2 of 2 rows answered in docs/second.csv (2 answers reused)\n' });
+  expect(await readFile(path.join(folder, 'docs/second.csv'), 'utf8')).toBe('file,answer,error\r\ndocs/a.txt,A,\r\ndocs/more/b.txt,B,\r\n');
+});
+
+it('an edited table of a job moves aside, also if it was renamed or its hash is lost', async () => {
   const grid = await startTestGrid();
   await grid.startAgent('a');
   const { folder, corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n' });
-  const run = () => corpgrid('run', '--csv', 'in.csv', '--table', 'out.csv', '--', 'echo', '{Text}');
-  expect([await run(), await run()]).toMatchObject([{ code: 0 }, { code: 0 }]);
-  await appendFile(path.join(folder, 'out.csv'), 'my note\r\n');
-  expect(await run()).toMatchObject({ code: 2, stderr: expect.stringContaining('out.csv has changed') });
+  const at = (name: string): string => path.join(folder, name);
+  const run = (table: string) => corpgrid('run', '--csv', 'in.csv', '--table', table, '--', 'echo', '{Text}');
+  expect([await run('out.csv'), await run('out.csv'), await run('in.csv')]).toMatchObject([{ code: 0 }, { code: 0 }, { code: 2 }]);
+  expect(await readdir(folder)).not.toContain('replaced-table');
+  // The cache has no hash for the second name.
+  for (const [name, aside] of [
+    ['out.csv', 'replaced-table'],
+    ['renamed.csv', 'replaced-table-2'],
+  ]) {
+    await appendFile(at('out.csv'), `a note in ${name}\r\n`);
+    await rename(at('out.csv'), at(name));
+    const edited = await readFile(at(name), 'utf8');
+    expect(await run(name)).toMatchObject({ code: 0, stderr: expect.stringContaining(`${aside}, to make room`) });
+    expect(await readFile(at(`${aside}/${name}`), 'utf8')).toBe(edited);
+    expect(await readFile(at(name), 'utf8')).not.toContain('a note');
+  }
 });

@@ -59,6 +59,7 @@ const TABLE_FLAGS = [
   'csv',
   'jsonl',
   'each',
+  'exclude',
   'prompt',
   'ask',
   'choices',
@@ -88,7 +89,12 @@ export function batchCommands(program: Command): void {
     .option('--model <name>', 'model to ask about the rows of --csv or --jsonl, or the files of --each', once)
     .option('--csv <file>', 'table with a header; its columns are placeholders', once)
     .option('--jsonl <file>', 'file with a JSON object on each line; its fields are placeholders', once)
-    .option('--each <glob>', 'text files, with the placeholders {text}, {file}, {name}, {stem} and {dir}; repeatable', repeated)
+    .option(
+      '--each <glob>',
+      'text files or a folder of them, with the placeholders {text}, {file}, {name}, {stem} and {dir}; repeatable',
+      repeated,
+    )
+    .option('--exclude <pattern>', 'omit these files of --each, as in .gitignore; repeatable', repeated)
     .option('--prompt <text>', 'what the model reads of a row, with placeholders such as {Text} (default for --each: {text})', once)
     .option('--ask <column=question>', 'question that follows the prompt, and the column of its answers; repeatable', repeated)
     .option('--choices <column=a,b>', 'allowed answers of a column; repeatable', repeated)

@@ -3,6 +3,7 @@ import { closeSync, createReadStream, openSync, readSync, realpathSync, statSync
 import path from 'node:path';
 
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
+import { movedLines } from '#bin/terminal/job-summary.ts';
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -11,6 +12,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { throughRestarts } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
+import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
@@ -21,33 +23,24 @@ export const TO_STDOUT = '-';
 /** The first line of a table, with any delimiter. */
 const HEADER = /^.*shard(.)(.*\1)?(run\.)*state\1(run\.)*exit_code\1(run\.)*seconds\1(.*\1)?(run\.)*error\r\n/;
 
-export interface WrittenTable {
+export interface WrittenTable extends MovedAside {
   readonly file: string;
   readonly rows: number;
   /** Shards whose result is not in the table, or only in part. */
   readonly unread: number;
 }
 
-function* blocksOf(file: string): Generator<Buffer> {
+function startOf(file: string): string {
   const descriptor = openSync(file, 'r');
   const buffer = Buffer.alloc(64 * 1024);
   try {
-    for (let length = readSync(descriptor, buffer); length > 0; length = readSync(descriptor, buffer)) yield buffer.subarray(0, length);
+    return buffer.toString('utf8', 0, readSync(descriptor, buffer));
   } finally {
     closeSync(descriptor);
   }
 }
 
-function hashOf(file: string): string {
-  return blocksOf(file)
-    .reduce((hash, block) => hash.update(block), createHash('sha256'))
-    .digest('hex');
-}
-
-/** The client's cache has the hash of the table that was last written to a file. */
-const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
-
-/** A table replaces only an earlier table that nobody has edited: a typo must not overwrite the input file of `--csv`. @throws GridError BAD_REQUEST */
+/** A table replaces only an earlier table: a typo must not displace the input file of `--csv`. @throws GridError BAD_REQUEST */
 export function checkTableFile(file: string): void {
   if (file === TO_STDOUT) return;
   if (file === '' || /(\.(xlsx?|ods|json|jsonl|tsv|parquet)|\/)$/i.test(file))
@@ -55,26 +48,42 @@ export function checkTableFile(file: string): void {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isDirectory() === true)
     throw badFlag('--table', `${file} is a folder`, `name a file, such as ${path.join(file, 'table.csv')}`);
-  if (found?.isFile() !== true || found.size === 0) return;
-  const fix = 'move it away, or name another file';
-  const [start] = blocksOf(file);
-  if (!HEADER.test(String(start))) throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, fix);
-  const written = readScan(recordOf(file));
-  if (written !== null && written !== hashOf(file)) throw badFlag('--table', `${file} has changed since CorpGrid wrote it`, fix);
+  if (found?.isFile() === true && found.size > 0 && !HEADER.test(startOf(file)))
+    throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, 'move it away, or name another file');
 }
 
-async function save(file: string, chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<string> {
-  if (file !== TO_STDOUT) {
-    checkTableFile(file);
-    await saveFile(file, chunks, '--table');
-    if (statSync(file).isFile()) writeScan(recordOf(file), hashOf(file));
-    return path.resolve(file);
+/**
+ * Writes a table of any command. As in a results folder, the file in its place moves aside unless it is known to be unedited. The client's
+ * cache has the hash of what was last written there, so a lost record costs only a spare copy.
+ */
+export async function saveTable(
+  file: string,
+  chunks: AsyncIterable<Uint8Array>,
+  signal: AbortSignal,
+): Promise<MovedAside & { file: string }> {
+  if (file === TO_STDOUT) return writeToStdout(chunks, signal).then(() => ({ file }));
+  const { AsideFolders, versionAt } = await import('#sdk/client/results/earlier-results.ts');
+  const record = (): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
+  const hash = createHash('sha256');
+  const moved: MovedAside = {};
+  async function* content(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      hash.update(chunk);
+      yield chunk;
+    }
+    // The new table is complete now, and about to take the place.
+    const found = statSync(file, { throwIfNoEntry: false });
+    if (found?.isFile() !== true || found.size === 0) return;
+    const { dir, base } = path.parse(realpathSync(file));
+    if ([readScan(record()), hash.copy().digest('hex')].includes(await versionAt(path.join(dir, base)))) return;
+    moved.edited = { files: 1, folder: path.join(dir, await new AsideFolders(dir, []).move(base, 'replaced', 'table')) };
   }
-  await writeToStdout(chunks, signal);
-  return file;
+  await saveFile(file, content(), '--table');
+  if (statSync(file).isFile()) writeScan(record(), hash.digest('hex'));
+  return { file: path.resolve(file), ...moved };
 }
 
-export async function writeToStdout(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
+async function writeToStdout(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
   const decoder = new TextDecoder();
   for await (const chunk of chunks)
     await writeTo(process.stdout, process.stdout.isTTY ? safeForTerminal(decoder.decode(chunk, { stream: true })) : chunk, signal);
@@ -83,10 +92,11 @@ export async function writeToStdout(chunks: AsyncIterable<Uint8Array>, signal: A
 /** Downloads the table of a job. */
 export function writeTable(client: GridClient, job: string, file: string, signal: AbortSignal): Promise<WrittenTable> {
   async function write(): Promise<WrittenTable> {
+    checkTableFile(file);
     const response = await client.openTable(job, 'csv', signal);
     const count = (header: string): number => Number(response.headers.get(header));
     return {
-      file: await save(file, bytesOf(response, signal), signal),
+      ...(await saveTable(file, bytesOf(response, signal), signal)),
       rows: count(TABLE_HEADERS.rows),
       unread: count(TABLE_HEADERS.unread),
     };
@@ -113,15 +123,16 @@ export async function writeLocalTable(
   }
   try {
     await table.add([report]);
-    return { file: await save(file, bytes(), signal), rows: table.rows, unread: table.unread };
+    return { ...(await saveTable(file, bytes(), signal)), rows: table.rows, unread: table.unread };
   } finally {
     table.close();
   }
 }
 
-export function tableLines({ file, rows, unread }: WrittenTable): string[] {
+export function tableLines({ file, rows, unread, ...moved }: WrittenTable): string[] {
   return [
     ...(file === TO_STDOUT ? [] : [`a table of ${counted(rows, 'row')} in ${file}`]),
+    ...movedLines(moved),
     ...(unread === 0
       ? []
       : [`  warning: the table lacks all or part of the result of ${counted(unread, 'shard')}; its column "error" says why`]),

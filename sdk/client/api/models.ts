@@ -74,7 +74,6 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
     completionReceipt: (id: string) => call('GET /api/receipts/:id', { params: { id } }),
     addFile: (form: FormData) => postSlow<{ id: string }>('/v1/files', form),
     openFile: (id: string) => open({ path: `/v1/files/${encodeURIComponent(id)}/content` }),
-    deleteFile: async (id: string) => (await open({ method: 'DELETE', path: `/v1/files/${encodeURIComponent(id)}` })).text(),
     createBatch: (order: { input_file_id: string; endpoint: string; completion_window: string; metadata?: object }) =>
       post<Batch>('/v1/batches', order),
     batches: (limit: number) => get<{ data: Batch[] }>('/v1/batches', { limit }),

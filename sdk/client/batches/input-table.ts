@@ -1,20 +1,16 @@
 import { quotedCell } from '#contract/csv.ts';
-import { MAX_BATCH_LINE_BYTES } from '#contract/inference/batch-limits.ts';
 import { FILE_NAMES } from '#contract/jobs/shard-table.ts';
 import { spelledText } from '#contract/spelled-json.ts';
-import { GridError, ifPossible } from '#runtime/errors.ts';
-import { isUtf8, path, readChunks, realpathSync } from '#runtime/files/file-platform.ts';
+import { GridError } from '#runtime/errors.ts';
+import { path, readChunks } from '#runtime/files/file-platform.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 
-import { sizeText } from '../pack/amounts.ts';
 import { columnNameOf, linesOf, usedWidthOf } from '../pack/csv-layout.ts';
 import { checkRecord, type CsvRecord, delimiterOf, headerOf, readRecords } from '../pack/csv-table.ts';
-import { findEach, placeOf } from '../pack/find-inputs.ts';
 import { parseLine } from '../pack/jsonl-table.ts';
-import { unreadableReason } from '../pack/left-out.ts';
-import { leftOutLines, type Packing, TOOL_FILE, withPath } from '../pack/packing.ts';
+import type { Packing } from '../pack/packing.ts';
 import { lineError, MAX_LINE_BYTES, readWhole, type TextSource, type WholeText } from '../pack/read-lines.ts';
-import { withholdSecrets } from '../pack/workdir/withhold.ts';
+import { readFileRows } from './file-rows.ts';
 
 /** Reads the rows that a model is asked about. It keeps their text as it was written, so that the result differs only in added columns. */
 
@@ -53,7 +49,8 @@ const LINE_END = /\r?\n$|\r$/;
 
 /** `wanted` are the placeholders in use, which help to find a header. Warnings go to `packing`. @throws GridError BAD_SPEC, NOT_FOUND */
 export async function readInputTable(packing: Packing, { csv, jsonl, each }: TableSource, wanted: readonly string[]): Promise<InputTable> {
-  if (each !== undefined) return readFiles(packing, each);
+  if (each !== undefined)
+    return { names: [...FILE_NAMES, 'text'], columns: ['file'], labels: FILE_NAMES, rows: await readFileRows(packing, each) };
   const source = await sourceOf(packing, csv ?? jsonl ?? '', csv === undefined ? '--jsonl' : '--csv');
   const table = await (csv === undefined ? readJsonl(source) : readCsv(source, wanted));
   if (table.rows.length === 0) throw new GridError('BAD_SPEC', `${source.name} has no rows`, { fix: 'add the rows to ask about' });
@@ -116,38 +113,4 @@ async function readJsonl(source: TextSource): Promise<InputTable> {
 /** The text of a value from `parseSpelled`. */
 export function cellOf(value: unknown): string {
   return value === null || value === undefined ? '' : spelledText(value);
-}
-
-async function readFiles(packing: Packing, patterns: readonly string[]): Promise<InputTable> {
-  const found = await findEach(packing, patterns).catch((error: unknown) =>
-    Promise.reject(error instanceof GridError ? withPath(error, '--each') : error),
-  );
-  const named = new Set(patterns.map((pattern) => placeOf(packing, path.resolve(packing.folder, pattern))));
-  const matched = found.filter((file) => !named.has(file.path));
-  const secrets = await withholdSecrets(packing, matched);
-  const isWanted = (file: string): boolean =>
-    !TOOL_FILE.test(file) && !secrets.has(file) && !packing.locations.includes(path.resolve(packing.folder, file));
-  packing.warnings.push(...leftOutLines(packing.leftOut.filter((entry) => isWanted(entry.path))));
-  const rows: InputRow[] = [];
-  for (const { path: place, location, size } of found) {
-    // The place of a file outside the folder exists only in a job.
-    const isAtPlace = ifPossible(() => realpathSync(path.resolve(packing.folder, place)) === realpathSync(location)) === true;
-    const file = isAtPlace ? place : path.relative(packing.folder, location).replaceAll(path.sep, '/');
-    const name = path.basename(file);
-    const values = [file, name, name.replace(/(?<=.)\.[^.]*$/s, ''), path.dirname(file)];
-    const row = { where: file, values, text: JSON.stringify({ file }) };
-    try {
-      if (secrets.has(place)) throw new GridError('BAD_SPEC', 'the file looks secret, and is sent only if it is given by its name');
-      if (size > MAX_BATCH_LINE_BYTES) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_BATCH_LINE_BYTES)}`);
-      const bytes = await joinChunks(readChunks(location));
-      const source = { name: file, bytes: [bytes], warn: (text: string) => void packing.warnings.push(text) };
-      // The reader of tables would refuse a document that starts with a code block.
-      const isPlain = isUtf8(bytes) && !bytes.includes(0) && !/^(%PDF-|\{\\rtf)/.test(bytes.toString('latin1', 0, 5));
-      rows.push({ ...row, values: [...values, isPlain ? new TextDecoder().decode(bytes) : (await readWhole(source)).lines.join('')] });
-    } catch (error) {
-      rows.push({ ...row, problem: error instanceof GridError ? error.message : `${file} ${unreadableReason(error)}` });
-    }
-    await packing.pause();
-  }
-  return { names: [...FILE_NAMES, 'text'], columns: ['file'], labels: FILE_NAMES, rows };
 }

@@ -1,4 +1,4 @@
-import { fillPlaceholders, placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
+import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { isRecord, parseJson } from '#contract/json-value.ts';
 import { parseSpelled } from '#contract/spelled-json.ts';
 import { nearest } from '#contract/unknown-fields.ts';
@@ -52,6 +52,13 @@ const DEFAULT_COLUMN = 'answer';
 const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
 /** As in `{Price:.2f}` and `{row["Text"]}`. */
 const PYTHON_FIELD = /^[\p{L}\p{N}_ ]+(:([.,<>^+\d]\S*|[dfs])$|\[)/u;
+
+/**
+ * An escaped character, `{{name}}`, `{name}`, or any other `{{`. Doubling cannot be the escape, because nested JSON ends with `}}`. A prompt
+ * is no shell script, so `${price}` is a dollar sign and a placeholder.
+ */
+const BRACES = /\\([{}]|\\(?=\{))|\{\{ *([^{}\n]{1,200}?) *\}\}|\{([^{}\n]{1,200})\}|\{\{/g;
+const ESCAPING = 'JSON needs only single braces, and \\{ is a brace that starts no placeholder';
 
 /** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
 export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
@@ -160,14 +167,13 @@ export function answerOf(body: ResponseBody, { limits }: Questions): string | Om
   return answer === '' ? { reason: 'the answer is empty' } : String(answer);
 }
 
-/** The placeholders that the options may use. */
-export function placeholdersOf({ prompt, ask = [], query = '' }: QuestionFlags): string[] {
-  return [prompt, ...ask, query].flatMap(partsOf).flatMap(placeholdersIn);
+function bracesOf({ prompt, ask = [], query = '' }: QuestionFlags): RegExpExecArray[] {
+  return [prompt, ...ask, query].flatMap((template) => [...template.matchAll(BRACES)]);
 }
 
-/** A prompt is no shell script, so `${price}` is a dollar sign and a placeholder. */
-function partsOf(template: string): string[] {
-  return template.split(/(?<=\$)(?=\{)/);
+/** The placeholders that the options may use. */
+export function placeholdersOf(flags: QuestionFlags): string[] {
+  return bracesOf(flags).flatMap(([, , doubled, single]) => doubled ?? single ?? []);
 }
 
 /**
@@ -185,8 +191,10 @@ export function rowFiller({ names, labels = [], rows }: InputTable, flags: Quest
   const fix = `write one of ${listed(named, 20)}${orTable}`;
   const unusual = names.filter((name) => name !== '' && !NAME.test(name));
   const isName = (name: string): boolean => NAME.test(name.trim()) || PYTHON_FIELD.test(name) || nearest(name, unusual) !== undefined;
-  const unknown = placeholdersOf(flags).find((name) => isName(name) && positionOf(name) < 0);
-  if (unknown !== undefined) throw badFlag('--prompt', `{${unknown}} is not a placeholder of this table`, fix);
+  for (const [whole, escaped, doubled, single] of bracesOf(flags)) {
+    if (escaped === undefined && positionOf(doubled ?? single ?? whole) < 0 && (single === undefined || isName(single)))
+      throw badFlag('--prompt', `${whole} is not a placeholder of this table`, `${fix}. ${ESCAPING}`);
+  }
   const positionsIn = (prompt: string): number[] =>
     placeholdersOf({ prompt })
       .map(positionOf)
@@ -196,14 +204,12 @@ export function rowFiller({ names, labels = [], rows }: InputTable, flags: Quest
     throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
   return (row) => {
     const values = [...names.map((_, at) => rows[row]?.values[at] ?? ''), String(row), String(rows.length)];
-    const valueOf = (name: string): string | undefined => values[positionOf(name)];
+    const filled = (whole: string, escaped?: string, doubled?: string, single?: string): string =>
+      escaped ?? values[positionOf(doubled ?? single ?? whole)] ?? whole;
     function isEmpty(positions: readonly number[]): boolean {
       const contents = positions.filter((at) => !labels.includes(names[at] ?? ''));
       return contents.length > 0 && contents.every((at) => values[at]?.trim() === '');
     }
-    return (template) =>
-      isEmpty(inPrompt) || isEmpty(positionsIn(template))
-        ? ''
-        : partsOf(template).reduce((text, part) => text + fillPlaceholders(part, valueOf), '');
+    return (template) => (isEmpty(inPrompt) || isEmpty(positionsIn(template)) ? '' : template.replaceAll(BRACES, filled));
   };
 }

@@ -40,7 +40,7 @@ export interface StoredAnswers {
 }
 
 export interface TableHost {
-  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'deleteFile' | 'createBatch' | 'batches' | 'batch'>;
+  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
   /** Repeats `poll` until `isOver`, also through an outage of the grid. */
   readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
   readonly onProgress: (text: string) => void;
@@ -144,10 +144,16 @@ export class TableRun {
       // Its files may have been deleted. The requests are then sent again.
       else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collect(batch)).catch(() => {});
     }
+    const inputs = new Map<Batch, string[]>();
+    for (const batch of this.#answers.size < this.#requests.size ? running : []) {
+      // A batch that has ended since has lost its input.
+      const collect = async (): Promise<void> => this.#collect(await api.batch(batch.id));
+      await this.#retry(async () => inputs.set(batch, await this.#usableIds(batch))).catch(() => this.#retry(collect).catch(() => {}));
+    }
     this.#problems.clear();
     for (const id of this.#answers.keys()) missing.delete(id);
     this.counts.reused = this.#answers.size;
-    for (const batch of running) if (missing.size > 0) await this.#join(batch, missing);
+    for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
     for (const lines of this.#parts(missing)) {
       onProgress(`sending ${counted(missing.size, 'request')}`);
       this.batches = [...this.batches, await this.#submit(lines)];
@@ -260,20 +266,20 @@ export class TableRun {
       else if (question.cells(answer) === undefined) this.#problems.set(id, { reason: 'the answer is not a JSON object' });
       else this.#answers.set(id, answer);
     }
-    if (!hasOthers) this.#collected.add(batch.id);
-    // The grid would keep the rows for good. An earlier run may have deleted them.
-    await this.#host.api.deleteFile(batch.input_file_id).catch(() => {});
+    if (!hasOthers && hasEnded(batch)) this.#collected.add(batch.id);
   }
 
-  /** A batch delivers only at its end, so one that mostly has other requests or fewer tokens is not worth the wait. */
-  async #join(batch: Batch, missing: Set<string>): Promise<void> {
+  /** The requests of a running batch that allow enough tokens. */
+  async #usableIds(batch: Batch): Promise<string[]> {
     const { limits } = this.#plan.questions;
-    const ids = await this.#retry(async () => {
-      const read: string[] = [];
-      const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(this.#host.api, batch.input_file_id);
-      for await (const { custom_id: id, body } of lines) if ((body.max_tokens ?? 0) >= (limits.max_tokens ?? 0)) read.push(id);
-      return read;
-    }).catch(() => []);
+    const ids: string[] = [];
+    const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(this.#host.api, batch.input_file_id);
+    for await (const { custom_id: id, body } of lines) if ((body.max_tokens ?? 0) >= (limits.max_tokens ?? 0)) ids.push(id);
+    return ids;
+  }
+
+  /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */
+  #join(batch: Batch, ids: readonly string[], missing: Set<string>): void {
     const useful = ids.filter((id) => missing.has(id));
     if (useful.length === 0 || useful.length < ids.length / 2) return;
     for (const id of useful) missing.delete(id);
@@ -311,7 +317,12 @@ export class TableRun {
     form.set('purpose', 'batch');
     form.set('file', new Blob(lines), 'requests.jsonl');
     const { id } = await this.#retry(() => api.addFile(form));
-    const order = { input_file_id: id, endpoint: questions.endpoint, completion_window: '24h', metadata };
+    const order = {
+      input_file_id: id,
+      endpoint: questions.endpoint,
+      completion_window: '24h',
+      metadata: { ...metadata, delete_input: 'true' },
+    };
     let tries = 0;
     return this.#retry(async () => {
       // A coordinator may have created the batch before it failed.

@@ -34,25 +34,19 @@ interface Header extends CsvRecord {
 /** One shard for each row, with every column as a value. `wanted` are the job's placeholders, which help to find the header. */
 export async function readCsv(packing: Packing, source: TextSource, wanted: readonly string[], table: RowSink): Promise<ReadRows> {
   const { name, warn } = source;
-  const unnamed = new Set<number>();
   let header: Header | undefined;
   let review: CsvReview | undefined;
   for await (const records of readRecords(source, wanted)) {
     for (const record of records) {
       const { line, cells } = record;
-      const usedWidth = usedWidthOf(cells);
-      if (usedWidth === 0) continue;
+      if (usedWidthOf(cells) === 0) continue;
       if (header === undefined) {
-        header = withUnnamed(headerOf(record, source, wanted), records);
+        header = headerOf(record, source, wanted);
         review = new CsvReview(name, header.names, wanted);
         continue;
       }
-      const { positions } = header;
       const values = checkRecord(record, header, name);
-      for (let at = 0; positions.length < header.usedWidth && at < usedWidth; at++) {
-        if (cells[at]?.trim() !== '' && !positions.includes(at)) unnamed.add(at + 1);
-      }
-      table.add({ values, line });
+      table.add({ values: cells.slice(0, header.usedWidth), line });
       review?.add({ values, line });
     }
     packing.step = `reading ${name}: ${counted(table.count, 'row')}`;
@@ -62,18 +56,14 @@ export async function readCsv(packing: Packing, source: TextSource, wanted: read
     const message = header === undefined ? `${name} is empty` : `${name} has a header in line ${header.line}, but no rows`;
     throw new GridError('BAD_SPEC', message, { fix: 'write the column names in the first line, and one row for each shard below it' });
   }
-  for (const column of unnamed) warn(`column ${column} of ${name} has no name in line ${header.line}, so its values are left out`);
   for (const text of review?.warnings() ?? []) warn(text);
-  return { columns: header.names, packs: [], csv: { delimiter: delimiterOf(header), columns: header.names.length } };
+  return { columns: columnsOf(header), packs: [], csv: { delimiter: delimiterOf(header), columns: header.usedWidth } };
 }
 
-/** Names the columns that have values in the first `records` but no name, such as the index that pandas and R write. */
-function withUnnamed(header: Header, records: readonly CsvRecord[]): Header {
-  const all = header.cells.slice(0, header.usedWidth).map((cell, at) => {
-    const name = `column ${at + 1}`;
-    return columnNameOf(cell) || (!header.names.includes(name) && records.some(({ cells }) => cells[at]?.trim()) ? name : '');
-  });
-  return { ...header, names: all.filter((name) => name !== ''), positions: all.flatMap((name, at) => (name === '' ? [] : at)) };
+/** Also names the columns that have no name, such as the index that pandas and R write. */
+function columnsOf({ cells, names, usedWidth }: Header): string[] {
+  const free = (name: string): string => (names.includes(name) ? free(`${name}_`) : name);
+  return cells.slice(0, usedWidth).map((cell, at) => columnNameOf(cell) || free(`column ${at + 1}`));
 }
 
 /** The delimiter for more columns. A table of one column has shown none. */
@@ -101,7 +91,8 @@ export function headerOf(record: CsvRecord, { name, warn }: TextSource, wanted: 
   const refuse = (problem: string, fix: string): GridError => lineError(name, line, problem, fix);
   const all = cells.map(columnNameOf);
   const names = all.filter((column) => column !== '');
-  if (names.length > MAX_COLUMNS) throw refuse(`has ${names.length} columns; the limit is ${MAX_COLUMNS}`, 'remove unused columns');
+  const usedWidth = usedWidthOf(cells);
+  if (usedWidth > MAX_COLUMNS) throw refuse(`has ${usedWidth} columns; the limit is ${MAX_COLUMNS}`, 'remove unused columns');
   const addHeader = 'add a first line with the names of the columns';
   if (names.some((column) => column.length > MAX_NAME_LENGTH)) {
     throw refuse(`has a column name of more than ${MAX_NAME_LENGTH} characters`, addHeader);
@@ -114,7 +105,7 @@ export function headerOf(record: CsvRecord, { name, warn }: TextSource, wanted: 
   for (const column of names.filter((each) => each === 'shard' || each === 'shards')) {
     warn(`{${column}} is built in, so the column "${column}" of ${name} does not reach the program; rename the column`);
   }
-  return { ...record, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth: usedWidthOf(cells) };
+  return { ...record, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth };
 }
 
 /** Yields the records from the header on, in batches. */

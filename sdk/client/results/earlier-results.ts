@@ -170,7 +170,7 @@ function goneFiles(files: NonNullable<RecordedShard['files']>, gone: readonly st
 const linkVersion = (target: string): string => versionOf({ type: 'link', target });
 
 /** The SHA-256 of a file, or the version of a link. Empty if it cannot be read. */
-async function versionAt(location: string): Promise<string> {
+export async function versionAt(location: string): Promise<string> {
   await shareEventLoop();
   if (lstatSync(location).isSymbolicLink()) return linkVersion(readlinkSync(location));
   return (await describeFile(location, '').catch(() => null))?.sha256 ?? '';
@@ -189,7 +189,7 @@ function onlyCopyTest({ job, isOnGrid }: NewResults): (shard: RecordedShard) => 
 }
 
 /** New folders for the files that move aside. Only their owner may enter them, because a file may come from a private folder. */
-class AsideFolders {
+export class AsideFolders {
   readonly #folder: string;
   readonly #newNames: readonly string[];
   readonly #chosen = new Map<string, string>();

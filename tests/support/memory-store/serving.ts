@@ -1,3 +1,4 @@
+import { spentInputOf } from '#store/rules/batch-input.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { BatchResultRow, BatchRow } from '#store/rows.ts';
 import type { UsageRow, UsageSum } from '#store/usage.ts';
@@ -125,6 +126,8 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
         const batch = tables.batches.get(id);
         if (batch?.holder !== holder) return false;
         tx.put(tables.batches, id, { ...batch, ...update, body: storableText(update.body ?? batch.body) });
+        const input = spentInputOf(update);
+        if (input !== undefined) tx.put(tables.files, input, null);
         return true;
       }),
     findBatch: (id) => connection.read('findBatch', () => batchRow(tables.batches.get(id) ?? null)),

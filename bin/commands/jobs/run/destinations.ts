@@ -17,7 +17,7 @@ export function writtenPaths({ base = '.', out = path.join(base, DEFAULT_OUT), t
 }
 
 /** The file to which the descriptor is redirected, as by `> log` or `nohup`. Empty on systems without /proc. */
-function redirectionOf(descriptor: number): string[] {
+export function redirectionOf(descriptor: number): string[] {
   return ifPossible(() => [realpathSync(`/proc/self/fd/${descriptor}`)]) ?? [];
 }
 

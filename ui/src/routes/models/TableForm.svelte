@@ -4,6 +4,7 @@
 
   import { generatesText, type ModelKind } from '#contract/inference/model-kind.ts';
   import type { TableSource } from '#sdk/client/batches/input-table.ts';
+  import { ANSWERS_SUFFIX, SIDE_FILE } from '#sdk/client/batches/side-files.ts';
   import type { TableFlags } from '#sdk/client/batches/table-run.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -41,14 +42,15 @@
 
   const refusal = (message: string): GridProblem => new GridProblem({ code: 'BAD_REQUEST', message });
 
-  const shown = $derived(files.map(({ path }) => path).filter((path) => !/(^|\/)\./.test(path)));
+  const shown = $derived(files.map(({ path }) => path).filter((path) => !/(^|\/)\./.test(path) && !SIDE_FILE.test(path) && !path.endsWith(ANSWERS_SUFFIX)));
 
   function sourceOf(): TableSource {
     const [first] = shown;
     if (first === undefined) throw refusal('Add a table or some text files first.');
     if (shown.length > 1 && shown.every((path) => TABLE.test(path))) throw refusal('Add one table at a time, and remove the others.');
     if (shown.length === 1 && (form.isTable || TABLE.test(first))) return /\.(jsonl|ndjson)$/i.test(first) ? { jsonl: first } : { csv: first };
-    return { each: ['**', ...shown.filter((path) => !path.includes('/'))] };
+    // A named file is sent without a check, and a table among documents may be an earlier result.
+    return { each: ['**', ...shown.filter((path) => !path.includes('/') && !TABLE.test(path))] };
   }
 
   function flagsOf(source: TableSource): TableFlags {
@@ -89,7 +91,7 @@
     {#if shown.length === 1 && !TABLE.test(shown[0] ?? '')}
       <CheckField label="This file is a table with a header" hint="Otherwise the whole file is one row." bind:checked={form.isTable} />
     {/if}
-    <TextField label="Prompt" rows={2} bind:value={form.prompt} hint={'What the model reads of a row. {Text} stands for the column Text, and {text} for the text of a file.'} />
+    <TextField label="Prompt" rows={2} bind:value={form.prompt} hint={'What the model reads of a row. {Text} stands for the column Text, and {text} for the text of a file. \\{ is a plain brace.'} />
     {#if generatesText(kind)}
       {#each questions as question, at (at)}
         <div class="fields" role="group" aria-label="Question {at + 1}">

@@ -28,7 +28,6 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
     callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint }),
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
     openFile: async (id) => new Response(files[Number(id)]),
-    deleteFile: async (id) => (files[Number(id)] = ''),
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
       const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
@@ -38,6 +37,7 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
     },
     async batch(id) {
       const batch = batches[Number(id)];
+      if (batch.status === 'completed') return batch;
       const lines = files[Number(batch.input_file_id)].trim().split('\n');
       const responses = lines.map((line) => {
         const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
@@ -68,7 +68,7 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
     const bytes = Buffer.concat([...planned.bytes(format)]);
     return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
   }
-  return Object.assign(grid, { plan, run });
+  return Object.assign(grid, { api, plan, run });
 }
 
 describe('the table that comes back', () => {
@@ -194,6 +194,55 @@ describe('the table that comes back', () => {
   });
 });
 
+describe('the rows of files', () => {
+  const rowsOf = async (files: Record<string, string>, ...each: string[]) =>
+    (await fakeGrid().run(files, { each })).text.split('\r\n').slice(1, -1);
+  const earlier = { 'd/old.csv': 'n,answer,error\n', 'd/old.csv.answers': '{"batches":[]}\n', 'd/replaced-table-2/old.csv': 'x' };
+  const litter = ['desktop.ini', 'Thumbs.db', '~$a.docx', '._a.txt', '.DS_Store', '.env', 'a.txt~', '.git/a.txt', '__MACOSX/a.txt'];
+
+  it.each(['d', 'd/', './d', 'd/*', 'd/**', '*/', '.'])('of %s are neither earlier results nor files of other programs', async (each) => {
+    const files = { 'd/a.txt': 'a', 'd/a.txt.answers': 'b', ...earlier, ...Object.fromEntries(litter.map((name) => [`d/${name}`, 'x'])) };
+    expect(await rowsOf(files, each)).toEqual(['d/a.txt,A,', 'd/a.txt.answers,B,']);
+  });
+
+  it.each([
+    ['.b.txt', 'b', 'is hidden'],
+    ['b.TXT', 'b', 'another letter case'],
+    ['b.txt', '\ufefffile,fee,error\r\na.txt,1,\r\n', 'earlier result'],
+    ['b.txt', '{"file":"a.txt","fee":"1","error":null}\n', 'earlier result'],
+    ['b.txt', 'shard,state,exit_code,seconds,result,error\r\n', 'earlier result'],
+  ])('have an error for %s with %j, until it is named', async (name, text, reason) => {
+    const grid = fakeGrid();
+    const files = { 'a.txt': 'a', [name]: text };
+    expect((await grid.run(files, { each: ['*.txt'] })).failures).toEqual([{ where: name, reason: expect.stringContaining(reason) }]);
+    expect(grid.sent.map(promptOf)).toEqual(['a']);
+    expect((await grid.run(files, { each: ['*.txt', name] })).failures).toEqual([]);
+    expect(grid.sent).toHaveLength(2);
+  });
+
+  it('include an earlier table only by its name', async () => {
+    await expect(rowsOf(earlier, 'd')).rejects.toThrow('only earlier tables');
+    expect(await rowsOf(earlier, 'd/old.csv')).toEqual(['d/old.csv,"N,ANSWER,ERROR",']);
+  });
+
+  it('do not include the schema', async () => {
+    const files = { 'a.txt': 'a', 's.json': '{"type":"object","properties":{"x":{}}}' };
+    const { text } = await fakeGrid(() => said('{"x":1}')).run(files, { each: ['*'], schema: 's.json' });
+    expect(text).toBe('file,x,error\r\na.txt,1,\r\n');
+  });
+});
+
+it.each([
+  ['{{Text}} {{ text }} ${text}', 'a a $a'],
+  ['{text} {"k": {"n": 1}} {} [{"v": "{text}"}] {"v": {{text}}}', 'a {"k": {"n": 1}} {} [{"v": "a"}] {"v": a}'],
+  [String.raw`{text} \{text} \{other\} \{\{x\}\} \{{text}}`, 'a {text} {other} {{x}} {a}'],
+  [String.raw`C:\\{text} \n \\ \d`, String.raw`C:\a \n \\ \d`],
+])('the prompt %s reaches the model as %s', async (prompt, sent) => {
+  const grid = fakeGrid();
+  await grid.run({ 't.csv': 'n,text\n1,a\n' }, { prompt });
+  expect(grid.sent.map(promptOf)).toEqual([sent]);
+});
+
 it('does not override the reasoning effort of a model', async () => {
   const grid = fakeGrid();
   await grid.run({ 't.csv': 'n,text\n1,a\n' });
@@ -213,6 +262,10 @@ it.each<[string, Partial<TableFlags>, string]>([
   ['Q1: Comment,text\n1,a\n', { prompt: '{text} {Q1: Coment}' }, '{Q1: Coment} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: '{text} {n:.2f}' }, '{n:.2f} is not a placeholder'],
   ['n,Text\n1,a\n', { csv: undefined, each: ['*'], prompt: '{Text}' }, '{Text} is not a placeholder'],
+  ['n,text\n1,a\n', { prompt: '{text} {{txet}}' }, '{{txet}} is not a placeholder'],
+  ['n,text\n1,a\n', { prompt: '{text} {{"a": 1}}' }, '{{"a": 1}} is not a placeholder'],
+  ['n,text\n1,a\n', { ask: ['a={{{text}}}'] }, '{{ is not a placeholder'],
+  ['n,text\n1,a\n', { prompt: '\\{text}' }, 'has no placeholder'],
   ['n,text\n1,a\n', { prompt: '{txet}' }, '{txet} is not a placeholder'],
   ['n,text\n1,a\n', { prompt: 'Answer like {"a": 1}' }, 'has no placeholder'],
   ['n,text\n1,a\n', { ask: ['Which team?'] }, 'is not a column'],
@@ -289,6 +342,15 @@ describe('a repeated run', () => {
     expect((await grid.run(table('a', 'b', 'c', 'd'))).failures).toEqual([]);
     expect(grid.sent.map(promptOf)).toEqual(['a', 'b', 'c', 'd']);
     expect(grid.batches).toHaveLength(3);
+  });
+
+  it('takes the answers of a batch that ends, and so loses its input, just after it was listed', async () => {
+    const grid = fakeGrid();
+    await (await grid.plan(table('a'), {})).start();
+    const { openFile } = grid.api;
+    grid.api.openFile = (id) => (id === grid.batches[0].input_file_id ? Promise.reject(new GridError('NOT_FOUND', id)) : openFile(id));
+    expect((await grid.run(table('a'))).text).toContain('0,a,A,');
+    expect(grid.batches).toHaveLength(1);
   });
 
   it('does not join a batch with fewer tokens', async () => {

@@ -33,7 +33,7 @@ describe.each([
     ['a title', 'The 5" runs\nrate,mode\n0.10,fast\n007,slow\n'],
     ['a padded title and an empty row', 'Runs, March;\n;\nrate;mode\n0.10;fast\n007;slow\n'],
     ['empty rows', '\n\nrate,mode\n\n0.10,fast\n,\n  \n007,slow\n,\n\n'],
-    ['empty columns', ',rate,mode,,\n,0.10,fast,,\n,007,slow\n'],
+    ['empty columns at the end', 'rate,mode,,\n0.10,fast,,\n007,slow\n'],
     ['spaces after the commas', 'rate, mode\n0.10, "fast"\n007,  slow\n'],
   ])('are read from a file with %s', async (_name, csv) => {
     expect(await valuesOf(await pack(csv, words))).toEqual(CLEAN);
@@ -72,6 +72,24 @@ describe('a CSV file', () => {
     ]);
   });
 
+  it('keeps a column without a name whose first value comes late', async () => {
+    const job = await pack(`,rate,mode\n${',1,a\n'.repeat(100_000)}late,1,a\n`, []);
+    const values = await valuesOf(job);
+    expect([values[0], values[1], values.at(-1), job.warnings]).toEqual([
+      ['column 1', 'rate', 'mode'],
+      ['', '1', 'a'],
+      ['late', '1', 'a'],
+      [],
+    ]);
+  });
+
+  it('keeps an empty column, and one whose usual name is taken', async () => {
+    expect(await valuesOf(await pack(',,column 2,rate\n,x,y,1\n', ['{rate}']))).toEqual([
+      ['column 1', 'column 2_', 'column 2', 'rate'],
+      ['', 'x', 'y', '1'],
+    ]);
+  });
+
   it('with one column keeps the delimiters in its values', async () => {
     expect(await valuesOf(await pack('name\nDoe, Jo\nRoe, Al\n', ['{name}']))).toEqual([['name'], ['Doe, Jo'], ['Roe, Al']]);
   });
@@ -94,7 +112,6 @@ describe('a CSV file', () => {
 
   it.each([
     ['the header of a.csv is in line 3; the text above it was skipped as a title', 'Exported,today\n\nrate,mode\n1,a\n'],
-    ['column 1 of a.csv has no name in line 1, so its values are left out', `,rate,mode\n${',1,a\n'.repeat(100_000)}0,1,a\n`],
     ['{shard} is built in, so the column "shard" of a.csv does not reach the program; rename the column', 'rate,mode,shard\n1,a,x\n'],
   ])('gets the warning: %s', async (warning, csv) => {
     expect((await pack(csv)).warnings).toContain(warning);

@@ -1,0 +1,88 @@
+import { MAX_BATCH_LINE_BYTES } from '#contract/inference/batch-limits.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { isUtf8, path, readChunks, realpathSync } from '#runtime/files/file-platform.ts';
+
+import { sizeText } from '../pack/amounts.ts';
+import { findEach, placeOf } from '../pack/find-inputs.ts';
+import { type LeftOut, REASONS, unreadableReason } from '../pack/left-out.ts';
+import { type Packing, TOOL_FILE, withPath } from '../pack/packing.ts';
+import { readWhole } from '../pack/read-lines.ts';
+import { isFolder } from '../pack/walk-files.ts';
+import { withholdSecrets } from '../pack/workdir/withhold.ts';
+import type { InputRow } from './input-table.ts';
+import { ANSWERS_SUFFIX, SIDE_FILE } from './side-files.ts';
+
+/** The rows of `--each`. A file that may or may not be meant is not sent, and its row gets an error. */
+
+/** The first line of a table about files, as CSV or JSONL, or of a job's table. */
+const RESULT_HEADER = /^("?file"?[,;\t].*[,;\t]"?error"?|\{"file":".*,"error":(null|".*")\}|.*exit_code.(run\.)*seconds\W.*error)\r?\n/;
+/** A hidden name with an extension. Other hidden files are settings, and hidden folders are caches. */
+const HIDDEN_DOCUMENT = /(^|\/)\.(?!env\.)[^/]+\.[^/]+$/;
+const DECIDE = 'to send it, give it by its name; to omit it, remove it or add --exclude';
+
+/** @throws GridError BAD_SPEC if no file matches */
+export async function readFileRows(packing: Packing, given: readonly string[]): Promise<InputRow[]> {
+  const locationOf = (file: string): string => path.resolve(packing.folder, file);
+  const patterns = given.map((each) => (each.endsWith('/') || isFolder(locationOf(each)) ? `${each.replace(/\/$/, '')}/**` : each));
+  const found = await findEach(packing, patterns).catch((error: unknown) => {
+    if (!(error instanceof GridError)) throw error;
+    if (!packing.leftOut.some(({ reason }) => reason === REASONS.folder)) throw withPath(error, '--each');
+    throw new GridError(error.code, error.message, { path: '--each', fix: 'for the files in these folders, end the pattern with /' });
+  });
+  const named = new Set(patterns.map((pattern) => placeOf(packing, locationOf(pattern))));
+  const isSideFile = (file: string): boolean =>
+    TOOL_FILE.test(file) || SIDE_FILE.test(file) || packing.locations.includes(locationOf(file));
+  const mayBeMeant = ({ path: file, reason }: LeftOut): boolean =>
+    (reason === REASONS.hidden ? HIDDEN_DOCUMENT.test(file) : reason !== REASONS.folder) && !isSideFile(file) && !packing.excludes(file);
+  const missed = packing.leftOut
+    .filter(mayBeMeant)
+    .map(({ path: file, reason }) => ({ ...rowOf(file), problem: `the file ${reason}; ${DECIDE}` }));
+  const matched = found.filter((file) => !named.has(file.path));
+  const secrets = await withholdSecrets(packing, matched);
+  const rows: InputRow[] = [];
+  for (const { path: place, location, size } of found) {
+    if (!named.has(place) && (isSideFile(place) || (await isOfEarlierRun(location)))) continue;
+    // The place of a file outside the folder exists only in a job.
+    const isAtPlace = ifPossible(() => realpathSync(locationOf(place)) === realpathSync(location)) === true;
+    const file = isAtPlace ? place : path.relative(packing.folder, location).replaceAll(path.sep, '/');
+    const row = rowOf(file);
+    try {
+      if (secrets.has(place)) throw new GridError('BAD_SPEC', `the file looks secret; ${DECIDE}`);
+      if (size > MAX_BATCH_LINE_BYTES) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_BATCH_LINE_BYTES)}`);
+      const bytes = await joinChunks(readChunks(location));
+      const source = { name: file, bytes: [bytes], warn: (text: string) => void packing.warnings.push(text) };
+      // The reader of tables would refuse a document that starts with a code block.
+      const isPlain = isUtf8(bytes) && !bytes.includes(0) && !/^(%PDF-|\{\\rtf)/.test(bytes.toString('latin1', 0, 5));
+      const text = isPlain ? new TextDecoder().decode(bytes) : (await readWhole(source)).lines.join('');
+      if (!named.has(place) && RESULT_HEADER.test(text))
+        throw new GridError('BAD_SPEC', `the file looks like an earlier result; ${DECIDE}`);
+      rows.push({ ...row, values: [...row.values, text] });
+    } catch (error) {
+      rows.push({ ...row, problem: error instanceof GridError ? error.message : `${file} ${unreadableReason(error)}` });
+    }
+    await packing.pause();
+  }
+  if (rows.length === 0)
+    throw new GridError('BAD_SPEC', 'only earlier tables and files of other programs match', {
+      path: '--each',
+      fix: 'give a file by its name',
+    });
+  return [...rows, ...missed];
+}
+
+function rowOf(file: string): InputRow {
+  const name = path.basename(file);
+  return { where: file, values: [file, name, name.replace(/(?<=.)\.[^.]*$/s, ''), path.dirname(file)], text: JSON.stringify({ file }) };
+}
+
+/** Whether it is a file of stored answers, or the table beside one. */
+async function isOfEarlierRun(location: string): Promise<boolean> {
+  try {
+    for await (const start of readChunks(location.endsWith(ANSWERS_SUFFIX) ? location : location + ANSWERS_SUFFIX))
+      return new TextDecoder().decode(start).startsWith('{"batches":[');
+  } catch {
+    // Most files have none.
+  }
+  return false;
+}
