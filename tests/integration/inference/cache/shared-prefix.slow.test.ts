@@ -1,9 +1,8 @@
-import { randomUUID } from 'node:crypto';
-
 import type { Token } from 'node-llama-cpp';
 import { describe, expect, it } from 'vitest';
 
-import { MAX_GAP, MAX_LIKELIHOOD_GAP } from '#actors/audit/judgement.ts';
+import { opinionFromGaps, SAME_ENGINE_TOLERANCE } from '#actors/audit/judgement.ts';
+import { unexplained } from '#agent/inference/llama-cpp/audit/audit-rounding.ts';
 import type { LoadedModel } from '#agent/inference/llama-cpp/loaded-model.ts';
 import { type Sequence, UNFILTERED } from '#agent/inference/llama-cpp/sequence.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
@@ -15,8 +14,6 @@ import { type Completed, draftingEngine, draftsOf, FEW_LETTERS } from '../drafts
 const SAMPLING = { maxTokens: 4, temperature: 0, topP: 1, seed: 1, stop: [], logitBias: FEW_LETTERS, logprobs: 0 };
 /** Each character is a token, and no part repeats. */
 const DOCUMENT = Array.from({ length: 300 }, (_, n) => (1_000 + n * 7919).toString(36).slice(-3)).join('');
-/** The tokens of the template before the first message's text. */
-const HEADER = 7;
 const PIECE = 256;
 const FLEX = { priority: -1 };
 
@@ -32,9 +29,15 @@ async function replica(write: (file: string) => void, contextSize = 2_048) {
   /** The prompt tokens that each sequence has read before its last piece. */
   const appended: number[] = [];
   let beforeSecondPiece: (() => void) | undefined;
+  let lastUsed: Sequence | undefined;
   const change = (loaded: LoadedModel): Partial<LoadedModel> => ({
     openSequence() {
       const sequence = loaded.openSequence();
+      const startRun = sequence.startRun.bind(sequence);
+      sequence.startRun = (...settings) => {
+        lastUsed = sequence;
+        return startRun(...settings);
+      };
       const append = sequence.append.bind(sequence);
       const id = appended.push(0) - 1;
       sequence.append = async (tokens) => {
@@ -52,38 +55,35 @@ async function replica(write: (file: string) => void, contextSize = 2_048) {
   const engine = await draftingEngine({ write, contextSize, sequences: 4, change });
   const ask = (request: GenerationRequest, tenant = 'ours'): Promise<Completed> => engine.complete(request, false, true, tenant);
 
-  /**
-   * Repeats a request with no other beside it, and with as much of its prompt cached. On a CPU, a short batch has another attention kernel
-   * than a long one, which alone can move a log-probability by more than the fixed part of the audit's tolerance.
-   */
-  async function repeatAlone(request: GenerationRequest, cached: number): Promise<Completed> {
-    const tenant = randomUUID();
-    const content = request.messages?.[0]?.content ?? '';
-    const earlier = cached - HEADER < content.length ? `${content.slice(0, cached - HEADER)}#` : content;
-    if (cached > 0) await ask({ ...request, messages: [{ role: 'user', content: earlier }] }, tenant);
-    return ask(request, tenant);
+  /** The part of each difference in log-probability that an auditor would not attribute to rounding. It measures that beside `fresh`. */
+  async function gapsToFresh(request: GenerationRequest, reply: Completed): Promise<number[]> {
+    const fresh = await ask({ ...request, deterministic: true }, 'fresh');
+    expect([cachedOf(fresh), fresh.ids, fresh.logprobs.length]).toEqual([0, reply.ids, request.sampling.maxTokens]);
+    const deviations = fresh.logprobs.map(({ logprob }, at) => Math.abs(logprob - (reply.logprobs[at]?.logprob ?? Infinity)));
+    const sequence = lastUsed as Sequence;
+    const cancelled = new AbortController().signal;
+    // No deviation follows the last token, which the sequence has only if it has computed likelihoods.
+    await sequence.truncate(fresh.end.promptTokens + fresh.ids.length - 1);
+    expect(sequence.tokens.slice(fresh.end.promptTokens)).toEqual(fresh.ids.slice(0, -1));
+    const { loaded } = engine;
+    return unexplained('likelihoods', deviations, sequence, { loaded, rounds: loaded.roundsFor({ canWait: false, cancelled }), cancelled });
   }
 
-  /** Compares a reply with computations that share nothing, and audits it with its likelihoods. */
+  /** Compares a reply with a fresh computation, and audits it with its likelihoods. */
   async function expectCorrect(request: GenerationRequest, reply: Completed): Promise<void> {
-    const fresh = await ask({ ...request, deterministic: true }, 'fresh');
-    expect(reply.ids).toEqual(fresh.ids);
-    expect(fresh.logprobs).toHaveLength(request.sampling.maxTokens);
-    const gapTo = ({ logprobs }: Completed): number =>
-      Math.max(...logprobs.map(({ logprob }, at) => Math.abs(logprob - (reply.logprobs[at]?.logprob ?? Infinity))));
-    const unshared = gapTo(fresh) < MAX_LIKELIHOOD_GAP ? fresh : await repeatAlone(request, cachedOf(reply));
-    expect(gapTo(unshared)).toBeLessThan(MAX_LIKELIHOOD_GAP);
+    expect(Math.max(...(await gapsToFresh(request, reply)))).toBeLessThanOrEqual(SAME_ENGINE_TOLERANCE.likelihoods);
     const likelihoods = 'proof' in reply.end ? reply.end.proof?.likelihoods : undefined;
-    const audited = await engine.audit({ kind: 'audit', request, tokens: reply.ids, outcome: 'length', likelihoods });
-    expect(Math.max(...audited.splice(0, reply.ids.length + 1))).toBeLessThan(MAX_GAP);
+    const gaps = await engine.audit({ kind: 'audit', request, tokens: reply.ids, outcome: 'length', likelihoods });
+    const positions = reply.ids.length + 1;
     // A hybrid model signs no likelihoods.
-    expect(audited.map((gap) => gap < MAX_LIKELIHOOD_GAP)).toEqual(likelihoods === undefined ? [] : [true]);
+    expect(gaps).toHaveLength(positions + (likelihoods === undefined ? 0 : 1));
+    expect(opinionFromGaps(gaps, positions, { signed: undefined, computed: undefined })).toMatchObject({ right: true });
   }
 
   /** Resolves with the result of `action`, which runs when a sequence is about to read its second piece. */
   const midway = <T>(action: () => T | Promise<T>): Promise<T> =>
     new Promise((resolve) => void (beforeSecondPiece = () => resolve(action())));
-  return { ...engine, ask, appended, expectCorrect, midway };
+  return { ...engine, ask, appended, gapsToFresh, expectCorrect, midway };
 }
 
 describe.each(CACHE_KINDS)('simultaneous requests (%s)', (kind) => {
@@ -98,6 +98,13 @@ describe.each(CACHE_KINDS)('simultaneous requests (%s)', (kind) => {
     expect(computedOf(replies)).toBeLessThanOrEqual((replies[0]?.end.promptTokens ?? 0) + 7 * rest);
     expect(appended.reduce((sum, tokens) => sum + tokens)).toBeLessThanOrEqual(computedOf(replies));
     for (const at of [0, 1, 3, 7]) await expectCorrect(requests[at] as GenerationRequest, replies[at] as Completed);
+  });
+
+  it('the tolerance does not cover the log-probabilities that another document gives', async () => {
+    const { ask, gapsToFresh } = await start();
+    const { ids } = await ask(question('1?'));
+    const other = await ask({ ...question(''), messages: [{ role: 'user', content: `${DOCUMENT.replaceAll(/\d/g, 'z')}1?` }] });
+    expect(Math.max(...(await gapsToFresh(question('1?'), { ...other, ids })))).toBeGreaterThan(SAME_ENGINE_TOLERANCE.likelihoods);
   });
 
   it.each([150, DOCUMENT.length])('choices compute a prompt of %i characters once', async (length) => {
