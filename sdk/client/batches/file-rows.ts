@@ -10,7 +10,7 @@ import { type Packing, TOOL_FILE, withPath } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { withholdSecrets } from '../pack/workdir/withhold.ts';
-import type { InputRow } from './input-table.ts';
+import type { InputRow } from './input-row.ts';
 import { ANSWERS_SUFFIX, SIDE_FILE } from './side-files.ts';
 
 /** The rows of `--each`. A file that may or may not be meant is not sent, and its row gets an error. */

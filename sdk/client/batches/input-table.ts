@@ -11,6 +11,7 @@ import { parseLine } from '../pack/jsonl-table.ts';
 import type { Packing } from '../pack/packing.ts';
 import { lineError, MAX_LINE_BYTES, readWhole, type TextSource, type WholeText } from '../pack/read-lines.ts';
 import { readFileRows } from './file-rows.ts';
+import type { InputRow } from './input-row.ts';
 
 /** Reads the rows that a model is asked about. It keeps their text as it was written, so that the result differs only in added columns. */
 
@@ -18,19 +19,6 @@ export interface TableSource {
   readonly csv?: string | undefined;
   readonly jsonl?: string | undefined;
   readonly each?: readonly string[] | undefined;
-}
-
-export interface InputRow {
-  /** Names the row in messages. */
-  readonly where: string;
-  /** One for each of the table's `names`; missing ones are empty. */
-  readonly values: readonly string[];
-  /** The row in its own format, without the line end. That of a file is a line of JSONL. */
-  readonly text: string;
-  /** Why it cannot be sent. */
-  readonly problem?: string;
-  /** It only separates other rows, and is repeated without an answer or an error. */
-  readonly isBlank?: boolean;
 }
 
 export interface InputTable {

@@ -1,6 +1,7 @@
 import { answerCell, quotedCell } from '#contract/csv.ts';
 
-import type { InputRow, InputTable } from './input-table.ts';
+import type { InputRow } from './input-row.ts';
+import type { InputTable } from './input-table.ts';
 import type { Cell } from './questions.ts';
 
 /** Writes the user's table with the columns of the answers. */
