@@ -7,6 +7,7 @@ import type { Presence } from '#runtime/presence/presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Store } from '#store/store.ts';
 
+import type { FoundModel } from './model-pool/model-pool.protocol.ts';
 import type { ReceivedOutputs } from './services/ownership/received-outputs.ts';
 import type { SecretVault } from './services/secrets/secret-vault.ts';
 
@@ -34,6 +35,8 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   /** The server that takes the mail of notices. */
   readonly smtp?: { readonly url: URL; readonly from: string } | undefined;
   readonly localAgent?: LocalAgent | undefined;
+  /** Looks for a model's name or alias on all coordinators. */
+  readonly findModel?: (name: string) => Promise<FoundModel | null>;
   readonly log: Log;
   /** Retries idempotent work while the database or the object store is unavailable. */
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;

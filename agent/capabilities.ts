@@ -8,6 +8,7 @@ import { Capabilities } from '#contract/agent/agent-link.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
+import { systemVersion } from '#runtime/os/node-libraries.ts';
 import { LEVEL } from '#contract/level.ts';
 
 import { readCpuFamily } from '#agent/telemetry/cpu-family.ts';
@@ -49,6 +50,7 @@ export function readCapabilities(options: Options): Capabilities {
     hostname: hostname().slice(0, 120) || 'unnamed',
     os: process.platform,
     arch: process.arch,
+    systemVersion: systemVersion(),
     cpu: readCpuFamily(process.platform),
     cores,
     memoryBytes: validBytes(Math.min(usableMemoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity)),

@@ -10,6 +10,7 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { revivedGenerationActor } from '#actors/generation/revived-generation.actor.ts';
 import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { historyActor } from '#actors/history/history.actor.ts';
+import { ASK } from '#actors/ask-deadlines.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
@@ -87,6 +88,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
   const clockWatch = new ClockWatch(storage.services, host.clock);
   const services: Services = {
     ...storage.services,
+    findModel: (name) => grid.allModels.find(name, ASK),
     secrets,
     bucketHosts: startup.bucketHosts,
     smtp: startup.smtp,

@@ -95,6 +95,7 @@ import { BatchOwners } from './migrations/2027-01-05-batch-owners.ts';
 import { SecretOwners } from './migrations/2027-01-05-secret-owners.ts';
 import { Attachments } from './migrations/2027-01-05-attachments.ts';
 import { StreamedBatches } from './migrations/2027-01-05-streamed-batches.ts';
+import { CalledModels } from './migrations/2027-01-08-called-models.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -201,4 +202,5 @@ export const migrations = [
   { name: '2027-01-05-login-codes', class: LoginCodes },
   { name: '2027-01-05-plain-devices', class: PlainDevices },
   { name: '2027-01-05-streamed-batches', class: StreamedBatches },
+  { name: '2027-01-08-called-models', class: CalledModels },
 ];

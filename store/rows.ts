@@ -17,6 +17,9 @@ import type { StoredTarget } from './notices.ts';
 
 /** The records that the store reads and writes. */
 
+/** What a model's name meant when a job called it. `settings` is a hash of those that change an answer. */
+export type CalledModel = { readonly name: string; readonly sha256: string; readonly settings: string };
+
 export interface JobRow {
   readonly id: string;
   readonly partition: number;
@@ -36,6 +39,7 @@ export interface JobRow {
   readonly warnings?: readonly JobWarning[];
   /** An agent with a known fault may have computed its results, so no other job takes them. */
   readonly isUnreliable?: boolean;
+  readonly calledModels?: readonly CalledModel[];
   readonly notify?: readonly StoredTarget[];
   /** The attempts in whose sandboxes someone has used `corpgrid exec`. */
   readonly entered?: readonly EnteredAttempt[];

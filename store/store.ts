@@ -215,6 +215,8 @@ export interface Store
   recordTiming(job: string, epoch: number, timing: JobTiming): Promise<void>;
   /** Replaces the job's warnings and notes. */
   saveWarnings(job: string, warnings: readonly JobWarning[]): Promise<void>;
+  /** Adds those that the job's `calledModels` lacks. */
+  addCalledModels(job: string, models: NonNullable<JobRow['calledModels']>): Promise<void>;
   /** Records in the job's `entered` that someone has used `corpgrid exec` in this attempt. */
   markEntered(job: string, mark: EnteredAttempt): Promise<void>;
   /** Records how these provisional shards were decided (null: by a plain quorum), before their job is sealed. */

@@ -22,7 +22,7 @@ type StateMethods =
   | 'unblockMerge'
   | 'noteDecided'
   | 'seal';
-type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes';
+type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes' | 'addCalledModels';
 type OpenJobMethods = 'appendShards' | 'closeJob' | 'appendedShards' | 'appendedDigests';
 type AccessMethods = 'tenantPolicies' | 'findDevice' | 'listModelServers' | 'findApiKey';
 type ReadMethods = 'shardsOf' | 'attemptsOf' | 'votesOf' | 'checkpointsOf' | 'tallyJobs' | 'historyOf' | 'listDevices' | 'formerKeys';

@@ -12,6 +12,7 @@ import { commandHashOf, type ReusedShard, type ReusedVote } from '#store/reused-
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
+import { modelChange } from './called-models.ts';
 import { earlierRunOf } from './earlier-runs.ts';
 import { inheritableResults, lacksAttachment, missingOutputs, type ProvenResult, UNRELIABLE } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';
@@ -23,9 +24,8 @@ import { TableRows } from './attempts/table-rows.ts';
 /** A job with `cache` holds the results that it reused, so a series of runs never needs more than its latest job. */
 export const MAX_EARLIER_JOBS = 20;
 
-interface ReuseSource {
-  readonly store: EvidenceSource['store'] & Pick<Store, 'finishedJobsOf' | 'recordObjects'>;
-  readonly objects: Services['objects'];
+interface ReuseSource extends Pick<Services, 'objects' | 'findModel'> {
+  readonly store: EvidenceSource['store'] & Pick<Store, 'finishedJobsOf' | 'recordObjects' | 'addCalledModels'>;
 }
 
 /** `needsResult` tells whether a shard still needs a result. */
@@ -48,7 +48,8 @@ export async function findReusable(
   const reused: ReusedShard[] = [];
   for (const id of ids) {
     const earlier = pendingByKey.size === 0 ? null : await store.findJob(id);
-    if (earlier === null || (await unusableBecause(earlier, job, objects)) !== null) continue;
+    if (earlier === null || (await unusableBecause(earlier, job, source)) !== null) continue;
+    const countBefore = reused.length;
     const keyOfEarlier = inputKeys(earlier.spec, objects);
     const needsPosition = seesPosition(earlier.spec) || seesPosition(job.spec);
     for await (const results of inheritableResults(source, earlier)) {
@@ -76,12 +77,13 @@ export async function findReusable(
         reused.push({ ...result, index, from, votes: result.votes.map((vote) => copyOf(vote, earlier.spec, index)) });
       }
     }
+    if (reused.length > countBefore && earlier.calledModels) await store.addCalledModels(job.id, earlier.calledModels);
   }
   return reused;
 }
 
 /** Null if an earlier job with the same command ran on such machines, and was verified as well, as the new one demands. */
-export async function unusableBecause(earlierJob: JobRow, job: JobRow, objects: Services['objects']): Promise<string | null> {
+export async function unusableBecause(earlierJob: JobRow, job: JobRow, source: Omit<ReuseSource, 'store'>): Promise<string | null> {
   if (earlierJob.isUnreliable === true) return UNRELIABLE;
   const { spec } = job;
   const earlier = earlierJob.spec;
@@ -94,8 +96,8 @@ export async function unusableBecause(earlierJob: JobRow, job: JobRow, objects: 
   if (mapShardCount(earlier) > MAX_CACHED_SHARDS) return `it has more than ${MAX_CACHED_SHARDS} shards`;
   if ((seesPosition(earlier) || seesPosition(spec)) && mapShardCount(earlier) !== mapShardCount(spec))
     return 'it has another number of shards, which a command can read if it uses {shard} or runs without `cache`';
-  const isLost = 'table' in earlier.shards && (await objects.head(earlier.shards.table.object.sha256)) === null;
-  return isLost ? 'the list of its inputs is missing from the store' : null;
+  const isLost = 'table' in earlier.shards && (await source.objects.head(earlier.shards.table.object.sha256)) === null;
+  return isLost ? 'the list of its inputs is missing from the store' : modelChange(source, earlierJob);
 }
 
 /** The demands on machines that can change a result or the trust in it. A program gets its cores in variables such as OMP_NUM_THREADS. */

@@ -29,6 +29,7 @@ import { emptyTally } from '#store/job-tally.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 
+import { modelReplacement } from './called-models.ts';
 import { TableRows } from './attempts/table-rows.ts';
 import { checkUses, loweredPriorityWarning } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
@@ -224,6 +225,7 @@ export function createSubmissionService(
     if (!created && (!isMadeFrom(job.spec, spec) || digestsOf(job.notify) !== digestsOf(notify))) {
       throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
+    if (inherited && retried?.calledModels) await store.addCalledModels(id, retried.calledModels);
     const warnings = [decided ?? [], (created && loweredPriorityWarning(job)) || []].flat();
     if (created && warnings.length > 0) await store.saveWarnings(id, warnings);
     if (!isFinal(job.state)) jobs.created(id);
@@ -251,16 +253,16 @@ export function createSubmissionService(
     if (changes.table !== undefined || hasOtherTimes)
       await requireObjects(services, claimingOf(by, tenant), objectsOfSpec(usable), clock.wall());
     const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
-    const mayHaveWrongResults = failedOnly && row.isUnreliable === true;
+    const objection = failedOnly && (row.isUnreliable === true ? UNRELIABLE : await modelReplacement(services, row));
     const { spec, inherited } =
-      failedOnly && !mayHaveWrongResults && policyOf(changed).retry !== 'continue'
+      failedOnly && !objection && policyOf(changed).retry !== 'continue'
         ? await withInheritance(services, row, changed, clock.wall(), repair && new Set(repair.shards))
         : { spec: changed };
     return submit({ id, spec, targets: row.notify }, by, {
       isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
       retried: row,
       inherited,
-      warning: mayHaveWrongResults ? { code: 'unreliable', text: `no result of job ${row.id} is kept, because ${UNRELIABLE}` } : undefined,
+      warning: objection ? { code: 'unreliable', text: `no result of job ${row.id} is kept, because ${objection}` } : undefined,
     }).catch((error: unknown) => Promise.reject(retryError(row, error)));
   }
 

@@ -94,6 +94,7 @@ function changed(before: ModelSettings, change: SettingsChange, isServer: boolea
     keepLoaded: minReplicas > 0,
     ...(minReplicas > 1 && { minReplicas }),
     ...(fallback != null && { fallback }),
+    ...((change.truncate ?? before.truncate) === true && { truncate: true }),
     ...((change.drafts ?? before.drafts) === false && { drafts: false }),
     ...(trustedOnly === true && { trustedOnly }),
     ...(sites.length > 0 && { sites: [...new Set(sites)] }),

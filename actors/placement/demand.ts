@@ -76,7 +76,7 @@ export interface Demand {
   /** An attempt of the job may keep its worker to serve further calls. */
   readonly takesCalls?: boolean;
   /** One for each platform; empty without an environment. */
-  readonly environments: readonly Pick<BuiltEnvironment, 'id' | 'platform' | 'layout'>[];
+  readonly environments: readonly Pick<BuiltEnvironment, 'id' | 'platform' | 'layout' | 'minSystem'>[];
   /** The systems that `os: any` would add to a job that is for Linux only because it names none. Empty for other jobs. */
   readonly systemsIfAny: readonly string[];
   /** The job builds an environment. */

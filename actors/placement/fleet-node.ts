@@ -67,6 +67,7 @@ export interface FleetNode {
   readonly platform: string;
   /** The agent can build environments for other platforms. */
   readonly buildsAcross: boolean;
+  readonly systemVersion: string | undefined;
   /** The layouts of environments that the agent can mount. */
   readonly layouts: readonly EnvironmentLayout[];
   /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
@@ -136,6 +137,7 @@ export function fleetNode({
     platform: platformOf(c),
     buildsAcross: c.features?.includes(CROSS_BUILDS) === true,
     kinds: c.kinds,
+    systemVersion: c.systemVersion,
     layouts: layoutsOf(c.features),
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
     isBuilder,

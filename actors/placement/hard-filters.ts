@@ -1,3 +1,4 @@
+import { hasSystemFor } from '#contract/environments/built-environment.ts';
 import { freeMiB } from '#actors/services/scheduling/machine-ledger.ts';
 import { accessBlock } from '#contract/agent/access-order.ts';
 import { forbidsExec, forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
@@ -53,9 +54,9 @@ export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Re
   if (c.arch !== undefined && !c.arch.includes(node.arch)) return 'arch';
   if (demand.isCaptured === true && !node.layouts.includes('root')) return 'environment';
   if (demand.environments.length > 0) {
-    const layout = demand.environments.find(({ platform }) => platform === node.platform)?.layout;
-    if (layout === undefined) return 'arch';
-    if (!node.layouts.includes(layout)) return 'environment';
+    const built = demand.environments.find(({ platform }) => platform === node.platform);
+    if (built === undefined) return 'arch';
+    if (!node.layouts.includes(built.layout) || !hasSystemFor(built, node.systemVersion)) return 'environment';
   }
   const accessReason = demand.access === undefined ? null : accessBlock(demand.access, node.access, node.trusted);
   if (accessReason !== null) return accessReason;

@@ -24,7 +24,7 @@ import { type RosterDevice, Roster, shared } from './roster.ts';
 /** The devices' cached reputation for one module is refreshed when it is older than this. */
 const REPUTATION_CACHE_MS = 1_000;
 
-type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout'>;
+type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout' | 'minSystem'>;
 
 /** What a device needs to vote on a job. Devices that lack it are never waited for. */
 interface VoterNeeds {

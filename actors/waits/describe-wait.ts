@@ -20,6 +20,11 @@ import { type ExplainedWait, lacksDevice } from './read-why.ts';
 /** Caches the results of `idleNodeOf`, because `WaitMonitor` passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();
 
+function systemNeedOf(built: Demand['environments'][number] | undefined): string {
+  if (built?.minSystem === undefined) return '';
+  return ` whose packages need ${built.platform.startsWith('darwin') ? 'macOS' : 'glibc'} ${built.minSystem} or newer`;
+}
+
 function gpuRequirement({ gpus, backend, minDriver, gpuChoice: { searchText, minMemoryMiB, integrated } }: Demand): string {
   const type = integrated === 'required' ? 'integrated' : searchText;
   return [
@@ -41,7 +46,7 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
       : `runs ${constraints.os?.join(' or ')}`,
   arch: ({ constraints }) => `has an ${constraints.arch?.join(' or ')} processor`,
   environment: ({ environments: [environment] }) =>
-    `can mount ${environment?.layout === 'root' ? 'an image' : 'an environment'} (run \`corpgrid doctor\` on the machines)`,
+    `can mount ${environment?.layout === 'root' ? 'an image' : `an environment${systemNeedOf(environment)}`} (run \`corpgrid doctor\` on the machines)`,
   access: () => 'can give jobs a network, shared folders or secrets, which needs Linux',
   hosts: ({ access }) => `allows ${access?.hosts.slice(0, 3).join(' and ')} (corpgrid agent --allow-host)`,
   mount: ({ access }) => `shares ${access?.mounts.slice(0, 3).join(' and ')} with the tenant ${access?.tenant} (corpgrid agent --share)`,

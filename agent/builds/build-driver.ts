@@ -141,7 +141,7 @@ async function installPackages(
     };
     return layers?.install({ ...installation, run }) ?? run(installation.packages, false);
   };
-  const conda = request.lock?.conda ?? (await solveConda(workspace, request));
+  const conda = request.lock?.conda ?? (await workspace.target.raisedFor(() => solveConda(workspace, request)));
   done('solve');
   const variables = workspace.isCross
     ? await startCrossBuild(workspace, conda)
@@ -153,9 +153,10 @@ async function installPackages(
   const npm = (request.lock?.npm ?? request.npm) && (await installNpm(workspace, request, active, install));
   if (npm !== undefined) variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
   done('npm');
-  if (workspace.isCross) return { lock: { conda, pip, npm }, variables: await finishCrossBuild(workspace) };
+  const lock = { minSystem: workspace.target.minSystem, conda, pip, npm };
+  if (workspace.isCross) return { lock, variables: await finishCrossBuild(workspace) };
   await finishTree(workspace);
-  return { lock: { conda, pip, npm }, variables };
+  return { lock, variables };
 }
 
 function lockText(lock: object): string {

@@ -8,6 +8,7 @@ import { ENVIRONMENT_PATH, type EnvironmentPlatform } from '#contract/environmen
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { BuildFailure, explainFailure, type Tool } from './build-failure.ts';
+import { BuildTarget } from './build-target.ts';
 import type { BuildNetwork } from './build-network.ts';
 import { type BuildTool, toolFolder } from './build-tools.ts';
 import type { BuilderMachine } from './sources/settings.ts';
@@ -70,6 +71,7 @@ export class BuildWorkspace {
   /** A folder that is empty at the start of each command. */
   readonly tmp: string;
   readonly platform: EnvironmentPlatform;
+  readonly target: BuildTarget;
   readonly machine: BuilderMachine;
   readonly cache: PreparedAttempt['buildCache'];
   readonly hasMounts: boolean;
@@ -81,6 +83,7 @@ export class BuildWorkspace {
   private constructor(options: BuildOptions) {
     this.#options = options;
     this.platform = options.platform;
+    this.target = new BuildTarget(options.platform, options.request.process?.build?.request.lock);
     this.machine = options.machine;
     this.cache = options.request.buildCache;
     this.hasMounts = options.standIn === undefined;

@@ -27,7 +27,7 @@ const SUBDIRS = {
   'darwin-x64': 'osx-64',
 };
 const ARCHITECTURES: Partial<Record<EnvironmentPlatform, string>> = { 'linux-arm64': 'aarch64', 'darwin-arm64': 'arm64' };
-/** An environment must run on every agent, not only on its builder. The agent's own Node needs these versions. */
+/** An environment must run on other agents than its builder. The agent's own Node needs these versions. */
 const OLDEST_SYSTEM = { CONDA_OVERRIDE_GLIBC: '2.28', CONDA_OVERRIDE_LINUX: '4.18', CONDA_OVERRIDE_OSX: '13.5', CONDA_OVERRIDE_WIN: '10' };
 const mambaOf = ({ tmp }: BuildWorkspace) => ({ MAMBA_ROOT_PREFIX: `${tmp}/mamba` });
 const IN_PREFIX = ['--no-rc', '--yes', '--prefix'];
@@ -96,7 +96,8 @@ export async function solveConda(
   const { network, addresses } = openChannels(workspace, (own) => [...(request.channels ?? []), ...own, ...named]);
   const isInterpreter = packages.every(([, name = '']) => ['python', 'nodejs'].includes(packageName(name)));
   const sources = [...addresses].map(([name, address]) => [name, network.withRealHosts(address)]);
-  const key = isInterpreter ? workspace.cache?.entryOf(JSON.stringify([platform, packages, sources, request.cuda])) : undefined;
+  const minSystem = platform === workspace.platform ? workspace.target.minSystem : undefined;
+  const key = isInterpreter ? workspace.cache?.entryOf(JSON.stringify([platform, minSystem, packages, sources, request.cuda])) : undefined;
   const now = workspace.cache?.now() ?? 0;
   for (const [each, { until }] of interpreters) if (until <= now || until > now + SOLUTION_MS) interpreters.delete(each);
   const recent = key && interpreters.get(key);
@@ -124,6 +125,7 @@ export async function solveConda(
     env: {
       ...mambaOf(workspace),
       ...OLDEST_SYSTEM,
+      ...(minSystem && { [platform.startsWith('linux') ? 'CONDA_OVERRIDE_GLIBC' : 'CONDA_OVERRIDE_OSX']: minSystem }),
       CONDA_OVERRIDE_ARCHSPEC: ARCHITECTURES[platform] ?? 'x86_64',
       CONDA_OVERRIDE_CUDA: request.cuda ?? '',
     },

@@ -12,7 +12,7 @@ import { readPythonSources } from './sources/python-sources.ts';
 import { warnOfSystemLibraries } from './system-libraries.ts';
 import { INSTALL_WHEELS } from './wheels.ts';
 
-/** Wheels for the oldest C library that an agent can have. */
+/** 2.28 is the oldest glibc that an agent can have. */
 const PLATFORMS = {
   'linux-x64': 'x86_64-manylinux_2_28',
   'linux-arm64': 'aarch64-manylinux_2_28',
@@ -40,8 +40,6 @@ async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<stri
     '--python',
     `${workspace.isCross ? HOST_PATH : ENVIRONMENT_PATH}/bin/python`,
     ...(workspace.isCross ? ['--only-binary', ':all:'] : []),
-    '--python-platform',
-    PLATFORMS[workspace.platform],
     ...(indexes.length === 0
       ? ['--no-index']
       : indexes.flatMap((index, n) => [n === indexes.length - 1 ? '--default-index' : '--index', index])),
@@ -55,8 +53,11 @@ async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<stri
   const target = workspace.isCross ? ['--prefix', ENVIRONMENT_PATH] : [];
   const uv = await workspace.tool('uv');
   return (goal, args, { isQuery = false, wrapper = [] } = {}) => {
-    const argv = [...wrapper, uv, 'pip', ...args, ...(args[0] === 'install' ? target : []), ...options];
-    return workspace.run({ tool: 'uv', goal, argv, env, network, isQuery });
+    const { minSystem } = workspace.target;
+    const platform = ['--python-platform', PLATFORMS[workspace.platform].replace('2_28', minSystem?.replace('.', '_') ?? '2_28')];
+    const macos = minSystem !== undefined && workspace.platform.startsWith('darwin') && { MACOSX_DEPLOYMENT_TARGET: minSystem };
+    const argv = [...wrapper, uv, 'pip', ...args, ...(args[0] === 'install' ? target : []), ...platform, ...options];
+    return workspace.run({ tool: 'uv', goal, argv, env: { ...env, ...macos }, network, isQuery });
   };
 }
 
@@ -91,7 +92,7 @@ async function resolvePip(workspace: BuildWorkspace, request: EnvironmentRequest
     const { stderr } = await uv(goal, ['install', '--dry-run', '-r', wanted, ...limited, ...overrides, ...checked]);
     return plannedRequirements(stderr);
   }
-  let pins = await plan('constraints.txt', pipConstraints);
+  let pins = await workspace.target.raisedFor(() => plan('constraints.txt', pipConstraints));
   if (hasHashes) return [...pip];
   const newest = cudaOfLock({ pip: pins });
   if (cuda !== undefined && newest !== undefined && newest > Number(cuda)) {

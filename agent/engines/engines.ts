@@ -3,6 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { CACHE_FOLDER, IS_CLONE, ROOT } from '#runtime/programs/locations.js';
+import { lockedPackages } from '#runtime/release/locked-packages.ts';
 import { type PinnedBuild, pinnedBuilds } from '#runtime/release/pinned-archives.ts';
 
 /**
@@ -53,8 +54,19 @@ export function hasEngineAsDependency(): boolean {
   return IS_CLONE && existsSync(path.join(ROOT, 'node_modules', 'node-llama-cpp'));
 }
 
+/** npm drops an optional package after any error, and still succeeds. Returns their folders, relative to the parent of `files`. */
+export function droppedPackages(engine: EngineName, release = ROOT, files = engineFiles(engine, release)): string[] {
+  if (!isFromNpm(engine) || (engine === 'cpu' && hasEngineAsDependency())) return [];
+  const packages = lockedPackages(pinsOf(engine, release), { os: process.platform, cpu: process.arch });
+  return packages.flatMap(({ folder, optional }) => (optional && !existsSync(path.join(files, '..', folder)) ? folder : []));
+}
+
 export function isEngineInstalled(engine: EngineName): boolean {
-  return existsSync(engineFiles(engine));
+  return isInstalledFor(ROOT, engine);
+}
+
+export function isInstalledFor(release: string, engine: EngineName): boolean {
+  return existsSync(engineFiles(engine, release)) && droppedPackages(engine, release).length === 0;
 }
 
 export function installCommand(engine: EngineName): string {

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
-import { release } from 'node:os';
 import path from 'node:path';
 
-import { glibcVersion, librariesOfNode } from '#runtime/os/node-libraries.ts';
+import { isOlder } from '#contract/environments/system-version.ts';
+import { librariesOfNode, systemVersion } from '#runtime/os/node-libraries.ts';
 import { visualCppProblem } from '#runtime/os/windows/visual-cpp.ts';
 
 import { type EngineName, installCommand, isEngineInstalled } from './engines.ts';
@@ -11,7 +11,6 @@ import { type EngineName, installCommand, isEngineInstalled } from './engines.ts
 
 /** The newest symbol versions that the engines import on Linux. A test compares these with the binaries. */
 export const NEEDED_VERSIONS = { GLIBC: '2.34', GLIBCXX: '3.4.30' } as const;
-const DARWIN_OF_MACOS_14 = '23';
 
 let hasOldCxxLibrary: boolean | undefined;
 
@@ -24,15 +23,13 @@ export function cxxRuntime(): EngineName[] {
   return hasOldCxxLibrary ? ['libstdcxx'] : [];
 }
 
-const isOlder = (version: string, than: string): boolean => version.localeCompare(than, 'en', { numeric: true }) < 0;
-
 /** What this system lacks for the built-in engine, and an agent cannot install. */
 export function systemProblem(): { readonly reason: string; readonly fix: string } | undefined {
   if (process.platform === 'win32') return visualCppProblem();
   const fix = 'upgrade the system, or serve models with --upstream; jobs do not need the engine';
   if (process.platform === 'darwin')
-    return isOlder(release(), DARWIN_OF_MACOS_14) ? { reason: 'the model engine needs macOS 14 or newer', fix } : undefined;
-  const glibc = glibcVersion();
+    return isOlder(systemVersion() ?? '', '14') ? { reason: 'the model engine needs macOS 14 or newer', fix } : undefined;
+  const glibc = systemVersion();
   if (glibc !== undefined && !isOlder(glibc, NEEDED_VERSIONS.GLIBC)) return undefined;
   return { reason: `the model engine needs glibc ${NEEDED_VERSIONS.GLIBC}, and this system has ${glibc ?? 'another C library'}`, fix };
 }

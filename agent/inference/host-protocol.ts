@@ -25,6 +25,7 @@ export interface LoadOptions extends ModelUse {
   readonly batchSize?: number | undefined;
   readonly threads: number;
   readonly gpu: ModelEngine | false;
+  readonly isDedicated?: boolean | undefined;
   readonly adapter?: { readonly path: string; readonly size: number; readonly scale: number } | undefined;
   /** Set only for llama-server. */
   readonly projector?: { readonly path: string; readonly size: number } | undefined;

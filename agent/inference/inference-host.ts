@@ -70,6 +70,9 @@ export interface InferenceHost {
   unload(): Promise<void>;
 }
 
+/** NVIDIA's driver compiles the kernels for some cards inside the model's process, also after the warm-up. */
+const PTX_COMPILER_BYTES = 4 * 1024 ** 3;
+
 export function createInferenceHost(options: InferenceHostOptions): InferenceHost {
   const { host, name, adapter, projector } = options;
   const limits: HostLimits = { ...LIMITS, ...options.limits };
@@ -142,7 +145,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
         threads,
         gpu: loadedOn.engine,
         adapter: adapterOptions,
-        overheadBytes: limits.overheadBytes,
+        isDedicated: options.isDedicated,
+        overheadBytes: limits.overheadBytes + (loadedOn.engine === 'cuda' ? PTX_COMPILER_BYTES : 0),
         projector,
         kvCache,
         offload: loadedOn.offload,

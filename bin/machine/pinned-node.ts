@@ -27,7 +27,7 @@ async function install(node: string): Promise<void> {
   const { trustSystemAuthorities } = await import('#runtime/net/system-authorities.ts');
   const { syncFile } = await import('#runtime/os/durable-file.ts');
   const { lockedPackages, NODE_LOCKFILE } = await import('#runtime/release/locked-packages.ts');
-  const [own] = await lockedPackages(NODE_LOCKFILE, { os: process.platform, cpu: process.arch });
+  const [own] = lockedPackages(NODE_LOCKFILE, { os: process.platform, cpu: process.arch });
   if (own === undefined) throw new Error(`it has no package for ${process.platform}-${process.arch}`);
   const target = path.dirname(node);
   const staging = await newStagingFolder(path.dirname(target));

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { System } from '../jobs/requirements.ts';
 import { Body, Label, ObjectRef, Sha256 } from '../primitives.ts';
+import { isOlder, SystemVersion } from './system-version.ts';
 
 /** An environment that is ready to be mounted, as specs and commands name it. docs/reference/file-formats.md describes the archive. */
 
@@ -27,6 +28,8 @@ export const BuiltEnvironment = z.strictObject({
   archive: ObjectRef,
   platform: EnvironmentPlatform,
   layout: EnvironmentLayout,
+  /** From its lock. */
+  minSystem: SystemVersion.optional(),
 });
 export type BuiltEnvironment = z.infer<typeof BuiltEnvironment>;
 
@@ -55,9 +58,23 @@ export function layoutsOf(features: readonly string[] = []): EnvironmentLayout[]
   return EnvironmentLayout.options.filter((layout) => features.includes(LAYOUT_FEATURES[layout]));
 }
 
+/** Whether a machine's glibc or macOS is new enough for the packages of an environment. */
+export function hasSystemFor({ minSystem }: Pick<BuiltEnvironment, 'minSystem'>, systemVersion = '0'): boolean {
+  return minSystem === undefined || !isOlder(systemVersion, minSystem);
+}
+
 export function canMount(
-  machine: { readonly os: string; readonly arch: string; readonly features?: readonly string[] | undefined },
-  { platform, layout }: Pick<BuiltEnvironment, 'platform' | 'layout'>,
+  machine: {
+    readonly os: string;
+    readonly arch: string;
+    readonly features?: readonly string[] | undefined;
+    readonly systemVersion?: string | undefined;
+  },
+  built: Pick<BuiltEnvironment, 'platform' | 'layout' | 'minSystem'>,
 ): boolean {
-  return platformOf(machine) === platform && layoutsOf(machine.features).includes(layout);
+  return (
+    platformOf(machine) === built.platform &&
+    layoutsOf(machine.features).includes(built.layout) &&
+    hasSystemFor(built, machine.systemVersion)
+  );
 }

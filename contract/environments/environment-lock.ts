@@ -12,6 +12,7 @@ import {
   NpmPackages,
   PipRequirement,
 } from './packages.ts';
+import { SystemVersion } from './system-version.ts';
 
 const LockedCondaPackage = z.strictObject({
   channel: CondaChannel,
@@ -33,6 +34,8 @@ export const EnvironmentLock = z
   .strictObject({
     version: z.literal(1, 'expected 1, the only version of environment locks'),
     platform: EnvironmentPlatform,
+    /** The glibc or macOS that the packages were chosen for. Absent if every agent has it. */
+    minSystem: SystemVersion.optional(),
     /** In the order of installation. */
     conda: z.array(LockedCondaPackage).min(1).max(MAX_PACKAGES).optional(),
     pip: z.array(PipRequirement).max(MAX_PACKAGES).optional(),

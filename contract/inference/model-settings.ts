@@ -65,6 +65,8 @@ export interface ModelSettings extends DeviceLimits {
   readonly minReplicas?: number | undefined;
   /** The model that answers completions while no machine can serve this one. */
   readonly fallback?: string | undefined;
+  /** Embeds or reranks the start of an input that exceeds the context, unless the request decides that. */
+  readonly truncate?: true | undefined;
   /** Turns speculative decoding off. */
   readonly drafts?: false | undefined;
   /** The number of machines over which a load has split the model. It holds until the model is unloaded. */

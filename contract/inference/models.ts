@@ -129,6 +129,7 @@ export const ConfigureModel = z.strictObject({
   /** How many replicas stay loaded while the model is idle. It also sets `keepLoaded`. */
   minReplicas: z.number().int().min(0).max(1_000).optional(),
   fallback: ModelName.nullish(),
+  truncate: z.boolean().optional(),
   /** False turns speculative decoding off. */
   drafts: z.boolean().optional(),
   trustedOnly: z.boolean().optional(),

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Lane } from '#actors/generation/generation-args.ts';
+import { calledModel } from '#actors/job/called-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
@@ -62,12 +63,18 @@ export async function admitAndParse<T>(
  * model outside the key's scopes. Every endpoint that takes a model's name uses it.
  */
 export async function findModel({ args }: InferenceContext, by: Principal, name: string): Promise<FoundModel | null> {
+  const [known, found = null] = await lookUp(args, by, name);
+  if (found !== null && by.job !== undefined) await args.services.store.addCalledModels(by.job, [calledModel(known, found)]);
+  return found;
+}
+
+async function lookUp(args: GatewayArgs, by: Principal, name: string): Promise<[name: string, found?: FoundModel]> {
   for (const spelling of new Set([name, otherSpelling(name)])) {
     const found = args.foundModels.find(spelling, args.host.clock.now()) ?? (await args.models.find(spelling, ASK));
-    if (found !== null) return mayCall(by, spelling, found) ? found : null;
+    if (found !== null) return mayCall(by, spelling, found) ? [spelling, found] : [name];
   }
   const [only, other] = withAliases(await args.models.names(undefined, ASK), by).filter(([known]) => isSameName(known, name));
-  return only !== undefined && (other === undefined || other[1] === only[1]) ? only[1] : null;
+  return only !== undefined && (other === undefined || other[1] === only[1]) ? only : [name];
 }
 
 /** The requests of every dialect name their model in this field. */

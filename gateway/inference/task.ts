@@ -1,3 +1,5 @@
+import { z } from 'zod';
+
 import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
@@ -27,9 +29,17 @@ export function promptTask(request: GenerationRequest): ModelTask {
   return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages }) } };
 }
 
+/** A request that leaves truncation to the model's setting. */
+const Undecided = z.object({ truncate: z.null().optional(), truncation: z.null().optional() });
+
 /** @throws as `admitToModel` */
-export async function startTask(context: InferenceContext, call: EndpointCall, task: Task): Promise<Whole> {
-  const named = await requireModel(context, call.by, task.model);
+export async function startTask(context: InferenceContext, call: EndpointCall, asked: Task): Promise<Whole> {
+  const named = await requireModel(context, call.by, asked.model);
+  const truncates = named.settings?.truncate === true && Undecided.safeParse(call.body).success;
+  const task: Task =
+    truncates && (asked.task.kind === 'embedding' || asked.task.kind === 'rerank')
+      ? { ...asked, task: { truncation: { side: 'end' }, ...asked.task } }
+      : asked;
   if (task.task.kind === 'embedding') checkServerKind(named, 'embeddings');
   const { found, admitted } = await admitToModel(context, call, named, 0);
   const ignored = [...taskDifferences(found, task.task), ...(task.ignored ?? [])];

@@ -38,7 +38,7 @@ export async function describeJoinFiles(): Promise<JoinFiles> {
     local.set(hash, source);
     return hash;
   }
-  const nodePackages = await lockedPackages(NODE_LOCKFILE);
+  const nodePackages = lockedPackages(NODE_LOCKFILE);
   const nodeFor = (name: string): string | undefined => nodePackages.find((each) => each.name.endsWith(`-${name}`))?.sha512;
 
   const steps = new Map<string, string[]>();

@@ -67,7 +67,7 @@ export function joinRoutes(
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
-  const engines = lazy(enginePackages);
+  const engines = lazy(() => Promise.try(enginePackages));
   const wheels = lazy(() => Promise.all([packPythonWheel(), ...EARLIER_VERSIONS.map(packPythonWheel)]));
   const cache = new PackageCache(packagesFolder);
   app.addHook('preClose', () => cache.close());

@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { release } from 'node:os';
 import path from 'node:path';
 
 interface Report {
@@ -31,6 +32,13 @@ export function librariesOfNode(): readonly string[] {
 
 export function glibcVersion(): string | undefined {
   return reportOfNode().header.glibcVersionRuntime;
+}
+
+/** The version of glibc, or the major version of macOS. Apple's numbering went from 15 to 26, which stands for all later versions too. */
+export function systemVersion(): string | undefined {
+  if (process.platform !== 'darwin') return /^\d+\.\d+/.exec(glibcVersion() ?? '')?.[0];
+  const darwin = Number.parseInt(release());
+  return darwin < 25 ? `${Math.max(darwin - 9, 0)}.0` : '26.0';
 }
 
 let unusualFolders: readonly string[] | undefined;

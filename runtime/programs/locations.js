@@ -18,7 +18,7 @@ const isRelease = path.basename(path.dirname(ROOT)) === 'releases' && existsSync
 export const INSTALL_FOLDER = isRelease ? path.resolve(ROOT, '../..') : null;
 const isOnMachine = isRelease && path.basename(INSTALL_FOLDER) !== 'cli';
 const isWindows = process.platform === 'win32';
-// A process in a sandbox has no ProgramFiles, so the MSI's code knows itself by a file.
+// A process in a sandbox may have no ProgramFiles, so the MSI's code knows itself by a file.
 const isMsi = isWindows && existsSync(path.join(ROOT, 'session-task.xml'));
 const msiFolder = isMsi ? path.dirname(ROOT) : path.join(process.env.ProgramFiles ?? 'C:\\Program Files', 'CorpGrid');
 export const IS_SYSTEM_PACKAGE = isMsi || ROOT === '/usr/lib/corpgrid-agent';

@@ -33,7 +33,7 @@ export async function allKoffiBinaries(): Promise<KoffiBinaries> {
     if (packed.size === 0) throw new Error(`this installation lacks ${KOFFI_BINARIES}`);
     return packed;
   }
-  const packages = (await lockedPackages(path.join(ROOT, 'package-lock.json'))).filter(({ name }) => PACKAGE_NAME.test(name));
+  const packages = lockedPackages(path.join(ROOT, 'package-lock.json')).filter(({ name }) => PACKAGE_NAME.test(name));
   const cache = new PackageCache(path.join(CACHE_FOLDER, 'koffi'));
   const timer = setTimeout(() => void cache.close(), DOWNLOAD_MS);
   await cache.fetch(packages).finally(() => clearTimeout(timer));

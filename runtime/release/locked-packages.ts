@@ -1,5 +1,4 @@
-import { globSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { z } from 'zod';
@@ -19,6 +18,7 @@ export interface LockedPackage {
   readonly version: string;
   /** The hash of the package's tarball, in hex. */
   readonly sha512: string;
+  readonly optional?: true;
 }
 
 export interface Platform {
@@ -34,6 +34,7 @@ const Entry = z.object({
   os: Names,
   cpu: Names,
   libc: Names,
+  optional: z.boolean().optional(),
 });
 const Lockfile = z.object({ packages: z.record(z.string(), Entry) });
 
@@ -42,14 +43,14 @@ function allows(names: readonly string[] | undefined, name: string): boolean {
 }
 
 /** The packages of a lockfile: all of them, or those that npm would install on one platform, which on Linux has glibc. */
-export async function lockedPackages(file: string, platform?: Platform): Promise<LockedPackage[]> {
-  const { packages } = Lockfile.parse(JSON.parse(await readFile(file, 'utf8')));
-  return Object.entries(packages).flatMap(([folder, { name, version = '', integrity = '', os, cpu, libc }]) => {
+export function lockedPackages(file: string, platform?: Platform): LockedPackage[] {
+  const { packages } = Lockfile.parse(JSON.parse(readFileSync(file, 'utf8')));
+  return Object.entries(packages).flatMap(([folder, { name, version = '', integrity = '', os, cpu, libc, optional }]) => {
     const fits = platform === undefined || (allows(os, platform.os) && allows(cpu, platform.cpu) && allows(libc, 'glibc'));
     if (folder === '' || !fits) return [];
     if (!integrity.startsWith('sha512-')) throw new Error(`${file} has no SHA-512 for ${folder}`);
     const sha512 = Buffer.from(integrity.slice('sha512-'.length), 'base64').toString('hex');
-    return [{ folder, name: name ?? folder.split('node_modules/').at(-1) ?? '', version, sha512 }];
+    return [{ folder, name: name ?? folder.split('node_modules/').at(-1) ?? '', version, sha512, ...(optional && { optional }) }];
   });
 }
 
@@ -60,9 +61,9 @@ export function digestOf(one: EnginePackage): string {
 }
 
 /** The packages of Node and all engines that this installation pins, for all platforms, by their digests. */
-export async function enginePackages(): Promise<Map<string, EnginePackage>> {
+export function enginePackages(): Map<string, EnginePackage> {
   const named = (name: string): string[] => globSync(`agent/engines/*/${name}`, { cwd: ROOT }).map((file) => path.join(ROOT, file));
-  const packages = await Promise.all([...named('package-lock.json'), NODE_LOCKFILE].map((file) => lockedPackages(file)));
+  const packages = [...named('package-lock.json'), NODE_LOCKFILE].map((file) => lockedPackages(file));
   const builds = named('archives.json').flatMap(pinnedBuilds);
   return new Map([...packages.flat(), ...builds.flatMap(({ archives }) => archives)].map((one) => [digestOf(one), one]));
 }

@@ -12,7 +12,7 @@ import { PackageCache } from '#runtime/release/package-cache.ts';
  * @param places the name that each file gets, by its path in Node's npm package
  */
 export async function nodeFiles(os: string, cpu: string, places: Readonly<Record<string, string>>): Promise<Map<string, Buffer>> {
-  const packages = await lockedPackages(NODE_LOCKFILE, { os, cpu });
+  const packages = lockedPackages(NODE_LOCKFILE, { os, cpu });
   const cache = new PackageCache(path.join(CACHE_FOLDER, 'node-packages'));
   await cache.fetch(packages);
   const found = new Map<string, Buffer>();

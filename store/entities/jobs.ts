@@ -146,6 +146,8 @@ export const Job = defineEntity({
     warnings: p.json<JobWarning[]>().nullable(),
     /** An agent with a known fault may have computed its results, so no other job takes them. Only a migration sets this. */
     isUnreliable: p.boolean().default(false),
+    /** The models behind its results, if it has called any. */
+    calledModels: p.json<unknown[]>().nullable(),
     /** The shards and attempts in whose sandboxes users have run commands. */
     entered: p.json().nullable(),
     /** `commandHashOf(spec)`, by which jobs with `cache` find this one. */

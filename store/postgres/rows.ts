@@ -20,13 +20,13 @@ export const LISTED_JOB_COLUMNS = sql`j.id, j.tenant, j.submitted_by as "submitt
   j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warnings, j.entered, j.upload, j.timing,
   j.time_limit_seconds as "timeLimitSeconds"`;
 export const JOB_COLUMNS = sql`${LISTED_JOB_COLUMNS}, j.partition, j.submitted_key as "submittedKey", j.spec, j.notify,
-  j.is_unreliable as "isUnreliable"`;
+  j.is_unreliable as "isUnreliable", j.called_models as "calledModels"`;
 
 /** The number of shards of the job `j` whose inputs have arrived, from the first. Null if it lacks none. */
 export const READY_SHARDS = sql`case when j.upload ->> 'finishedAt' is null then (j.upload ->> 'readyShards')::int end`;
 
 export type JobRecord = Selected<JobRow>;
-export type ListedJobRecord = Omit<JobRecord, 'partition' | 'submittedKey' | 'spec' | 'notify' | 'isUnreliable'>;
+export type ListedJobRecord = Omit<JobRecord, 'partition' | 'submittedKey' | 'spec' | 'notify' | 'isUnreliable' | 'calledModels'>;
 
 export const failureJson = (failure: JobFailure | undefined) => sql`${failure ? JSON.stringify(storableFailure(failure)) : null}::jsonb`;
 
@@ -50,7 +50,7 @@ export function listedJobRow({
   };
 }
 
-export function jobRow({ partition, submittedKey, spec, notify, isUnreliable, ...listed }: JobRecord): JobRow {
+export function jobRow({ partition, submittedKey, spec, notify, isUnreliable, calledModels, ...listed }: JobRecord): JobRow {
   return {
     ...listedJobRow(listed),
     partition,
@@ -58,6 +58,7 @@ export function jobRow({ partition, submittedKey, spec, notify, isUnreliable, ..
     ...(submittedKey !== null && { submittedKey }),
     ...(notify && { notify }),
     ...(isUnreliable && { isUnreliable }),
+    ...(calledModels && { calledModels }),
   };
 }
 

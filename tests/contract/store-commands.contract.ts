@@ -172,6 +172,11 @@ export function storeCommandsContract(open: OpenStore): void {
         { shard: 1, attempt: 7 },
         { shard: 0, attempt: 2 },
       ];
+      const [one, other] = ['a', 'b'].map((name) => ({ name, sha256: name, settings: '' }));
+      await store.addCalledModels(JOB, []);
+      expect(await store.findJob(JOB)).not.toHaveProperty('calledModels');
+      for (const models of [[one], [one], [one, other]]) await store.addCalledModels(JOB, models);
+      expect((await store.findJob(JOB))?.calledModels).toEqual([one, other]);
       for (const mark of entered) await store.markEntered(JOB, mark);
       expect([await store.findJob(JOB), ...(await store.listJobs({ tenant: null, limit: 1 }, 0))]).toMatchObject([
         { entered },

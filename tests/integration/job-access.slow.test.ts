@@ -206,6 +206,15 @@ describe('the grid’s models', () => {
       { tenant: 'art', keyName: 'ann', model: 'tiny', requests: 4 },
     ]);
   });
+
+  it('are recorded, so that the cache reuses an answer only while its model is the same', async () => {
+    const script = 'curl -sf -o /dev/null $OPENAI_BASE_URL/models/tiny && cat /proc/sys/kernel/random/uuid';
+    const answer = async () => stdoutOf(await run(['--grid-models', '--cache'], script));
+    const first = await answer();
+    expect(await answer()).toBe(first);
+    await grid.client.configureModel('tiny', { system: 'Be brief.' });
+    expect(await answer()).not.toBe(first);
+  });
 });
 
 it('a deployment in a pool calls an allowed host with a secret, from its default environment', { timeout: 600_000 }, async () => {

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Audience } from '#actors/feed/feed.actor.ts';
+import { ASK } from '#actors/ask-deadlines.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
@@ -90,6 +91,7 @@ export async function simulatedGrid(
     objects,
     presence,
     key: generateKeyPair(random),
+    findModel: (name) => refs.models.find(name, ASK),
     log: silent,
     retrying: createRetrying({ host, log: silent, over: over.signal }),
     epochs: await takePartitions(cluster, 'simulated'),

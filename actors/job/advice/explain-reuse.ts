@@ -13,7 +13,7 @@ import type { JobRow } from '#store/rows.ts';
 import { MAX_EARLIER_JOBS, unusableBecause } from '../reuse.ts';
 import { listBundle } from '../views/job-files.ts';
 
-type Source = Pick<Services<'findJob' | 'finishedJobsOf' | 'listJobs'>, 'store' | 'objects'>;
+type Source = Pick<Services<'findJob' | 'finishedJobsOf' | 'listJobs'>, 'store' | 'objects' | 'findModel'>;
 
 /** How many of the submitter's earlier jobs are searched for one with the same name. */
 const SEARCHED_JOBS = 200;
@@ -30,7 +30,8 @@ const SETTINGS: Readonly<Record<string, (spec: JobSpec) => unknown>> = {
 };
 
 /** Why a started job with `cache` reused nothing, by comparing it with the most similar earlier job. Null for any other job. */
-export async function whyNotReused({ store, objects }: Source, job: JobRow, at: number): Promise<string | null> {
+export async function whyNotReused(source: Source, job: JobRow, at: number): Promise<string | null> {
+  const { store, objects } = source;
   const { spec, tenant } = job;
   if (spec.reusedShards !== 0) return null;
   const command = commandHashOf(spec) ?? '';
@@ -41,7 +42,7 @@ export async function whyNotReused({ store, objects }: Source, job: JobRow, at: 
     const earlier = await store.findJob(id);
     if (earlier?.spec.run === undefined || earlier.id === job.id || earlier.submittedAt > job.submittedAt) continue;
     if (commandHashOf(earlier.spec) === command)
-      return `job ${id} has the same command and files, but ${await obstacle(earlier, job, objects)}`;
+      return `job ${id} has the same command and files, but ${await obstacle(earlier, job, source)}`;
     similar ??= earlier;
     if (!isDeepStrictEqual(earlier.spec.run, spec.run)) continue;
     similar = earlier;
@@ -56,9 +57,9 @@ export async function whyNotReused({ store, objects }: Source, job: JobRow, at: 
   return `since job ${similar.id}, ${changes.join(', ') || 'the settings changed'}`;
 }
 
-async function obstacle(earlier: JobRow, job: JobRow, objects: Source['objects']): Promise<string> {
+async function obstacle(earlier: JobRow, job: JobRow, source: Source): Promise<string> {
   if (earlier.finishedAt === null || earlier.finishedAt > job.submittedAt) return 'it had not finished';
-  return (await unusableBecause(earlier, job, objects)) ?? 'it has no usable result for the inputs of these shards';
+  return (await unusableBecause(earlier, job, source)) ?? 'it has no usable result for the inputs of these shards';
 }
 
 async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['objects']): Promise<string[]> {

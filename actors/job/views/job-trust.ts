@@ -20,7 +20,7 @@ export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenan
     registry.page(programOf(of).sha256, of.kind, {
       kernelLanguages: of.kernel && languagesOf(of.kernel),
       systems: systemsOf(of),
-      environments: environmentsOf(of).map(({ platform, layout }) => ({ platform, layout })),
+      environments: environmentsOf(of).map(({ platform, layout, minSystem }) => ({ platform, layout, ...(minSystem && { minSystem }) })),
       access: accessNeedsOf(of, tenant),
       scope: jobScopeOf({ tenant, spec: of }),
     });

@@ -1,6 +1,8 @@
 import { storedArchive } from './check-environment.ts';
 import type { Services } from '#actors/services.ts';
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
+import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { readManifest } from '#runtime/environments/archive.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -55,8 +57,10 @@ async function readArchive(services: BuildServices, build: JobRow, at: number): 
     await objects.put(vote.bytes, archive);
   }
   try {
-    const { id, platform, layout } = await readManifest(storedArchive(objects, archive));
-    if (platform === build.spec.build?.platform) return { type: 'ready', built: { id, archive, platform, layout }, builder: vote.device };
+    const { id, platform, layout, lock = '' } = await readManifest(storedArchive(objects, archive));
+    const minSystem = EnvironmentLock.safeParse(parseJson(lock)).data?.minSystem;
+    const built = { id, archive, platform, layout, ...(minSystem && { minSystem }) };
+    if (platform === build.spec.build?.platform) return { type: 'ready', built, builder: vote.device };
     return { type: 'failed', reason: `the builder delivered an environment for ${platform}, which was not requested` };
   } catch (error) {
     if (error instanceof EnvironmentError) return { type: 'failed', reason: `the builder delivered an invalid archive: ${error.message}` };

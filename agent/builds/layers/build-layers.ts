@@ -23,7 +23,7 @@ const FILES_PER_YIELD = 512;
 /** A Python module, except in the folders that many wheels include by mistake. */
 const MODULE = /(?<=site-packages\/)(?!(tests?|docs?|examples?)\/).*\.(py|so)$/;
 
-type Workspace = Pick<BuildWorkspace, 'tree' | 'platform' | 'note'>;
+type Workspace = Pick<BuildWorkspace, 'tree' | 'platform' | 'target' | 'note'>;
 
 /** `part` stands for the layers of packages that were installed separately. */
 export type LayerKind = PackageKind | 'part';
@@ -87,7 +87,7 @@ export class BuildLayers {
 
   /** The layer of each package that can be installed separately, in the order of `packages`. */
   async #partsOf<Package>(base: string, { kind, packages, run }: Installation<Package>) {
-    const keyOf = (each: Package): string => cacheKeyOf('part', JSON.stringify(each));
+    const keyOf = (each: Package): string => this.#keyOf('part', each);
     const cached = (each: Package): Layer | undefined => this.#store.find(base, new Set([keyOf(each)]));
     const parts = new Map<Package, Layer | NewLayer | undefined>(packages.map((each) => [each, cached(each)]));
     const missing = [...parts.keys()].filter((each) => !parts.get(each));
@@ -138,7 +138,7 @@ export class BuildLayers {
   }
 
   async #installTogether<Package>(base: string, { kind, packages, run }: Installation<Package>): Promise<void> {
-    const missing = new Map(packages.map((each) => [cacheKeyOf(kind, JSON.stringify(each)), each]));
+    const missing = new Map(packages.map((each) => [this.#keyOf(kind, each), each]));
     let top = base;
     for (let layer; !this.#notReused.includes(kind) && (layer = this.#store.find(top, missing)); top = layer.name) {
       await this.#restore(kind, layer);
@@ -237,5 +237,10 @@ export class BuildLayers {
     if (this.#top !== undefined) this.#workspace.note(`later builds cannot reuse these packages: ${messageOf(error)}`);
     this.#top = undefined;
     return undefined;
+  }
+
+  /** One requirement may stand for another wheel on a newer system. */
+  #keyOf(kind: string, one: unknown): string {
+    return cacheKeyOf(kind, JSON.stringify(one) + (this.#workspace.target.minSystem ?? ''));
   }
 }

@@ -43,6 +43,7 @@ export interface WholeModel extends LoadedModel {
 export interface EngineOptions {
   readonly host: Host;
   readonly evaluating: Evaluating;
+  readonly isDedicated?: boolean | undefined;
   readonly log: (level: 'info' | 'warn', text: string) => void;
   /** Called with the new total when the loaded model's memory grows. */
   readonly grown: (memoryBytes: number) => void;
@@ -206,6 +207,8 @@ export async function startEngine(gpu: LoadOptions['gpu'], options: EngineOption
     vramPadding: 0,
     // Only the context's own thread count applies until `useThreads` is called.
     maxThreads: 0,
+    // Without residency sets, macOS unwires idle weights, which delays the next request. A desktop's user needs that memory more.
+    experimental: { metalSkipDisablingResidencySets: options.isDedicated === true },
   });
   if (gpu !== false) logSynchronously();
   return {

@@ -66,13 +66,13 @@ export async function serve({ control, stream, busy }: WorkerPorts): Promise<voi
   process.on('uncaughtException', (error) => send({ type: 'defect', reason: shortReason(error) }));
   process.on('unhandledRejection', (error) => send({ type: 'defect', reason: shortReason(error) }));
 
-  const start = async (gpu: LoadOptions['gpu']): Promise<Engine> =>
-    (engine ??= await startEngine(gpu, { host, evaluating, log, grown, onLoadProgress }));
+  const start = async (options: LoadOptions): Promise<Engine> =>
+    (engine ??= await startEngine(options.gpu, { host, evaluating, log, grown, onLoadProgress, isDedicated: options.isDedicated }));
 
   const api: WorkerControl = {
-    estimate: async (options) => (await start(options.gpu)).estimate(options).catch(throwAfterLog),
+    estimate: async (options) => (await start(options)).estimate(options).catch(throwAfterLog),
     async load(options) {
-      loaded = await (await start(options.gpu)).load(options).catch(throwAfterLog);
+      loaded = await (await start(options)).load(options).catch(throwAfterLog);
       generations = new Generations({ host, loaded, evaluating, send, saved });
       releaseMemory();
     },

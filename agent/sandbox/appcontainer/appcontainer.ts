@@ -21,7 +21,7 @@ function requiredVariables(): Record<string, string> {
 }
 
 /** The PATH has Windows' own programs, and those folders of the agent's PATH that are below Program Files. */
-function environmentOf({ tmp }: TreeFolders): Record<string, string> {
+export function environmentOf({ tmp }: TreeFolders): Record<string, string> {
   const system = path.join(systemRoot(), 'System32');
   const programs = process.env['ProgramFiles'] ?? 'C:\\Program Files';
   const programFiles = `${programs}\\`.toLowerCase();

@@ -28,6 +28,7 @@ type SettingKey =
   | 'keepLoaded'
   | 'minReplicas'
   | 'fallback'
+  | 'truncate'
   | 'drafts'
   | 'trustedOnly'
   | 'sites'
@@ -62,6 +63,7 @@ const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = 
   keepLoaded: ['--keep-loaded', 'on or off'],
   minReplicas: ['--min-replicas', 'a number from 0 to 1000'],
   fallback: ['--fallback', 'the name of a model, or none'],
+  truncate: ['--truncate', 'on or off'],
   drafts: ['--drafts', 'on or off'],
   trustedOnly: ['--trusted-only', 'on or off'],
   sites: ['--sites', 'up to 64 site names separated by commas, or any'],
@@ -83,6 +85,7 @@ export function modelSettingsCommand(models: Command): void {
     .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle')
     .option('--min-replicas <n>', 'keep this many replicas loaded at each coordinator; requests may add more')
     .option('--fallback <model>', 'the model that answers when no machine can serve this one, or none')
+    .option('--truncate <on|off>', 'embed or rerank the start of an input that exceeds the context, instead of refusing it')
     .option('--drafts <on|off>', 'speculative decoding with drafts from the prompt, the output and the grammar; on by default')
     .option('--trusted-only <on|off>', 'run the model, whole or split, only on trusted devices')
     .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any')
@@ -135,6 +138,7 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
     ...(aliases.length === 0 ? [] : [`--alias ${aliases.join(',')}`]),
     ...(keepLoaded ? [settings.minReplicas ? `--min-replicas ${settings.minReplicas}` : '--keep-loaded on'] : []),
     ...(settings.fallback === undefined ? [] : [`--fallback ${settings.fallback}`]),
+    ...(settings.truncate === true ? ['--truncate on'] : []),
     ...(drafts === false ? ['--drafts off'] : []),
     ...(trustedOnly === true ? ['--trusted-only on'] : []),
     ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
@@ -167,6 +171,7 @@ export function changeOf(options: Omit<SetOptions, keyof GridOptions>): Configur
     ...(keepLoaded !== undefined && { keepLoaded: switchOf(keepLoaded) }),
     ...(options.minReplicas !== undefined && { minReplicas: numberOr(options.minReplicas, 'none', 0) }),
     ...(options.fallback !== undefined && { fallback: options.fallback === 'none' ? null : options.fallback }),
+    ...(options.truncate !== undefined && { truncate: switchOf(options.truncate) }),
     ...(drafts !== undefined && { drafts: switchOf(drafts) }),
     ...(trustedOnly !== undefined && { trustedOnly: switchOf(trustedOnly) }),
     ...(sites !== undefined && { sites: sites === 'any' ? [] : sites.split(',') }),

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { SystemVersion } from '../../environments/system-version.ts';
 import { GenerationId } from '../../inference/generation.ts';
 import { MODEL_KINDS } from '../../inference/model-kind.ts';
 import { GpuBackend, JobKind, ModelEngine } from '../../jobs/requirements.ts';
@@ -50,6 +51,7 @@ export const Capabilities = ShownCapabilities.extend({
   hostname: Label,
   os: z.enum(['linux', 'darwin', 'win32']),
   arch: z.enum(['x64', 'arm64']),
+  systemVersion: SystemVersion.optional(),
   /** The processor family. Processors of one family compute identical results. Absent if unknown. */
   cpu: z.string().min(1).max(120).optional(),
   cores: z.number().int().min(1).max(4096),

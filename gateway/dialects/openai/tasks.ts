@@ -13,7 +13,7 @@ import { parseEmbeddingRequest, parseRerankRequest, parseScoreRequest } from './
 
 /** `POST /v1/embeddings`, `/v1/rerank` and `/v1/score`: tasks that return numbers instead of text. */
 
-const OR_TRUNCATE = ', or send "truncate": true';
+const OR_TRUNCATE = ', send "truncate": true, or ask an admin to run `corpgrid models set NAME --truncate on`';
 
 /** This error is known only once the model has returned a vector. */
 function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {

@@ -16,7 +16,7 @@ export async function findJob(db: Database, id: string): Promise<JobRow | null> 
   return rows[0] ? jobRow(rows[0]) : null;
 }
 
-type Methods = Pick<Store, 'findJob' | 'jobNames' | 'unfinishedJobs' | 'saveWarnings' | 'markEntered'>;
+type Methods = Pick<Store, 'findJob' | 'jobNames' | 'unfinishedJobs' | 'saveWarnings' | 'markEntered' | 'addCalledModels'>;
 
 /** The reads and writes of a job's own row that need no epoch. */
 export function jobRowMethods(db: Database): Methods {
@@ -43,6 +43,12 @@ export function jobRowMethods(db: Database): Methods {
       if (!isJobId(job)) return;
       const json = JSON.stringify(warnings.map(storableWarning));
       await sql`update jobs set warnings = nullif(${json}::jsonb, '[]') where id = ${job}`.execute(db);
+    },
+    async addCalledModels(job, models) {
+      const added = sql`${JSON.stringify(models)}::jsonb`;
+      await sql`
+        update jobs set called_models = (select jsonb_agg(distinct one) from jsonb_array_elements(coalesce(called_models, '[]') || ${added}) one)
+        where id = ${job} and not coalesce(called_models, '[]') @> ${added}`.execute(db);
     },
     async markEntered(job, mark) {
       await sql`update jobs set entered = coalesce(entered, '[]') || ${JSON.stringify([mark])}::jsonb where id = ${job}`.execute(db);

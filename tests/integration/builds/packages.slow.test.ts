@@ -69,6 +69,18 @@ describe('packages of uv and npm', () => {
     expect(await test.sdk.environments.lock(newest?.id ?? '')).toEqual(lock);
   });
 
+  it('may need a newer glibc, which the lock and the job then name', async () => {
+    const machine = process.arch === 'x64' ? 'x86_64' : 'aarch64';
+    sources.publishWheel('public', 'recent', '1.0', [], `manylinux_2_32_${machine}`);
+    expect(await test.output('run', '--pip', 'recent', '--', 'recent')).toBe('recent 1.0\n');
+    const [newest] = await test.sdk.environments.list();
+    expect(newest?.built).toMatchObject({ minSystem: '2.34' });
+    const lock = await test.sdk.environments.lock(newest?.id ?? '');
+    expect(lock.minSystem).toBe('2.34');
+    test.write({ 'recent.lock': JSON.stringify(lock) });
+    expect(await test.output('run', '--lock', 'recent.lock', '--', 'recent')).toBe('recent 1.0\n');
+  });
+
   it('come from the PEP 723 header of a script, which is resolved to the newest versions', async () => {
     test.write({ 'script.py': `# /// script\n# requires-python = ">=3.11"\n# dependencies = ["greeter", "internal"]\n# ///\n${PYTHON}\n` });
     expect(await test.output('run', '--', 'python', 'script.py')).toBe('2.0 1.0 1.0\n');

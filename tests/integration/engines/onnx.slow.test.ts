@@ -65,6 +65,24 @@ it('makes the same file from a folder', async () => {
   expect((await ask('/v1/embeddings', 'local', { input: LONG, truncate: true })).body).toMatchObject({ usage: { prompt_tokens: 64 } });
 }, 600_000);
 
+it('truncates by the model’s setting, unless the request decides', async () => {
+  const embed = async (fields: object = {}) => (await ask('/v1/embeddings', 'local', { input: LONG, ...fields })).body;
+  const refusal = { error: { message: expect.stringMatching(/"truncate": true.*--truncate on/) } };
+  expect(await embed()).toMatchObject(refusal);
+  expect((await grid.corpgrid('models', 'set', 'local', '--truncate', 'on')).stdout).toContain('--truncate on');
+  expect([await embed(), await embed({ truncate: false })]).toMatchObject([{ usage: { prompt_tokens: 64 } }, refusal]);
+  await grid.corpgrid('models', 'set', 'local', '--truncate', 'off');
+  expect(await embed()).toMatchObject(refusal);
+}, 600_000);
+
+it('normalizes the vectors of an export without modules', async () => {
+  const bare = path.join(grid.folder, 'bare');
+  await cp(folder, bare, { recursive: true, filter: (file) => !/modules\.json|1_Pooling|safetensors$/.test(file) });
+  expect(await pull(bare, 'bare', '--engine', 'onnx')).toMatchObject({ code: 0 });
+  const { data } = (await ask('/v1/embeddings', 'bare', { input: 'Oslo' })).body;
+  expect(Math.hypot(...data[0].embedding)).toBeCloseTo(1);
+}, 600_000);
+
 it('keeps llama.cpp if the graph does not run', async () => {
   const said = expect.stringContaining('runs on llama.cpp, because ONNX Runtime cannot run the model');
   expect(await pull('hf:o/damaged', 'damaged')).toMatchObject({ code: 0, stderr: said });

@@ -40,12 +40,12 @@ function zipOf(files: Readonly<Record<string, string | Buffer>>): Buffer {
 }
 
 /** The module has `VERSION`, and the command of the same name prints it. */
-function wheelOf(name: string, version: string, requires: readonly string[]): Buffer {
+function wheelOf(name: string, version: string, requires: readonly string[], platform = 'any'): Buffer {
   const info = `${name}-${version}.dist-info`;
   const files = {
     [`${name}.py`]: `VERSION = "${version}"\ndef main(): print("${name}", VERSION)\n`,
     [`${info}/METADATA`]: `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n${requires.map((each) => `Requires-Dist: ${each}\n`).join('')}`,
-    [`${info}/WHEEL`]: 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n',
+    [`${info}/WHEEL`]: `Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-${platform}\n`,
     [`${info}/entry_points.txt`]: `[console_scripts]\n${name} = ${name}:main\n`,
   };
   const record = [...Object.keys(files), `${info}/RECORD`].map((file) => `${file},,\n`).join('');
@@ -152,9 +152,9 @@ export async function servePackages() {
       };
     },
     /** Returns the wheel's SHA-256. */
-    publishWheel(access: Access, name: string, version: string, requires: readonly string[] = []): string {
-      const [file, page] = [`${name}-${version}-py3-none-any.whl`, `/${access}/simple/${name}/`];
-      const bytes = wheelOf(name, version, requires);
+    publishWheel(access: Access, name: string, version: string, requires: readonly string[] = [], platform = 'any'): string {
+      const [file, page] = [`${name}-${version}-py3-none-${platform}.whl`, `/${access}/simple/${name}/`];
+      const bytes = wheelOf(name, version, requires, platform);
       add(`/${access}/files/${file}`, 'application/zip', bytes);
       add(page, 'text/html', `${textAt(page) ?? ''}<a href="${origin}/${access}/files/${file}#sha256=${sha256Hex(bytes)}">${file}</a>\n`);
       return sha256Hex(bytes);

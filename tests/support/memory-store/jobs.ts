@@ -44,6 +44,7 @@ type JobChanges = Pick<
   | 'recordUpload'
   | 'recordTiming'
   | 'markEntered'
+  | 'addCalledModels'
 >;
 type JobReads = Pick<
   Store,
@@ -250,6 +251,14 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
     recordUpload: (id, epoch, upload) =>
       updateInEpoch('recordUpload', id, epoch, (row) => (row.upload && row.upload.objects <= upload.objects ? { upload } : {})),
     recordTiming: (id, epoch, timing) => updateInEpoch('recordTiming', id, epoch, () => ({ timing })),
+    addCalledModels: (id, models) =>
+      connection.transaction('addCalledModels', async (tx) => {
+        await tx.statement();
+        await tx.lock('job', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        const all = new Map([...(job?.row.calledModels ?? []), ...models].map((one) => [`${one.name} ${one.sha256} ${one.settings}`, one]));
+        if (job !== undefined && all.size > 0) tx.set<MemoryJob>(job, { row: { ...job.row, calledModels: [...all.values()] } });
+      }),
     markEntered: (id, mark) =>
       connection.transaction('markEntered', async (tx) => {
         await tx.statement();

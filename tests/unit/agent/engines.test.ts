@@ -11,20 +11,23 @@ import { newInstallation } from '#tests/support/new-installation.ts';
 import { installAsPinnedNpm } from '#tests/support/pinned-npm.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-const PACKAGES = (await lockedPackages(pinsOf('cpu'), { os: process.platform, cpu: process.arch })).map(({ folder }) => folder);
+const PACKAGES = lockedPackages(pinsOf('cpu'), { os: process.platform, cpu: process.arch }).map(({ folder }) => folder);
 const npmWith = (folders: string[]) => `#!/bin/sh\necho "$*" >> "$CALLS"\n[ -e package-lock.json ] && /bin/mkdir -p ${folders.join(' ')}\n`;
 const FAILING_NPM = '#!/bin/sh\n/bin/mkdir node_modules\necho "npm error code ENOTFOUND" >&2\nexit 1\n';
 
 /** Installs the `cpu` engine twice at once, in a tree that is no clone because it has no lockfile. */
-async function install(npm?: string) {
+async function install(npm?: string, left: string[] = []) {
   const root = await temporaryFolder('engines');
   const file = (name: string): string => path.join(root, name);
   await newInstallation(root, ['agent', 'contract', 'runtime']);
   if (npm !== undefined) await installAsPinnedNpm(file('cache'), npm);
-  const program = `import { engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
+  const program = `import fs from 'node:fs';
+    import { engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
     import { installEngine } from '#agent/engines/install-engine.ts';
+    for (const folder of ${JSON.stringify(left)}) fs.mkdirSync(engineFolder('cpu') + '/' + folder, { recursive: true });
+    const before = isEngineInstalled('cpu');
     const errors = await Promise.all([1, 2].map(() => installEngine('cpu').then(() => null, (error) => error.message)));
-    console.log(JSON.stringify({ errors, installed: isEngineInstalled('cpu'), folder: engineFolder('cpu') }));`;
+    console.log(JSON.stringify({ errors, before, installed: isEngineInstalled('cpu'), folder: engineFolder('cpu') }));`;
   const env = { PATH: file('tools'), CALLS: file('calls'), CORPGRID_CACHE_DIR: file('cache') };
   const { stdout } = spawnSync(process.execPath, ['--input-type=module', '--eval', program], { cwd: root, env, encoding: 'utf8' });
   return { file, ...(JSON.parse(stdout) as { errors: unknown[]; installed: boolean; folder: string }) };
@@ -48,6 +51,13 @@ describe.runIf(process.platform !== 'win32')('an engine of the installed package
   it('is not installed if npm has dropped an optional package', async () => {
     const { errors, installed } = await install(npmWith(PACKAGES.filter((folder) => !folder.includes('@node-llama-cpp/'))));
     expect([errors[0], installed]).toEqual([expect.stringContaining('npm could not download or unpack @node-llama-cpp/'), false]);
+  });
+
+  it.each([
+    ['one package', PACKAGES.filter((folder) => folder !== PACKAGES.findLast((each) => each.includes('@node-llama-cpp/')))],
+    ['all binaries', ['node_modules/node-llama-cpp']],
+  ])('is completed if an earlier installation lacks %s', async (_title, left) => {
+    expect(await install(npmWith(PACKAGES), left)).toMatchObject({ before: false, errors: [null, null], installed: true });
   });
 
   it('reports that the machine has no npm', async () => {

@@ -40,7 +40,7 @@ it('a suspended shard keeps its memory for a week, and no longer', async () => {
 
 it('the hello and the heartbeat have no other facts about the machine than the manual names', () => {
   const beat = FromAgent.options.find(({ shape }) => shape.type.safeParse('beat').success);
-  const named = 'hostname site os arch cpu cores memoryBytes gpus models cachedModels access load memoryFreeBytes';
+  const named = 'hostname site os arch systemVersion cpu cores memoryBytes gpus models cachedModels access load memoryFreeBytes';
   const ofTheAgent =
     'agentVersion slots kinds sequences features level sandbox ownSandbox withoutCommands downloadsModels installation checkOnly';
   const ofTheGrid = 'type capabilities vitals running held heldGpus heldMemory ranMs epochs generations stages scopes';

@@ -1,11 +1,14 @@
 import { expect, it, vi } from 'vitest';
 
 import { PoolService } from '#actors/services/pools/pool-service.ts';
+import { calledModel } from '#actors/job/called-models.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
+import { createRecipient } from '#runtime/identity/encryption.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
@@ -185,4 +188,49 @@ scenario('takes no result of a job that is marked as unreliable, with the cache 
   const { ran, summary } = await grid.retry(id);
   expect(summary.warnings).toEqual([{ code: 'unreliable', text: expect.stringContaining(`no result of job ${id} is kept`) }]);
   expect(ran).toEqual(['1', '2']);
+});
+
+/** A job of two shards that has called the model `m`, and of which the second has failed. */
+async function afterCallingModel(grid: Awaited<ReturnType<typeof sceneOf>>) {
+  await grid.addDevice('caller', { access: { hosts: [], folders: [], encryptionKey: createRecipient().publicKey } });
+  const found = { model: { name: 'm', sha256: 'a', size: 1, contextSize: 512 }, settings: DEFAULT_SETTINGS };
+  const findModel = vi.spyOn(grid.services, 'findModel').mockResolvedValue(found);
+  const run = (array: string) => grid.run(array, { network: { grid: true } });
+  grid.broken.add('2');
+  const { id } = await run('1-2');
+  grid.broken.clear();
+  const change = (model: object, settings: object = {}) =>
+    findModel.mockResolvedValue({ model: { ...found.model, ...model }, settings: { ...DEFAULT_SETTINGS, ...settings } });
+  return { id, run, change, record: () => grid.store.addCalledModels(id, [calledModel('m', found)]) };
+}
+
+for (const [what, model, settings, ran] of [
+  ['the same model', {}, { keepLoaded: true, aliases: ['n'] }, []],
+  ['a replaced model', { sha256: 'b' }, {}, ['1']],
+  ['a model with another context', { contextSize: 64 }, {}, ['1']],
+  ['a model with another system prompt', {}, { system: 'Be brief.' }, ['1']],
+])
+  scenario(`the cache runs ${ran.length} shards again for ${what}`, async (grid) => {
+    const { run, change, record } = await afterCallingModel(grid);
+    await record();
+    // This job calls no model itself, but passes the result on.
+    const second = await run('1-1');
+    expect([second.ran, (await grid.store.findJob(second.id))?.calledModels?.length]).toEqual([[], 1]);
+    change(model, settings);
+    expect((await run('1-1')).ran).toEqual(ran);
+  });
+
+scenario('the cache takes no result of a job whose models are unknown', async (grid) => {
+  expect((await (await afterCallingModel(grid)).run('1-1')).ran).toEqual(['1']);
+});
+
+scenario('a retry keeps the answers of a model with other settings, but not those of a replaced one', async (grid) => {
+  const { id, change, record } = await afterCallingModel(grid);
+  await record();
+  change({ contextSize: 4096 });
+  const kept = await grid.retry(id);
+  expect([kept.ran, (await grid.store.findJob(kept.id))?.calledModels?.length]).toEqual([['2'], 1]);
+  change({ sha256: 'b' });
+  const { ran, summary } = await grid.retry(id);
+  expect([ran, summary.warnings]).toMatchObject([['1', '2'], [{ text: expect.stringContaining('the model m was replaced') }]]);
 });

@@ -106,6 +106,17 @@ describe('hard placement filters', () => {
     expect(eligibilityBlock(node('a', { gpus: [{ ...GPU, backend: 'vulkan' }] }), demand, undefined, 0)).toBe('backend');
   });
 
+  it.each([
+    ['2.34', '2.34', null],
+    ['2.34', '2.4', 'environment'],
+    ['2.34', undefined, 'environment'],
+    [undefined, undefined, null],
+  ])('decide on packages for glibc %s on a machine with %s', (minSystem, systemVersion, reason) => {
+    const machine = node('a', { systemVersion, features: ['environments'] });
+    const environments = [{ id: 'e', platform: machine.platform, layout: 'prefix', minSystem }];
+    expect(eligibilityBlock(machine, { ...job('j').demand, environments }, undefined, 0)).toBe(reason);
+  });
+
   it('exclude an overheated machine until it has cooled down', () => {
     const machine = node('a', {}, { celsius: 60 });
     const { demand } = job('j', { constraints: { maxCelsius: 100 } });

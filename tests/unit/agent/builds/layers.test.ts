@@ -4,6 +4,7 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { BuildFailure } from '#agent/builds/build-failure.ts';
+import { BuildTarget } from '#agent/builds/build-target.ts';
 import { BuildLayers, ReuseError } from '#agent/builds/layers/build-layers.ts';
 import { LayerCache } from '#agent/bundle/layer-cache.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -32,7 +33,12 @@ async function openBuilder(given?: string) {
 
   function start(tenant = 'a') {
     const tree = fs.mkdtempSync(path.join(folder, 'tree-'));
-    const layers = new BuildLayers({ tree, platform: 'linux-x64', note() {} }, buildCacheIn(folder, tenant), store, []);
+    const layers = new BuildLayers(
+      { tree, platform: 'linux-x64', target: new BuildTarget('linux-x64'), note() {} },
+      buildCacheIn(folder, tenant),
+      store,
+      [],
+    );
     /** Each letter is a package. Returns those that had to be installed. */
     async function install(
       letters: string,

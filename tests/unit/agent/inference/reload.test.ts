@@ -52,6 +52,21 @@ it('a model can be loaded again after its adapter file was replaced by an identi
   await model.unload();
 });
 
+it.each([
+  ['cuda', false, 5],
+  ['metal', true, 1],
+])('an engine on %s learns that the machine is dedicated (%s), and may take %i GiB besides the model', async (engine, isDedicated, gib) => {
+  const sent: unknown[] = [];
+  const recording: StartEngine = (events) => ({
+    ...willing(events),
+    send: (message) => sent.push(message) && willing(events).send(message),
+  });
+  const { model } = await modelWith({ isDedicated, engine: recording });
+  await model.load({ engine, gpus: [0], visible: {} });
+  expect(sent[0]).toMatchObject({ type: 'load', options: { isDedicated, overheadBytes: gib * 2 ** 30 } });
+  await model.unload();
+});
+
 it('a load fails if the system has no memory to start its process', async () => {
   const { model, states } = await modelWith({
     engine() {

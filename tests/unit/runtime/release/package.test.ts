@@ -39,9 +39,9 @@ describe('an agent package', () => {
 describe('the packages of an engine', () => {
   it('are those of one platform, and the coordinator knows them all', async () => {
     const file = path.join(ROOT, 'agent/engines/vulkan/package-lock.json');
-    const windows = await lockedPackages(file, { os: 'win32', cpu: 'x64' });
+    const windows = lockedPackages(file, { os: 'win32', cpu: 'x64' });
     expect(windows.map(({ name }) => name)).toEqual(['@node-llama-cpp/win-x64-vulkan']);
-    expect(await lockedPackages(file, { os: 'darwin', cpu: 'arm64' })).toEqual([]);
-    expect((await enginePackages()).get(windows[0]?.sha512 ?? '')).toEqual(windows[0]);
+    expect(lockedPackages(file, { os: 'darwin', cpu: 'arm64' })).toEqual([]);
+    expect(enginePackages().get(windows[0]?.sha512 ?? '')).toEqual(windows[0]);
   });
 });

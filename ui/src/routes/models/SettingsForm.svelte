@@ -62,6 +62,8 @@
   <TextField label="Aliases" name="aliases" hint="Further names in requests, separated by commas." bind:value={values.aliases} />
   {#if generatesText(kindOf(model.facts))}
     <TextField label="Fallback" name="fallback" hint="The model that answers when no machine can serve this one." bind:value={values.fallback} />
+  {:else}
+    <CheckField label="Truncate inputs that exceed the context" bind:checked={values.truncate} />
   {/if}
   {#if !model.server}<CheckField label="Use drafts (speculative decoding)" bind:checked={values.drafts} />{/if}
   <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />

@@ -14,6 +14,7 @@ export interface SettingsValues {
   aliases: string;
   minReplicas: number | null;
   fallback: string;
+  truncate: boolean;
   drafts: boolean;
   trustedOnly: boolean;
   sites: string;
@@ -32,6 +33,7 @@ export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSi
     aliases: aliases.join(', '),
     minReplicas: minReplicasOf(settings),
     fallback: settings.fallback ?? '',
+    truncate: settings.truncate === true,
     drafts,
     trustedOnly,
     sites: sites.join(', '),
@@ -53,6 +55,7 @@ export function changeOf(before: SettingsValues, after: SettingsValues): Configu
     ...(before.aliases !== after.aliases && { aliases: namesOf(after.aliases) }),
     ...(before.minReplicas !== after.minReplicas && { minReplicas: after.minReplicas ?? 0 }),
     ...(before.fallback !== after.fallback && { fallback: after.fallback.trim() || null }),
+    ...(before.truncate !== after.truncate && { truncate: after.truncate }),
     ...(before.drafts !== after.drafts && { drafts: after.drafts }),
     ...(before.trustedOnly !== after.trustedOnly && { trustedOnly: after.trustedOnly }),
     ...(before.sites !== after.sites && { sites: after.sites.split(',').flatMap((site) => site.trim() || []) }),

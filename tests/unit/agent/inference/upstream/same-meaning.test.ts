@@ -97,6 +97,7 @@ it.each([
   ['PROMPT', 'Failed to parse tool call arguments as JSON'],
   ['PROMPT', 'Failed to parse input at pos 22'],
   ['PROMPT', 'The model produced output that does not match the expected peg-native format'],
+  ['PROMPT', 'The model produced output that does not match the expected peg-native format'],
   ['UNSUPPORTED', 'image input is not supported'],
 ])('a permanent error with status 500 is %s (%s)', async (code, error) => {
   expect(await (await serverOf({}, { [CHAT]: json({ error }, 500) })).ask({})).toMatchObject({ code });

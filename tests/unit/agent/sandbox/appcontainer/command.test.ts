@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { environmentOf } from '#agent/sandbox/appcontainer/appcontainer.ts';
 import { commandLineOf, environmentBlockOf } from '#agent/sandbox/appcontainer/command-line.ts';
 import { endOf, findExecutable, startCommand } from '#agent/sandbox/appcontainer/command.ts';
 import { fillCmd } from '#contract/jobs/cmd-line.ts';
@@ -32,6 +33,11 @@ it.each([
 
 it('a Windows environment is sorted, and a job’s Path replaces PATH', () => {
   expect(environmentBlockOf({ PATH: 'a', b: '2', A: '1', Path: 'c' })).toBe('A=1\0b=2\0Path=c\0');
+});
+
+it('a Windows command gets the variables without which nvidia-smi fails', () => {
+  const folder = expect.stringMatching(/\\Program Files$/);
+  expect(environmentOf({ tmp: 'T' } as never)).toMatchObject({ ProgramFiles: folder, ProgramW6432: folder });
 });
 
 it('a Windows command is an executable on the PATH or at a path, and never a batch file', async () => {
