@@ -23,6 +23,7 @@ import { conversationOf } from './conversation.ts';
 import { ThreadNotFound } from './errors.ts';
 import type { MessageFormat } from './message-writer.ts';
 import { MessageBody, PromptBody } from './schema.ts';
+import { withSystemChanges } from './system-changes.ts';
 
 /** Translates a request of the Messages API into the grid's `GenerationRequest`. */
 
@@ -74,7 +75,8 @@ export function parseCountRequest(body: unknown, images: ImageInput = 'accepted'
   return { model: data.model, ignored, request: requestOf(data, sampling, { images, ignored }).request };
 }
 
-function requestOf(body: PromptBody, sampling: SamplingOptions, reading: Reading): Pick<Parsed, 'request' | 'schemaNotes'> {
+function requestOf(sent: PromptBody, sampling: SamplingOptions, reading: Reading): Pick<Parsed, 'request' | 'schemaNotes'> {
+  const body = withSystemChanges(sent);
   const { ignored } = reading;
   const conversation = conversationOf(body, reading);
   const output = outputOf(body, ignored);

@@ -81,12 +81,6 @@ const AssistantBlock = orIgnored(
 );
 export type AssistantBlock = z.infer<typeof AssistantBlock>;
 
-const Message = z.discriminatedUnion('role', [
-  z.strictObject({ role: z.literal('user'), content: textOr(UserBlock) }),
-  z.strictObject({ role: z.literal('assistant'), content: textOr(AssistantBlock) }),
-  z.strictObject({ role: z.literal('system'), content: textOr(orIgnored(TextBlock, ['text'])).default('') }),
-]);
-
 /** Only custom tools are used. Any other tool runs on Anthropic's servers, or has a schema that only Anthropic's models know. */
 const Tool = orIgnored(
   z.strictObject({
@@ -98,6 +92,29 @@ const Tool = orIgnored(
   }),
   ['custom'],
 );
+
+const ChangedTool = z.discriminatedUnion('type', [
+  z.strictObject({ type: z.literal('tool_reference'), name: ToolName }),
+  z.strictObject({ type: z.literal('tool_definition'), definition: Tool }),
+]);
+const ToolChange = z.strictObject({
+  type: z.enum(['tool_addition', 'tool_removal']),
+  tool: orIgnored(ChangedTool, ['tool_reference', 'tool_definition']),
+});
+const Effort = optional(z.enum(['low', 'medium', 'high', 'xhigh', 'max']));
+
+const Message = z.discriminatedUnion('role', [
+  z.strictObject({ role: z.literal('user'), content: textOr(UserBlock) }),
+  z.strictObject({ role: z.literal('assistant'), content: textOr(AssistantBlock) }),
+  z.strictObject({
+    role: z.literal('system'),
+    content: textOr(orIgnored(z.discriminatedUnion('type', [TextBlock, ToolChange]), ['text', ...ToolChange.shape.type.options])).default(
+      '',
+    ),
+    clear_at: optional(z.enum(['next_user_message', 'never'])),
+    output_config: optional(z.strictObject({ effort: Effort })),
+  }),
+]);
 
 const ParallelToolFields = { disable_parallel_tool_use: optional(z.boolean()) };
 const ToolChoice = z.discriminatedUnion('type', [
@@ -121,9 +138,7 @@ export const PromptBody = z.strictObject({
       budget_tokens: ReasoningBudget,
     }),
   ),
-  output_config: optional(
-    z.strictObject({ effort: optional(z.enum(['low', 'medium', 'high', 'xhigh', 'max'])), format: optional(OutputFormat) }),
-  ),
+  output_config: optional(z.strictObject({ effort: Effort, format: optional(OutputFormat) })),
   /** The name of `output_config.format` in its beta. */
   output_format: optional(OutputFormat),
 });

@@ -68,9 +68,31 @@ describe('a request of the Messages API', () => {
 
   it('accepts the system messages of the beta API that have no text', () => {
     const { request } = parse({
-      messages: [user('a'), { role: 'system', output_config: { effort: 'low' } }, { role: 'system', content: [{ type: 'tool_removal' }] }],
+      messages: [user('a'), { role: 'system', output_config: { effort: 'low' } }, { role: 'system', content: [{ type: 'new_kind' }] }],
     });
     expect(request.messages).toEqual([{ role: 'user', content: 'a' }]);
+  });
+
+  it('applies the tools, the effort and the expiry of system messages', () => {
+    const tool = (name: string) => ({ name, input_schema: { type: 'object' } });
+    const change = (type: string, name: string) => ({ type, tool: { type: 'tool_reference', name } });
+    const inline = { type: 'tool_addition', tool: { type: 'tool_definition', definition: tool('c') } };
+    const changes = [change('tool_removal', 'a'), change('tool_removal', 'b'), change('tool_addition', 'b'), inline];
+    const once = (content: string) => ({ role: 'system', content, clear_at: 'next_user_message' });
+    const rest = { thinking: { type: 'adaptive' }, messages: [user('1'), assistant('2'), user('3'), { role: 'system', content: 'new' }] };
+    const { request, ignored } = parse({
+      ...rest,
+      tools: [tool('a'), tool('b')],
+      messages: [
+        user('1'),
+        once('old'),
+        assistant('2'),
+        user('3'),
+        once('new'),
+        { role: 'system', content: changes, output_config: { effort: 'low' } },
+      ],
+    });
+    expect([request, ignored]).toEqual([parse({ ...rest, tools: [tool('b'), tool('c')], output_config: { effort: 'low' } }).request, []]);
   });
 
   it('joins the messages of one role, and puts tool results first', () => {
