@@ -1,3 +1,4 @@
+import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { System } from '#contract/jobs/requirements.ts';
 import type { CommitQueue } from '#runtime/database/commit-queue.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -5,9 +6,9 @@ import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { Presence } from '#runtime/presence/presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
+import type { ModelRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import type { FoundModel } from './model-pool/model-pool.protocol.ts';
 import type { ReceivedOutputs } from './services/ownership/received-outputs.ts';
 import type { SecretVault } from './services/secrets/secret-vault.ts';
 
@@ -36,7 +37,7 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly smtp?: { readonly url: URL; readonly from: string } | undefined;
   readonly localAgent?: LocalAgent | undefined;
   /** Looks for a model's name or alias on all coordinators. */
-  readonly findModel?: (name: string) => Promise<FoundModel | null>;
+  readonly findModel?: (name: string) => Promise<{ readonly model: ModelRow; readonly settings: ModelSettings } | null>;
   readonly log: Log;
   /** Retries idempotent work while the database or the object store is unavailable. */
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;

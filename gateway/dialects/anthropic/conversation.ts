@@ -39,7 +39,7 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
     if (group.role === 'user' && index === messages.length - 1)
       group.parts = group.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
     // The schema has matched the blocks to the role.
-    for (const [at, block] of blocksOf<object>(content).entries()) {
+    for (const [at, block] of blocksOf<Exclude<typeof content, string>[number]>(content).entries()) {
       if (group.role === 'system' && 'ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
       else if (group.role === 'system') group.texts.push(withoutBudget((block as TextBlock).text, ignored));
       else if (group.role === 'user') addUserBlock(group, block as UserBlock, `${path}[${at}]`);

@@ -209,7 +209,7 @@ for (const [what, model, settings, ran] of [
   ['a replaced model', { sha256: 'b' }, {}, ['1']],
   ['a model with another context', { contextSize: 64 }, {}, ['1']],
   ['a model with another system prompt', {}, { system: 'Be brief.' }, ['1']],
-])
+] as const)
   scenario(`the cache runs ${ran.length} shards again for ${what}`, async (grid) => {
     const { run, change, record } = await afterCallingModel(grid);
     await record();
