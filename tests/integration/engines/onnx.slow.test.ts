@@ -65,16 +65,6 @@ it('makes the same file from a folder', async () => {
   expect((await ask('/v1/embeddings', 'local', { input: LONG, truncate: true })).body).toMatchObject({ usage: { prompt_tokens: 64 } });
 }, 600_000);
 
-it('truncates by the model’s setting, unless the request decides', async () => {
-  const embed = async (fields: object = {}) => (await ask('/v1/embeddings', 'local', { input: LONG, ...fields })).body;
-  const refusal = { error: { message: expect.stringMatching(/"truncate": true.*--truncate on/) } };
-  expect(await embed()).toMatchObject(refusal);
-  expect((await grid.corpgrid('models', 'set', 'local', '--truncate', 'on')).stdout).toContain('--truncate on');
-  expect([await embed(), await embed({ truncate: false })]).toMatchObject([{ usage: { prompt_tokens: 64 } }, refusal]);
-  await grid.corpgrid('models', 'set', 'local', '--truncate', 'off');
-  expect(await embed()).toMatchObject(refusal);
-}, 600_000);
-
 it('normalizes the vectors of an export without modules', async () => {
   const bare = path.join(grid.folder, 'bare');
   await cp(folder, bare, { recursive: true, filter: (file) => !/modules\.json|1_Pooling|safetensors$/.test(file) });

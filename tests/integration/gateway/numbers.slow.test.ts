@@ -111,6 +111,19 @@ describe('reranking', () => {
     expect(await ask('rerank', body)).toMatchObject(refusal('context_length_exceeded', 'document 1 with the query has 257 tokens'));
   });
 
+  it.each([
+    ['rerank', 'scores', { query: 'fox', documents: [foxes(1_000)] }],
+    ['embeddings', 'vectors', { input: foxes(1_000) }],
+  ])('truncates for /v1/%s by the model’s setting, unless the request decides', async (route, model, fields) => {
+    const ask = async (more: object = {}) =>
+      (await call(grid.url, 'POST', `/v1/${route}`, { key, body: { model, ...fields, ...more } })).body;
+    const refusal = { error: { message: expect.stringMatching(/"truncate": true.*--truncate on/) } };
+    expect((await grid.corpgrid('models', 'set', model, '--truncate', 'on')).stdout).toContain('--truncate on');
+    expect([await ask(), await ask({ truncate: false })]).toMatchObject([{ usage: { prompt_tokens: BERT_CONTEXT } }, refusal]);
+    await grid.corpgrid('models', 'set', model, '--truncate', 'off');
+    expect(await ask()).toMatchObject(refusal);
+  });
+
   it('truncates the longer text first, or each to its own limit', async () => {
     const long = foxes(1_000);
     expect(await rank('tree', ['sky', long], { max_tokens_per_doc: 100 })).toEqual(await rank('tree', ['sky', foxes(100)]));

@@ -139,7 +139,18 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
   };
 }
 
+function unfencedUpdate(connection: Connection, tables: Tables) {
+  return (name: keyof JobChanges, id: string, change: (row: JobRow) => Partial<JobRow>): Promise<void> =>
+    connection.transaction(name, async (tx) => {
+      await tx.statement();
+      await tx.lock('job', [id], 'no key update');
+      const job = tables.jobs.get(id);
+      if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, ...change(job.row) } });
+    });
+}
+
 function jobChanges(connection: Connection, tables: Tables): JobChanges {
+  const update = unfencedUpdate(connection, tables);
   const updateInEpoch = (name: keyof JobChanges, id: string, epoch: number, change: (row: JobRow) => Partial<JobRow>): Promise<void> =>
     connection.transaction(name, async (tx) => {
       await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
@@ -252,20 +263,11 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
       updateInEpoch('recordUpload', id, epoch, (row) => (row.upload && row.upload.objects <= upload.objects ? { upload } : {})),
     recordTiming: (id, epoch, timing) => updateInEpoch('recordTiming', id, epoch, () => ({ timing })),
     addCalledModels: (id, models) =>
-      connection.transaction('addCalledModels', async (tx) => {
-        await tx.statement();
-        await tx.lock('job', [id], 'no key update');
-        const job = tables.jobs.get(id);
-        const all = new Map([...(job?.row.calledModels ?? []), ...models].map((one) => [`${one.name} ${one.sha256} ${one.settings}`, one]));
-        if (job !== undefined && all.size > 0) tx.set<MemoryJob>(job, { row: { ...job.row, calledModels: [...all.values()] } });
+      update('addCalledModels', id, ({ calledModels = [] }) => {
+        const all = new Map([...calledModels, ...models].map((one) => [`${one.name} ${one.sha256} ${one.settings}`, one]));
+        return all.size > 0 ? { calledModels: [...all.values()] } : {};
       }),
-    markEntered: (id, mark) =>
-      connection.transaction('markEntered', async (tx) => {
-        await tx.statement();
-        await tx.lock('job', [id], 'no key update');
-        const job = tables.jobs.get(id);
-        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, entered: [...(job.row.entered ?? []), mark] } });
-      }),
+    markEntered: (id, mark) => update('markEntered', id, ({ entered = [] }) => ({ entered: [...entered, mark] })),
     saveWarnings: (id, warnings) =>
       connection.transaction('saveWarnings', async (tx) => {
         await tx.statement();
