@@ -28,7 +28,7 @@ const inStates = ({ states }: Office, pattern: string): string[] =>
   globSync(Object.values(states).map((state) => path.join(state, pattern)));
 
 /** One file for each shard that waits in `hold.sh`. */
-const heldShards = (office: Office): string[] => inStates(office, 'work/*/tmp/held');
+const heldShards = (office: Office): string[] => inStates(office, 'work/*/root/tmp/held');
 
 function releaseShards(office: Office): void {
   for (const file of heldShards(office)) rmSync(file, { force: true });

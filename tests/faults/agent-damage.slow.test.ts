@@ -62,7 +62,7 @@ async function run(kind: keyof typeof fields = 'command', during?: () => unknown
   await waitUntil(
     'the job has ended',
     async () => {
-      for (const marker of find('work/*/tmp/waiting')) {
+      for (const marker of find('work/*/root/tmp/waiting')) {
         await actions.pop()?.();
         rmSync(marker, { force: true });
       }

@@ -83,7 +83,7 @@ it('fails a pipeline whose first step has missed a file, and then the same comma
 });
 
 it('applies no change of a result that is not the local one', async () => {
-  const { shell } = await home({ 'project/go.sh': 'cat; echo new > made' });
+  const { shell } = await home({ 'project/go.sh': 'cat > /dev/null; echo new > made' });
   const run = await shell('seq 3 | corpgrid run --array 0-1 --apply -- sh go.sh {index} || { echo $?; ls . results; }');
   expect(run.stdout, run.stderr).toMatch(/^1\n\.:\ngo.sh\nrate\nresults\n\nresults:[^]*made/);
 });

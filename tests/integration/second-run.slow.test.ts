@@ -62,7 +62,7 @@ it('a running shard keeps its version while later ones run', LONG, async () => {
   const { root, run, change, compare } = await project(4);
   const before = describeFolder(root, TIMES);
   const running = run(`: > /tmp/waiting; while [ -e /tmp/waiting ]; do sleep 0.1; done; ${DESCRIBE}`);
-  const markers = () => globSync(path.join(grid.folder, 'desk/work/*/tmp/waiting'));
+  const markers = () => globSync(path.join(grid.folder, 'desk/work/*/root/tmp/waiting'));
   await waitUntil('the first shard runs', () => markers().length > 0, 60_000);
   for (let step = 0; step < 6; step++) await compare([change(), change(), change()].join());
   for (const marker of markers()) rmSync(marker);
@@ -106,7 +106,7 @@ it('an edit adds little to a backup, and deleting its job erases what only it us
   await compare('the first version');
   const kept = await newest();
   const before = await backedUpBytes();
-  writeFileSync(path.join(root, 'd1/secret'), 'the canary');
+  writeFileSync(path.join(root, 'd1/erased'), 'the canary');
   await compare('the second version');
   expect((await backedUpBytes()) - before).toSatisfy((bytes: number) => bytes > 0 && bytes < 2_000_000);
   expect([filesWith('the canary', 'desk'), filesWith('the canary', 'data/objects')]).not.toContain('');
@@ -120,7 +120,7 @@ it('an edit adds little to a backup, and deleting its job erases what only it us
   await cli('objects', 'sweep');
   expect([filesWith('the canary', 'desk'), filesWith('the canary', 'data/objects')]).toEqual(['', '']);
   expect((await grid.client.jobFiles(kept.id)).bundles[0]?.entries).toHaveLength(500);
-  rmSync(path.join(root, 'd1/secret'));
+  rmSync(path.join(root, 'd1/erased'));
   await compare('the first version again');
 });
 
