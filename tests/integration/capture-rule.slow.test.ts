@@ -144,6 +144,21 @@ it('a plain run that walks its project does not enter a link to another folder',
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: './b.csv\n' });
 });
 
+it.for(['cat da*/../b.csv', 'test -L dat$(echo a) && echo link', 'ls -F', 'python3 -B m.py'])(
+  'a plain run gets a link that leaves its project for `%s`',
+  async (script) => {
+    const files = { 'data/n.py': 'print(3)', 'b.csv': '1', 'project/b.csv': '2', 'project/m.py': 'import data.n', 'project/go.sh': script };
+    const { shell } = await capturedHome({ ...files, 'project/data': '-> ../data' }, grid);
+    const run = await shell('corpgrid run -- sh go.sh');
+    expect(run, run.stderr).toMatchObject({ code: 0, stdout: (await shell('sh go.sh')).stdout });
+  },
+);
+
+it('a plain run of Python needs no repair for a link that it does not use', async () => {
+  const { shell } = await capturedHome({ data: null, 'project/data': '-> ../data', 'project/m.py': 'import json' }, grid);
+  expect(await shell('corpgrid run -- python3 m.py')).toMatchObject({ code: 0, trials: 0 });
+});
+
 it('every plain run prints what the local run prints or fails, and few fail', LONG, async () => {
   const failures: string[] = [];
   let runs = 0;

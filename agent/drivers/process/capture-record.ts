@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { posix as path } from 'node:path';
 
-import type { CommandChecks, Observed } from '#agent/sandbox/process-tree.ts';
+import { type CommandChecks, type Observed, STAND_IN_TIME } from '#agent/sandbox/process-tree.ts';
 import {
   MAX_OBSERVATIONS,
   MAX_RECORD_CHARACTERS,
@@ -130,7 +130,9 @@ class GivenFiles {
     const inWork = restIn(this.#workdir, folder);
     const made = this.#own.flatMap((location) => (path.dirname(location) === folder ? path.basename(location) : []));
     const all = new Set([...made, ...namesIn(shared, inWork), ...namesIn(own, inWork), ...namesIn(captured?.plan, folder)]);
-    const names = [...all].filter((name) => this.has(pathIn(folder, name)));
+    // In a folder that is not complete, the stand-in of a file may be that of a link.
+    const isStandIn = (name: string): boolean => shared.entries.get(`${inWork}/${name}`.slice(1))?.time === STAND_IN_TIME;
+    const names = [...all].filter((name) => this.has(pathIn(folder, name)) && (inWork === undefined || !isStandIn(name)));
     return ['listing', folder, sha256Of(comparedListing(folder, names))];
   }
 }

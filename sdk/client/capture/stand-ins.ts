@@ -92,9 +92,11 @@ export function selectStandIns(
     for (const { entry, location } of unsent) {
       const isDirectory = (entry.isSymbolicLink() ? disk.find(location)?.stats : entry)?.isDirectory() === true;
       if (entry.isSymbolicLink() && hasLinks) tree?.add(location);
-      // A stand-in would list as a regular file. Without it, the listing is reported, and its repair sends the link.
-      else if (entry.isSymbolicLink() && view.scope === 'user' && !isDirectory && !MODULE_FILE.test(entry.name)) isComplete = false;
-      else found.entries.set(location, isDirectory ? 'folder' : 'file');
+      else if (entry.isSymbolicLink() && view.scope === 'user') {
+        // No stand-in lists as a link, so the listing is reported, and its repair sends the link. Any use of a file's stand-in is too.
+        isComplete = false;
+        if (isImportable(entry)) found.entries.set(location, 'file');
+      } else found.entries.set(location, isDirectory ? 'folder' : 'file');
     }
     (isComplete ? found.complete : found.importable).push(folder);
   }
