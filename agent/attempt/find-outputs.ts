@@ -6,6 +6,7 @@ import path from 'node:path';
 import type { Layer } from '#agent/drivers/driver.ts';
 import { CACHE_TAGS } from '#agent/drivers/process/working-directory.ts';
 import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
+import { STAND_INS } from '#contract/environments/capture.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 import { type FileEntry, modeOf, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
@@ -262,7 +263,7 @@ class OutputFinder {
     if (!isWanted(place) && !isNamed) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
-    if (input?.type === 'link' && input.target === target && !isNamed) return;
+    if (input?.type === 'link' && input.target === target && (!isNamed || target === STAND_INS)) return;
     if (isUtf8(bytes)) this.#links.push({ place, target });
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
   }

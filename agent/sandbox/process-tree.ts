@@ -243,7 +243,7 @@ export interface CommandChecks {
   readonly ownPath: string;
   /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
-  readonly hasPipedInput: boolean;
+  readonly inputType: '' | 'pipe' | 'file';
 }
 
 export interface TreeCommand {

@@ -36,8 +36,8 @@ export const Capture = z.object({
   settingFiles: z.tuple([ObjectRef.shape.sha256, ObjectRef.shape.size]).optional(),
   /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
   hasUnsentInput: z.literal(true).optional(),
-  /** The client's standard input is a pipe, so a shard's is one too. In place of an unsent input it has one NUL byte. */
-  hasPipedInput: z.literal(true).optional(),
+  /** The type of the client's standard input, and so of a shard's. In place of an unsent input, a pipe has one NUL byte. */
+  inputType: z.enum(['pipe', 'file']).optional(),
   /** The absolute path of the working directory. */
   workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),
   /** For /etc/passwd. */
@@ -54,7 +54,7 @@ export const Capture = z.object({
 });
 export type Capture = z.infer<typeof Capture>;
 
-export const InputView = Capture.pick({ hasUnsentInput: true, hasPipedInput: true });
+export const InputView = Capture.pick({ hasUnsentInput: true, inputType: true });
 export type InputView = z.infer<typeof InputView>;
 
 /** Where a sandbox has the working directory, unless it is at the user's own path. */
@@ -71,7 +71,7 @@ export const CaptureIndex = z.object({
   importable: z.array(z.string()),
   /** Paths that the user's disk does not have. */
   absent: z.array(z.string()),
-  /** The links whose targets the bundles have in another form, with their real targets. */
+  /** The links whose targets the bundles have in another form, with their real targets. The stand-in of a link has the target `STAND_INS`. */
   links: z.array(z.tuple([z.string(), z.string().regex(/^[^\0]{1,1024}$/)])),
 });
 export type CaptureIndex = z.infer<typeof CaptureIndex>;

@@ -154,9 +154,11 @@ it.for(['cat da*/../b.csv', 'test -L dat$(echo a) && echo link', 'ls -F', 'pytho
   },
 );
 
-it('a plain run of Python needs no repair for a link that it does not use', async () => {
+it('a plain run needs no repair for a link that it does not use', async () => {
   const { shell } = await capturedHome({ data: null, 'project/data': '-> ../data', 'project/m.py': 'import json' }, grid);
-  expect(await shell('corpgrid run -- python3 m.py')).toMatchObject({ code: 0, trials: 0 });
+  const run = await shell('corpgrid run -- sh -c "python3 m.py; find . -type l; cat *.py"');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: './data\nimport json', trials: 0 });
+  expect((await shell('ls')).stdout).toBe('data\nm.py\n');
 });
 
 it('every plain run prints what the local run prints or fails, and few fail', LONG, async () => {

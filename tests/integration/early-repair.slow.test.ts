@@ -106,6 +106,7 @@ it('gives a shard a standard input of the local type', async () => {
   for (const flags of ['', '--capture'])
     expect(await shell(all(`corpgrid run ${flags} -- sh go.sh`))).toMatchObject({ code: 0, stdout: local.stdout, warnings: [] });
   expect((await shell('seq 200000 | corpgrid run --stdin --array 0-1 -- sh go.sh {index}')).stdout).toBe('pipe 1288895\n'.repeat(2));
+  expect(await shell('corpgrid run --stdin -- sh go.sh < empty')).toMatchObject({ stdout: 'file 0\n', warnings: [] });
   expect(await shell('seq 200000 | corpgrid run --stdin -- head -n 1')).toMatchObject({ code: 0, stdout: '1\n' });
 });
 
@@ -124,6 +125,11 @@ it.for(['notes', 'results/notes'])('lets a wildcard find earlier downloads, besi
   await shell('corpgrid run -- sh -c "mkdir deep; echo 7 > deep/a.out"');
   expect(await shell('corpgrid run -- sh names.sh')).toMatchObject({ code: 0, stdout: './results/deep/a.out\n', trials: 0 });
   expect(await shell('corpgrid run -- sh sum.sh')).toMatchObject({ code: 0, stdout: '7\n', warnings: [] });
+});
+
+it('does not send its own log to a shard', async () => {
+  const { shell } = await home({ 'project/a.log': '1\n' });
+  expect((await shell('corpgrid run -- sh -c "cat *.log" 2> err.log')).stdout).toBe('1\n');
 });
 
 it('fails several shards that read piped input, unless it is empty', async () => {

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { posix as path } from 'node:path';
 
-import { type CommandChecks, type Observed, STAND_IN_TIME } from '#agent/sandbox/process-tree.ts';
+import type { CommandChecks, Observed } from '#agent/sandbox/process-tree.ts';
 import {
   MAX_OBSERVATIONS,
   MAX_RECORD_CHARACTERS,
@@ -71,7 +71,7 @@ export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
     project: surroundingsOf(view.workdir),
     ownPath,
     hasUnsentInput: view.hasUnsentInput === true,
-    hasPipedInput: view.hasPipedInput === true,
+    inputType: view.inputType ?? '',
   };
 }
 
@@ -130,9 +130,7 @@ class GivenFiles {
     const inWork = restIn(this.#workdir, folder);
     const made = this.#own.flatMap((location) => (path.dirname(location) === folder ? path.basename(location) : []));
     const all = new Set([...made, ...namesIn(shared, inWork), ...namesIn(own, inWork), ...namesIn(captured?.plan, folder)]);
-    // In a folder that is not complete, the stand-in of a file may be that of a link.
-    const isStandIn = (name: string): boolean => shared.entries.get(`${inWork}/${name}`.slice(1))?.time === STAND_IN_TIME;
-    const names = [...all].filter((name) => this.has(pathIn(folder, name)) && (inWork === undefined || !isStandIn(name)));
+    const names = [...all].filter((name) => this.has(pathIn(folder, name)));
     return ['listing', folder, sha256Of(comparedListing(folder, names))];
   }
 }

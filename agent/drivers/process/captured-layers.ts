@@ -13,6 +13,7 @@ import {
 } from '#contract/environments/capture.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
+import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
 import { planLayers, type WorkPlan } from './working-directory.ts';
@@ -106,13 +107,21 @@ function planRoot(given: Layer, work: readonly Layer[], view: Capture, isWatched
   const restored = work.flatMap(({ entries, isOwn }) =>
     isOwn ? [] : entries.filter(({ path: name }) => isRestored(`${workdir}/${name}`)),
   );
+  const unsentLinks = (isWatched ? [...targets] : []).flatMap(([location, target]) => {
+    const name = location.slice(workdir.length + 1);
+    const isValid = target === STAND_INS && location.startsWith(`${workdir}/`) && pathProblem(name) === null;
+    return isValid ? ({ type: 'link', path: name, target } as const) : [];
+  });
   return {
     bundle,
     layers,
     plan: planLayers(layers),
     restoredLinks: files.entries.flatMap(({ type, path: name }) => (type === 'link' && isRestored(`/${name}`) ? name : [])),
     standIns: standInsBelow(workdir),
-    links: withTargets({ ...inWork, entries: [...inWork.entries, ...restored].filter(({ type }) => type === 'link') }, workdir),
+    links: withTargets(
+      { ...inWork, entries: [...inWork.entries, ...restored, ...unsentLinks].filter(({ type }) => type === 'link') },
+      workdir,
+    ),
     workFolder: view.scope !== undefined && time === undefined ? [] : [{ kind: 'folder', path: '.', mode: 0o755, time }],
     known:
       index && isWatched

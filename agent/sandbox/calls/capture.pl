@@ -3,6 +3,8 @@
 
 my ($O_EXCL, $O_TRUNC, $O_NOFOLLOW, $EXCHANGES) = (0x80, 0x200, $ARCH eq 'x64' ? 0x20000 : 0x8000, 2);
 my $MAX_LINKS = 40;
+# STAND_INS of contract/environments/capture.ts. A path ends at the stand-in of a link, as at that of a file.
+my $STAND_IN_TARGET = '.corpgrid-unsent';
 # How a call uses an entry, if it needs more than its attributes.
 my ($OPENS, $STARTS) = (1, 2);
 my $OF_MACHINE = qr{^/(?:proc|sys|dev|corpgrid|run(?!/media/))(?:/|\z)};
@@ -45,6 +47,7 @@ sub resolve {
     lstat $next or return $! == $ENOENT ? ('missing', $next, grep { $_ ne '' && $_ ne '.' } @names) : ();
     return 'file', $next unless -d _ || -l _;
     my $target = -l _ ? readlink $next : undef;
+    return 'file', $next if $is_checked && $target eq $STAND_IN_TARGET;
     tell_use('passed', $next);
     if (!defined $target) { $is_folder{ $real = $next } = 1; next }
     return 'link', $next if !@names && !$follows;

@@ -84,7 +84,7 @@ sub add_check {
 sub check_file {
   my ($use, $path) = @_;
   my ($size, $time) = (lstat $path)[7, 9];
-  return 1 if $size || $time != $STAND_IN_TIME || $use eq 'replaced' || $use eq 'removed';
+  return 1 if !-l _ && ($size || $time != $STAND_IN_TIME || $use eq 'replaced' || $use eq 'removed');
   tell_use('unsent', $path);
   return 0;
 }

@@ -3,22 +3,24 @@
 my ($SEALABLE_CLOEXEC, $F_ADD_SEALS, $ALL_SEALS, $FIONREAD, $FIONBIO) = (3, 1033, 15, 0x541b, 0x5421);
 # What the command has in place of an input that was not sent, and the read end of its pipe.
 my ($unsent_input, $input_pipe);
-# While a sent input is not yet completely in the pipe: its file, and the write end.
+# The file of the input, and the write end of the pipe until that has got all of the file.
 my ($input_file, $input_writer);
 
 # Returns the path of the input. The flags are those of `CommandChecks` in ../process-tree.ts.
 sub start_input {
-  my ($path, $is_unsent, $is_piped) = @_;
+  my ($path, $is_unsent, $type) = @_;
   ($unsent_input, $input_pipe, $input_file, $input_writer) = ();
   $is_unsent &&= !-s $path;
-  return pipe_input($path, $is_unsent) if $is_piped;
-  return -s $path ? $path : '/dev/null' unless $is_unsent;
+  return pipe_input($path, $is_unsent) if $type eq 'pipe';
+  return $path if -s $path;
+  return '/dev/null' unless $type || $is_unsent;
   # Every read of a file in memory sets its access time, also if the file is empty.
   my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;
   return $path if $descriptor < 0;
-  open $unsent_input, '<&=', $descriptor or die "cannot open the input: $!\n";
-  fcntl $unsent_input, $F_ADD_SEALS, 0 + $ALL_SEALS or die "cannot seal the input: $!\n";
-  utime 1, 1, $unsent_input;
+  open $input_file, '<&=', $descriptor or die "cannot open the input: $!\n";
+  fcntl $input_file, $F_ADD_SEALS, 0 + $ALL_SEALS or die "cannot seal the input: $!\n";
+  utime 1, 1, $input_file;
+  $unsent_input = $input_file if $is_unsent;
   return "/proc/self/fd/$descriptor";
 }
 

@@ -11,6 +11,7 @@ import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
+import { REASONS } from '../pack/left-out.ts';
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import type { Packing } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
@@ -51,20 +52,21 @@ export function isOuterInput({ folder }: Packing, workdir: string, name: string)
 }
 
 /**
- * The downloads that shards do not see unless a trial has used them. They would change the key of a job with `cache` at its second run,
- * a job with `from` has those files already, and nothing could send them to a schedule or a job of the SDK. Other jobs get their names,
- * like those of any unsent file.
+ * What shards do not see unless a trial has used it: the files that this run writes, such as its log, and for some jobs the earlier downloads.
+ * Those would change the key of a job with `cache` at its second run, a job with `from` has them already, and nothing could send them to a
+ * schedule or a job of the SDK. Other jobs get their names, like those of any unsent file.
  */
-function hiddenDownloads({
+function hiddenPaths({
   packing: { written, options },
   job,
   spec,
   workdir,
 }: Pick<FirstUpload, 'packing' | 'job' | 'spec' | 'workdir'>): string[] {
-  const hides = job.cache === true || spec.from !== undefined || options.isScheduled === true || options.captureHost === undefined;
-  const isHidden = (location: string, destination: string): boolean =>
-    isCapturedInAdvance(job) ? location === destination : hides && path.dirname(location) === workdir;
-  return [...written].flatMap(([location, { destination }]) => (isHidden(location, destination) ? location : []));
+  const hidesDownloads = job.cache === true || spec.from !== undefined || options.isScheduled === true || options.captureHost === undefined;
+  return [...written].flatMap(([location, { destination, reason }]) => {
+    if (reason === REASONS.written) return location;
+    return (isCapturedInAdvance(job) ? location === destination : hidesDownloads && path.dirname(location) === workdir) ? location : [];
+  });
 }
 
 export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>): FirstUpload {
@@ -80,7 +82,7 @@ export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others
     if (mapShardCount(spec) === 1) addSteps(sent, location);
     else addSteps(shardFolders, path.dirname(location));
   const others = Array.from(packing.times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !isOwn(each));
-  const disk = new UserDisk(workdir, home, hiddenDownloads(given), undefined, job.exclude);
+  const disk = new UserDisk(workdir, home, hiddenPaths(given), undefined, job.exclude);
   return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
 }
 

@@ -10,6 +10,7 @@ import { readScan, removeScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { Captured, Capturing, PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import { REASONS } from '../pack/left-out.ts';
 import type { PackedObject } from '../pack/packed-object.ts';
 import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -95,7 +96,8 @@ function chooseNames(first: FirstUpload): PackedObject[] {
     return all;
   }
   // The last run has seen the present downloads, unless it has made them.
-  const candidates = [first.disk, new UserDisk(workdir, home, [], undefined, job.exclude)];
+  const isOfThisRun = (location: string): boolean => first.packing.written.get(location)?.reason === REASONS.written;
+  const candidates = [first.disk, new UserDisk(workdir, home, first.disk.written.filter(isOfThisRun), undefined, job.exclude)];
   const variants = candidates.values().map((disk) => namesOf({ ...first, disk, spec: { ...spec, cache: undefined } }));
   return variants.find((all) => digestOf(all) === earlier) ?? namesOf(first);
 }

@@ -25,7 +25,7 @@ const MODULE_FILE = /^[^.]+\.(py|pyc|([\w-]+\.)?so)$/;
 
 export interface StandIns extends Pick<CaptureIndex, 'complete' | 'importable'> {
   /** By their absolute paths. */
-  readonly entries: ReadonlyMap<string, 'file' | 'folder'>;
+  readonly entries: ReadonlyMap<string, 'file' | 'folder' | 'link'>;
 }
 
 function isImportable(entry: Dirent): boolean {
@@ -48,7 +48,7 @@ export function selectStandIns(
   tree?: SystemTree,
 ): StandIns {
   const { packing, job, spec, workdir, view, disk, sent, others, shardFiles, shardFolders } = first;
-  const found = { complete: [] as string[], importable: [] as string[], entries: new Map<string, 'file' | 'folder'>() };
+  const found = { complete: [] as string[], importable: [] as string[], entries: new Map<string, 'file' | 'folder' | 'link'>() };
   // Only a watched command is refused a stand-in, and a session would save one as an empty file.
   if (!packing.isChecked(job)) return found;
   // The stand-ins have folders of their own.
@@ -88,17 +88,12 @@ export function selectStandIns(
     room -= unsent.length;
     // If only the project counts, nothing but a stand-in shows that a shard has followed a link out of it.
     const hasLinks = tried.has(folder) && view.scope !== 'project';
-    let isComplete = isWhole;
     for (const { entry, location } of unsent) {
-      const isDirectory = (entry.isSymbolicLink() ? disk.find(location)?.stats : entry)?.isDirectory() === true;
-      if (entry.isSymbolicLink() && hasLinks) tree?.add(location);
-      else if (entry.isSymbolicLink() && view.scope === 'user') {
-        // No stand-in lists as a link, so the listing is reported, and its repair sends the link. Any use of a file's stand-in is too.
-        isComplete = false;
-        if (isImportable(entry)) found.entries.set(location, 'file');
-      } else found.entries.set(location, isDirectory ? 'folder' : 'file');
+      if (!entry.isSymbolicLink()) found.entries.set(location, entry.isDirectory() ? 'folder' : 'file');
+      else if (hasLinks) tree?.add(location);
+      else found.entries.set(location, 'link');
     }
-    (isComplete ? found.complete : found.importable).push(folder);
+    (isWhole ? found.complete : found.importable).push(folder);
   }
   return found;
 }
@@ -117,17 +112,21 @@ export function restoredLinks({ workdir, view, others }: FirstUpload, captured: 
 export function packStandIns(
   first: FirstUpload,
   { entries, ...folders }: StandIns,
-  rest: Pick<CaptureIndex, 'absent' | 'links'>,
+  { absent, links: restored }: Pick<CaptureIndex, 'absent' | 'links'>,
 ): PackedObject {
   const [complete = [], importable = []] = [folders.complete, folders.importable].map((all) =>
     all.map((each) => inShard(first, each)).sort(),
   );
-  const index = Buffer.from(JSON.stringify({ complete, importable, ...rest } satisfies CaptureIndex));
+  // Windows could not unpack a bundle with these links.
+  const unsentLinks = [...entries].flatMap(([location, type]): CaptureIndex['links'] =>
+    type === 'link' ? [[inShard(first, location), STAND_INS]] : [],
+  );
+  const index = Buffer.from(JSON.stringify({ complete, importable, absent, links: [...restored, ...unsentLinks] } satisfies CaptureIndex));
   const file = (name: string, size: number, sha256: string): Entry => ({ type: 'file', path: name, size, sha256, executable: false });
   const listed = [file(CAPTURE_INDEX, index.length, sha256Of(index))];
   for (const [location, type] of entries) {
     const name = STAND_INS + inShard(first, location);
-    listed.push(type === 'file' ? file(name, 0, EMPTY) : { type, path: name });
+    if (type !== 'link') listed.push(type === 'file' ? file(name, 0, EMPTY) : { type, path: name });
     if (type === 'folder') first.packing.times.set(name, ifPossible(() => lstatSync(location).mtimeMs) ?? 0);
   }
   return bytesObject(Buffer.concat([encodeListing(sortEntries(listed)), index]));

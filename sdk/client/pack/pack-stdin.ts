@@ -26,7 +26,6 @@ export async function packStdin(packing: Packing, { stdin }: FileWork, limit = O
   } catch (error) {
     throw error instanceof GridError ? error : packing.unreadable(stdin === OWN_STDIN ? 'the standard input' : stdin, 'stdin', error);
   }
-  if (spool.size === 0) packing.warnings.push('the standard input is empty');
   const object = await packing.hash(spool);
   packing.parts.push({ label: 'standard input', contents: counted(1, stdin === OWN_STDIN ? 'stream' : 'file'), objects: [object] });
   return object.ref;

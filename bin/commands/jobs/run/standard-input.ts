@@ -35,8 +35,9 @@ export function inputViewOf({ stdin, csv, jsonl, lines }: JobFlags): InputView {
   if (lines === '-' || jsonl !== undefined || input === undefined) return {};
   const rows = [csv, lines].map((name = '') => ifPossible(() => statSync(name)));
   if (rows.some((file) => file?.ino === input.ino && file.dev === input.dev)) return {};
-  if (isPiped()) return { hasPipedInput: true, ...(stdin !== true && !hasPipeEnded() && { hasUnsentInput: true }) };
-  return stdin !== true && (input.isFIFO() || input.isSocket() || input.isFile()) ? { hasUnsentInput: true } : {};
+  if (isPiped()) return { inputType: 'pipe', ...(stdin !== true && !hasPipeEnded() && { hasUnsentInput: true }) };
+  if (stdin === true) return { inputType: 'file' };
+  return input.isFIFO() || input.isSocket() || input.isFile() ? { inputType: 'file', hasUnsentInput: true } : {};
 }
 
 /** On Windows, programs give a child a pipe where others give it a socket. */

@@ -40,7 +40,7 @@ for (const kind of KINDS)
       let record: WatchRecord | undefined;
       const env = captureVariable({ ...USER, ...view });
       const finished = await run({
-        job: JSON.stringify({ ...view, hasUnsentInput: undefined, hasPipedInput: undefined }),
+        job: JSON.stringify({ ...view, hasUnsentInput: undefined, inputType: undefined }),
         ...command,
         process: { layers: [shared], env, record: (given) => (record = given), ...command.process },
       });
@@ -115,8 +115,8 @@ for (const kind of KINDS)
       ['bash -c "test -t 0; ls"', '', []],
       ['cat', 'sent', []],
     ])('says whether `%s` has read an input that was not sent', async (script, input, expected) => {
-      for (const hasPipedInput of [undefined, true]) {
-        const { of, result } = await checked({ run: script, input: input || undefined }, { hasUnsentInput: true, hasPipedInput });
+      for (const inputType of ['file', 'pipe']) {
+        const { of, result } = await checked({ run: script, input: input || undefined }, { hasUnsentInput: true, inputType });
         expect([of('input'), result.ok]).toEqual([expected, true]);
       }
     });
@@ -124,8 +124,9 @@ for (const kind of KINDS)
     it.each([
       ['-c /dev/stdin', {}, 0],
       ['-f /dev/stdin', {}, 3],
-      ['-p /dev/stdin', { hasPipedInput: true }, 0],
-      ['-p /dev/stdin', { hasPipedInput: true }, 1_000_001],
+      ['-f /dev/stdin', { inputType: 'file' }, 0],
+      ['-p /dev/stdin', { inputType: 'pipe' }, 0],
+      ['-p /dev/stdin', { inputType: 'pipe' }, 1_000_001],
     ])('passes `test %s` with %j and an input of %d bytes', async (condition, view, size) => {
       const { result } = await checked({ run: `test ${condition} && test $(wc -c) = ${size}`, input: 'x'.repeat(size) || undefined }, view);
       expect(result).toMatchObject({ ok: true });
