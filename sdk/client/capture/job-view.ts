@@ -98,7 +98,7 @@ function chooseNames(first: FirstUpload): PackedObject[] {
   // The last run has seen the present downloads, unless it has made them.
   const isOfThisRun = (location: string): boolean => first.packing.written.get(location)?.reason === REASONS.written;
   const candidates = [first.disk, new UserDisk(workdir, home, first.disk.written.filter(isOfThisRun), undefined, job.exclude)];
-  const variants = candidates.values().map((disk) => namesOf({ ...first, disk, spec: { ...spec, cache: undefined } }));
+  const variants = candidates.map((disk) => namesOf({ ...first, disk, spec: { ...spec, cache: undefined } }));
   return variants.find((all) => digestOf(all) === earlier) ?? namesOf(first);
 }
 
