@@ -12,7 +12,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 const FIRST_START = `
   import { mkdirSync, symlinkSync } from 'node:fs';
   import { getLlama } from 'node-llama-cpp';
-  import { engineFiles, engineFolder } from '#agent/engines/engines.ts';
+  import { droppedPackages, engineFiles, engineFolder } from '#agent/engines/engines.ts';
   import { planGpus } from '#agent/inference/gpu-plan.ts';
   import { installingTrial } from '#agent/inference/llama-cpp/engine-trial.ts';
   import { ModelEngines } from '#agent/models/model-engines.ts';
@@ -21,8 +21,8 @@ const FIRST_START = `
   const gpus = [{ name: 'Apple M2', backend: 'metal', memoryBytes: 0 }];
   const plan = await planGpus(gpus, { selection: 'auto', environment: {}, tryEngine: installingTrial(gpus) });
   async function need(name) {
-    mkdirSync(engineFolder(name), { recursive: true });
-    symlinkSync(process.cwd() + '/node_modules', engineFiles(name));
+    for (const folder of droppedPackages(name)) mkdirSync(engineFolder(name) + '/' + folder, { recursive: true });
+    symlinkSync(process.cwd() + '/node_modules/node-llama-cpp', engineFiles(name) + '/node-llama-cpp');
   }
   const ready = await new ModelEngines({ plan, selection: 'auto', installs: { need } }).builtIn([], new AbortController());
   await writeTrialModel('model.gguf');
