@@ -74,7 +74,9 @@ describe('real programs', () => {
       'src/hello.c': '#include <stdio.h>\nint main(void) { printf("%d\\n", N); }\n',
     });
     execFileSync('tar', ['-czf', 'src.tar.gz', '-C', 'src', '.'], { cwd: folder });
-    stdoutOf(await corpgrid('run', '--workdir', 'src.tar.gz', '--grid', 'n=1,2', '--output', 'hello', '--', 'make', 'CC=gcc', 'N={n}'));
+    stdoutOf(
+      await corpgrid('run', '--workdir', 'src.tar.gz', '--grid', 'n=1,2', '--output', 'hello', '--', 'make', 'CC=/usr/bin/gcc', 'N={n}'),
+    );
     expect(execFileSync(path.join(folder, 'results/shard-000001/hello'), { encoding: 'utf8' })).toBe('2\n');
   });
 

@@ -114,7 +114,10 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     declares: environment && environment.capture !== true ? (environment.npm === undefined ? 'other' : 'npm') : undefined,
     command,
     needsOwnFile: own.length > 0 && !OWN_FILE.test([command, ...Object.values(job.env ?? {})].join(' ')),
-    mayCapture: captureObstacle(packing, job) === undefined && (!environment || (environment.bring ?? environment.capture) !== undefined),
+    mayCapture:
+      root === given &&
+      captureObstacle(packing, job) === undefined &&
+      (!environment || (environment.bring ?? environment.capture) !== undefined),
     ...(spec.watch === false && { isUnwatched: true }),
     packedAt: startedAt,
   };
