@@ -13,7 +13,16 @@ import { installProgram } from '#runtime/programs/programs.js';
 
 export const PYTHON_CLIENT = path.join(ROOT, 'sdk', 'python');
 
-type Group = 'dev' | 'bench' | 'snakemake' | 'windows';
+type Group = keyof typeof PYTHONS;
+
+// Ray has no build for Python 3.15, and conda-forge has no Python 3.15 for Windows.
+const PYTHONS = {
+  dev: ['3.15', 'python'],
+  snakemake: ['3.15', 'python'],
+  bench: ['3.14', 'previous-python'],
+  windows: ['3.14', 'previous-python'],
+  oldest: ['3.10', 'oldest-python'],
+} as const;
 
 function run(command: string, ...args: string[]): void {
   // A company's proxy has a certificate that only the system's authorities vouch for.
@@ -23,9 +32,7 @@ function run(command: string, ...args: string[]): void {
 
 /** The machine's Python of the version for which the group's requirements were compiled, and otherwise conda-forge's. */
 function basePython(group: Group): string {
-  // Ray has no build for Python 3.15, and conda-forge has no Python 3.15 for Windows.
-  const isPrevious = group === 'bench' || group === 'windows';
-  const [version, program] = isPrevious ? (['3.14', 'previous-python'] as const) : (['3.15', 'python'] as const);
+  const [version, program] = PYTHONS[group];
   if (spawnSync(`python${version}`, ['--version']).status === 0) return `python${version}`;
   const folder = installProgram(program);
   if (folder === undefined) throw new Error(`the Python packages of "${group}" need Python ${version}, or micromamba to install it`);

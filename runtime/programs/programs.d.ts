@@ -16,6 +16,7 @@ export type ProgramName =
   | 'uv'
   | 'python'
   | 'previous-python'
+  | 'oldest-python'
   | 'crane'
   | 'converter';
 

@@ -41,6 +41,7 @@ const PROGRAMS = {
   uv: { title: 'uv', major: 0, conda: 'uv' },
   python: { title: 'Python', major: 3.15, conda: 'python' },
   'previous-python': { title: 'Python', major: 3.14, conda: 'python', executable: 'python' },
+  'oldest-python': { title: 'Python', major: '3.10', conda: 'python', executable: 'python' },
   crane: { title: 'crane', major: 0, conda: 'crane', versionArgument: 'version' },
   // What llama.cpp's converter imports, with the Transformers that its release requires, and git to unpack it. The generic build of PyTorch
   // needs no MKL, which would double the size.

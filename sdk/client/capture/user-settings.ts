@@ -9,6 +9,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 
 import { isSecretVariable } from '../file-rules/secrets.ts';
+import { sharedPattern } from '../file-rules/patterns.ts';
 import { searchedFolders, type Variables } from '../installed/locate-program.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import type { PackedObject } from '../pack/packed-object.ts';
@@ -18,34 +19,8 @@ import { zoneAndLocale } from './zone-and-locale.ts';
 
 const anyOf = (...patterns: RegExp[]): RegExp => new RegExp(patterns.map(({ source }) => `^(${source})$`).join('|'));
 
-const OF_THIS_MACHINE = anyOf(
-  // The login and the shell.
-  /(SSH|DBUS|GPG|SUDO|SYSTEMD|GNOME|GTK|QT_IM|WSL2?)_\w+|XDG_(SESSION|SEAT|VTNR|RUNTIME|CURRENT|MENU)\w*|KDE_(FULL_)?SESSION\w*|WSLENV/,
-  /KRB5CCNAME|WAYLAND_DISPLAY|XAUTHORITY|MOTD_SHOWN|SESSION_MANAGER|DESKTOP_SESSION|INVOCATION_ID|JOURNAL_STREAM/,
-  /MANAGERPID\w*|(MEMORY_PRESSURE|GIO_LAUNCHED|XDG_ACTIVATION|DESKTOP_STARTUP|XPC|PAM)_\w+|__CF\w+|SECURITYSESSIONID|LaunchInstanceID/,
-  /_|SHLVL|(OLD)?PWD|TMPDIR|HIST(CONTROL|FILE|(FILE)?SIZE|IGNORE|TIMEFORMAT)|PS[0-4]|PROMPT_COMMAND/,
-  /(_?P9K|STARSHIP|ATUIN|MCFLY|POSH|DIRENV|__MISE|FNM_MULTISHELL)_\w+/,
-  // The terminal and the editor.
-  /TERM(CAP|INFO|_PROGRAM\w*|_SESSION_ID|INAL_EMULATOR)|COLOR(TERM|FGBG)|LS_COLORS|LESS(OPEN|CLOSE)?|TMUX(_PANE)?|STY|WINDOWID/,
-  /(VTE|VSCODE|KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|GHOSTTY|TILIX|TERMINATOR|CURSOR_TRACE)_\w+|WT_(SESSION|PROFILE_ID)|ZELLIJ\w*/,
-  /WARP_(IS|USE|HONOR|COMBINED|SESSION|CLIENT)_\w+|LC_TERMINAL\w*|GIT_ASKPASS|NVIM|JPY_\w+|RSTUDIO_SESSION_\w+/,
-  // Windows.
-  /Path|PATHEXT|ComSpec|PROCESSOR_\w+|NUMBER_OF_PROCESSORS|(COMPUTER|SESSION|CLIENT)NAME|HOME(DRIVE|PATH)|USERPROFILE|(LOCAL)?APPDATA/,
-  // The network and the GPUs.
-  /(npm_config_)?(https?|ftp|all|no)_proxy|(HTTPS?|FTP|ALL|NO)_PROXY/,
-  /(CUDA|HIP|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|TRITON_LIBCUDA_PATH|(__NV|__GLX?)_\w+/,
-  /NVIDIA_(VISIBLE_DEVICES|DRIVER_CAPABILITIES|REQUIRE_\w+)|VK_(ICD_FILENAMES|(ADD_)?(DRIVER_FILES|LAYER_PATH)|(INSTANCE|LOADER)_\w+)/,
-  // Schedulers, and the numbers of threads. A shard has those of its reservation.
-  /(SLURMD?|SBATCH|SRUN|SALLOC|PBS|SGE|LSB|LSF|_CONDOR|PMIX?|OMPI_COMM)_\w+|NSLOTS|MAKE(LEVEL|_TERM\w+)|MFLAGS|CARGO_MAKEFLAGS/,
-  /\w+_(NUM|MAX|MAXIMUM|CPU)_THREADS|OMP_THREAD_LIMIT|GOMAXPROCS|MC_CORES|PYTHON_CPU_COUNT|DOTNET_PROCESSOR_COUNT/,
-  // CorpGrid, and the npm that may have started it.
-  /CORPGRID_\w*|GRID_(CAPTURE|(OUTER_)?INPUTS)|npm_(lifecycle_\w+|package_\w+|command|(node_)?execpath|config_(local_prefix|user_agent))|INIT_CWD/,
-);
-/** Users give these names to their own settings too, as in `TEMP=0.7`, so the value decides. */
-const OF_THIS_MACHINE_BY_VALUE = anyOf(
-  /(TE?MP|MAIL)=(\/|[A-Za-z]:\\).*|DISPLAY=.*:[\d.]+|OS=Windows_NT/,
-  /TERM=(xterm|screen|tmux|vt\d+|linux|dumb|rxvt|alacritty|foot|wezterm|eterm|cygwin|unknown|.*-\d+color)\b.*/,
-);
+const OF_THIS_MACHINE = sharedPattern('machineVariable');
+const OF_THIS_MACHINE_BY_VALUE = sharedPattern('machineAssignment');
 /** These differ in each terminal, or in each run of a CI service, so they would defeat `cache`. */
 const OF_THIS_RUN = anyOf(
   /COLUMNS|LINES/,

@@ -85,7 +85,12 @@ class LocalGrid:
         worker.stdin.write(struct.pack("<II", len(header), len(body)) + header + body)
         worker.stdin.flush()
         output = self.forge(self._reply_of(worker))
-        result: dict[str, Any] = {"shard": index, "state": "done", "output": {"sha256": self._store(output), "size": len(output)}}
+        result: dict[str, Any] = {
+            "shard": index,
+            "device": "desk",
+            "state": "done",
+            "output": {"sha256": self._store(output), "size": len(output)},
+        }
         if len(output) <= INLINE_BYTES:
             result["outputBase64"] = base64.b64encode(output).decode()
             self.downloaded += len(output)
@@ -102,6 +107,8 @@ class LocalGrid:
         if route == "shards":
             for shard in body["shards"]:
                 self._run(job, shard)
+        elif route == "records":
+            return []
         elif route == "results":
             with self._changed:
                 seen = int(body["cursor"] or 0)
@@ -138,7 +145,7 @@ class LocalGrid:
     def download_into(self, *_: object) -> None:
         """An empty batch, after which the executor asks for each output."""
 
-    def __enter__(self) -> LocalGrid:
+    def __enter__(self) -> "LocalGrid":
         return self
 
     def __exit__(self, *_: object) -> None:

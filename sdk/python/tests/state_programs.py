@@ -1,4 +1,4 @@
-"""Generates programs from kinds of callable, state and use, and compares the grid with a forked pool of one worker."""
+"""Generates programs from kinds of callable, state and use, and compares the grid with a forked and a spawned pool of one worker."""
 
 import itertools
 import json
@@ -33,7 +33,17 @@ STATES = {
     "imported global": State("from library import shelf as shelf@", "shelf@.setdefault(@, []).append(x) or sum(library.shelf[@])"),
     "library closure": State("put@ = library.make_put(@)", "put@(x) + sum(library.shelf[-@])"),
     "closure": State("", "own.append(x) or sum(own)"),
+    "settings of libraries": State("", "[str(mpmath.mpf(x) * $ / 7), numpy.geterr()['over'], str(numpy.array([x / 7]))]"),
+    "dispatcher": State("kind@ = functools.singledispatch(lambda x: 0); kind@.register(int, lambda x: x * $)", "kind@(x)"),
+    "lock": State("lock@ = threading.Lock()", "[lock@.locked(), $]"),
+    "variable": State("os.environ['RATE@'] = '@'", "int(os.environ['RATE@']) * $ + int(os.environ['SHELL_RATE'])"),
+    "input file": State("", "[Path('data/@.txt').read_text(), len([*Path('data').glob('*.txt')]) * $]"),
+    "output file": State("", "Path(f'out/@-{x}.txt').write_text(str(x * $))"),
+    "registered type": State("mimetypes.add_type('text/t@', '.t@')", "[mimetypes.guess_type('a.t@')[0], $]"),
+    "registered dialect": State("csv.register_dialect('d@', delimiter=';')", "[*next(csv.reader(['a;b'], 'd@')), $]"),
+    "connection": State("db@ = sqlite3.connect(':memory:')", "db@.execute('select ?', [x * $]).fetchone()[0]"),
 }
+_NEEDS_GUARD = ("registered type", "registered dialect", "connection")
 _HAS_NO_FACTOR = ("generator", "imported method", "imported global", "library closure", "closure")
 CALLABLES = {
     "function": "def NAME(x):\n    own = []\n    BODY",
@@ -55,10 +65,16 @@ def make_put(number):
     return lambda x: shelf.setdefault(-number, []).append(x) or x
 """
 START = """
-import asyncio, concurrent.futures, functools, io, json, multiprocessing, pickle, random, sys, types, warnings
+import asyncio, concurrent.futures, contextlib, csv, functools, io, json, mimetypes, multiprocessing, os, pickle, random
+import sqlite3, sys, threading, types
+from pathlib import Path
 from random import gauss
-import cloudpickle, corpgrid, corpgrid.joblib, joblib
+import cloudpickle, corpgrid, corpgrid.joblib, joblib, mpmath, numpy
 import library
+
+mpmath.mp.dps = 30
+numpy.seterr(over="raise")
+numpy.set_printoptions(precision=3)
 
 def memoized(function):
     results = {}
@@ -80,15 +96,15 @@ class ForkPickler(cloudpickle.Pickler):
         return NotImplemented if getattr(value, "__module__", 0) == "__main__" else super().reducer_override(value)
 
 def rebuilt(module, code, closure):
-    return types.FunctionType(code, vars(sys.modules[module]), None, None, closure)
+    return types.FunctionType(code, globals() if module == "__main__" else vars(sys.modules[module]), None, None, closure)
 
 def run_pickled(data):
     function, x = pickle.loads(data)
     result = function(x)
     return asyncio.run(result) if asyncio.iscoroutine(result) else result
 
-class Fork(concurrent.futures.ProcessPoolExecutor):
-    def __init__(self): super().__init__(1, multiprocessing.get_context("fork"))
+class Pool(concurrent.futures.ProcessPoolExecutor):
+    def __init__(self): super().__init__(1, multiprocessing.get_context(sys.argv[1]))
     def submit(self, function, x):
         ForkPickler(data := io.BytesIO()).dump((function, x))
         return super().submit(run_pickled, data.getvalue())
@@ -97,7 +113,7 @@ class Fork(concurrent.futures.ProcessPoolExecutor):
 def use(pool, kind, one, other, xs):
     if kind == "submit":
         return [pool.submit(one, x).result() for x in xs]
-    if kind == "joblib" and not isinstance(pool, Fork):
+    if kind == "joblib" and not isinstance(pool, Pool):
         with joblib.parallel_config("corpgrid", executor=pool):
             return [joblib.Parallel(n_jobs=2)([joblib.delayed(one)(x)])[0] for x in xs]
     if kind in ("map", "joblib"):
@@ -107,30 +123,23 @@ def use(pool, kind, one, other, xs):
 programs = []
 """
 END = """
-def run(pool, fresh):
+def run(pool):
     results = {}
-    for number, kind, one, other in programs:
+    for number, kind, one, other, reads_scale in programs:
         results[number] = [use(pool, kind, one, other, range(1, 5))]
         if kind == "changed global":
             globals()[f"SCALE{number}"] = 10
-            results[number].append(use(pool, kind, one, other, range(5, 9)))
-            if fresh:
-                with Fork() as new:
-                    results[number].append(use(new, kind, one, other, range(5, 9)))
-            globals()[f"SCALE{number}"] = 1
+            with Pool() if reads_scale and sys.argv[1] == "fork" else contextlib.nullcontext(pool) as next_pool:
+                results[number].append(use(next_pool, kind, one, other, range(5, 9)))
     return results
 
-if sys.argv[1] == "local":
-    from local_grid import LocalGrid
-    for patch in LocalGrid(own_files={"library.py": __import__("pathlib").Path(library.__file__)}).patches():
-        setattr(*patch)
-if module := sys.modules.get(corpgrid.Executor and "corpgrid._remarks"):
-    module._MAX_WARNINGS = 1000
-with Fork() as pool:
-    control = run(pool, True)
-with warnings.catch_warnings(record=True) as caught, corpgrid.Executor(1) as pool:
-    warnings.simplefilter("always")
-    print(json.dumps([control, run(pool, False), [str(each.message) for each in caught]]))
+def main():
+    if sys.argv[1] == "local":
+        from local_grid import LocalGrid
+        for patch in LocalGrid(own_files={"library.py": Path(library.__file__)}).patches():
+            setattr(*patch)
+    with Pool() if sys.argv[1] in ("fork", "spawn") else corpgrid.Executor(1, progress=False) as pool:
+        print(json.dumps(run(pool)))
 """
 
 
@@ -141,16 +150,17 @@ class Program(NamedTuple):
     """Whether each reads the changing global."""
 
 
-def generate(seed: int, count: int) -> list[Program]:
+def generate(seed: int, count: int, is_guarded: bool) -> list[Program]:
     """Every pair of a callable and a state comes before any is repeated."""
     rng = random.Random(seed)
-    pairs = list(itertools.product(CALLABLES, STATES))
+    names = [name for name in STATES if is_guarded or name not in _NEEDS_GUARD]
+    pairs = list(itertools.product(CALLABLES, names))
     rng.shuffle(pairs)
     programs = []
     for kind, state in itertools.islice(itertools.cycle(pairs), count):
         # joblib awaits nothing.
         use = rng.choice([each for each in USES if (kind, each) != ("async", "joblib")])
-        states = {name: name not in _HAS_NO_FACTOR and rng.random() < 0.6 for name in (state, rng.choice(list(STATES)))}
+        states = {name: name not in _HAS_NO_FACTOR and rng.random() < 0.6 for name in (state, rng.choice(names))}
         programs.append(Program((kind, rng.choice(list(CALLABLES))), use, states))
     return programs
 
@@ -165,36 +175,37 @@ def source_of(program: Program, number: int) -> str:
     body = "\n    ".join([*(state.statement for state in states.values()), f"return {{{result}}}"])
     names = f"one{number}", f"other{number}"
     callables = [CALLABLES[kind].replace("NAME", name).replace("BODY", body) for kind, name in zip(program.callables, names, strict=True)]
-    last = f"programs.append(({number}, {program.use!r}, {', '.join(names)}))"
+    last = f"programs.append(({number}, {program.use!r}, {', '.join(names)}, {any(program.states.values())}))"
     return "\n".join([f"SCALE{number} = 1", *(state.definitions for state in states.values()), *callables, last, ""])
 
 
-def _starts_again(program: Program, name: str) -> bool:
-    """Whether code that uses the changed global can have filled the state. A fresh pool is then its control, and else the same pool."""
-    is_in_callable = name not in ("cache", "default argument", "decorator", *_HAS_NO_FACTOR)
-    return program.states[name] or (is_in_callable and any(program.states.values()))
-
-
-def differences(folder: Path, mode: str, seed: int, count: int) -> list[str]:
-    """`mode` is "local" for local_grid.py, or "grid"."""
-    programs = dict(enumerate(generate(seed, count), 1))
-    (folder / "library.py").write_text(LIBRARY)
-    (folder / "main.py").write_text("".join([START, *(source_of(each, number) for number, each in programs.items()), END]))
+def _run(folder: Path, source: str, count: int, mode: str) -> tuple[Any, dict[str, str], str]:
+    """The results, the written files and stderr."""
+    (folder / "out").mkdir(parents=True)
+    (folder / "data").mkdir()
+    for name, text in {"library.py": LIBRARY, "main.py": source, **{f"data/{n}.txt": f"text {n}" for n in range(count + 1)}}.items():
+        (folder / name).write_text(text)
     path = [str(Path(__file__).parent)] if mode == "local" else []
     path.append(os.environ.get("CORPGRID_TESTED_CLIENT", str(Path(__file__).parent.parent / "src")))
-    env = {**os.environ, "PYTHONPATH": os.pathsep.join(path)}
-    control, results, warned = json.loads(subprocess.check_output([sys.executable, "main.py", mode], cwd=folder, env=env))
-    found: list[str] = [text for text in warned if "which a call has assigned" not in text]
+    env = {**os.environ, "PYTHONPATH": os.pathsep.join(path), "SHELL_RATE": "7", "CORPGRID_CACHE_DIR": str(folder.parent / "cache")}
+    ended = subprocess.run([sys.executable, "main.py", mode], cwd=folder, env=env, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stderr
+    return json.loads(ended.stdout), {file.name: file.read_text() for file in (folder / "out").iterdir()}, ended.stderr
+
+
+def differences(folder: Path, mode: str, seed: int, count: int, is_guarded: bool) -> list[str]:
+    """`mode` is "local" for local_grid.py, or "grid". After a changed global, the control is a new forked pool."""
+    programs = dict(enumerate(generate(seed, count, is_guarded), 1))
+    source = "".join([START, *(source_of(each, number) for number, each in programs.items()), END])
+    guarded = source + "if __name__ == '__main__': main()\n"
+    forked, wanted_files, _ = _run(folder / "fork", guarded, count, "fork")
+    spawned, _, _ = _run(folder / "spawn", guarded, count, "spawn")
+    results, files, warnings = _run(folder / "grid", guarded if is_guarded else source + "main()\n", count, mode)
+    found = [warnings] if warnings else []
+    found += [f"files: {files.items() ^ wanted_files.items()}"] if files != wanted_files else []
     for number, program in programs.items():
-        wanted: Any = control[str(number)]
-        if program.use == "changed global":
-            rows = zip(wanted[1], wanted.pop(), strict=True)
-            wanted[1] = [{name: (fresh if _starts_again(program, name) else same)[name] for name in same} for same, fresh in rows]
-            # A worker keeps what a call has assigned, and says so.
-            for name, variable in (("assigned global", "count"), ("lazy global", "lazy")):
-                if any(f"keeps the global {variable}{number}," in text for text in warned):
-                    assert _starts_again(program, name)
-                    wanted[1] = [{**row, name: got[name]} for row, got in zip(wanted[1], results[str(number)][1], strict=True)]
-        if results[str(number)] != wanted:
-            found.append(f"{program}\n{textwrap.indent(source_of(program, number), '  ')}pool: {wanted}\ngrid: {results[str(number)]}")
+        wanted, got = forked[str(number)], results[str(number)]
+        if got != wanted or got[0] != spawned[str(number)][0]:
+            pools = f"forked: {wanted}\nspawned: {spawned[str(number)]}"
+            found.append(f"{program}\n{textwrap.indent(source_of(program, number), '  ')}{pools}\ngrid: {got}")
     return found

@@ -2,9 +2,7 @@
 
 import decimal
 import importlib
-import os
 import pickle
-import re
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,14 +11,9 @@ from typing import Any
 
 import pytest
 
-from corpgrid import NotReproducibleWarning
-from corpgrid._pickler import variable_names
-from corpgrid._pickling import pickle_whole
-from corpgrid._program import process
+from corpgrid import NotReproducibleError
 from corpgrid._program.changes import Changes
-from corpgrid._program.secrets import holds_secret
-from corpgrid._worker.messages import Settings
-from corpgrid._worker.settings import AppliedSettings
+from corpgrid._program.secrets import holds_secret, is_secret_variable, secret_lines
 
 SOURCE = """
 import dataclasses, enum, functools, logging, os, pathlib, re, threading, time, typing
@@ -54,7 +47,7 @@ def watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[A
 
 
 def changed(changes: Changes) -> list[str]:
-    return [".".join(change.key) for change in changes.settings()[0].changes]
+    return [".".join(change.key) for change in changes.settings()[0].state.changes]
 
 
 def test_values_that_the_import_computed_or_that_were_only_used_are_not_sent(watched: tuple[Any, Changes]) -> None:
@@ -65,36 +58,37 @@ def test_values_that_the_import_computed_or_that_were_only_used_are_not_sent(wat
 
 
 @pytest.mark.parametrize(
-    ("statement", "name", "is_quick"),
+    ("statement", "name"),
     [
-        ("STARTED = 0", "STARTED", True),
-        ("NESTED['a']['b'][0] = 1.0", "NESTED", True),
-        ("NAMES.add('z')", "NAMES", True),
-        ("Config.rate = 2", "Config.rate", True),
-        ("CONFIG.lock = None", "CONFIG", True),
-        ("ARRAY[3] = 1", "ARRAY", False),
-        ("FRAME.loc[0, 'a'] = 2", "FRAME", False),
-        ("RANDOM.random()", "RANDOM", False),
+        ("STARTED = 0", "STARTED"),
+        ("NESTED['a']['b'][0] = 1.0", "NESTED"),
+        ("NAMES.add('z')", "NAMES"),
+        ("Config.rate = 2", "Config.rate"),
+        ("CONFIG.lock = None", "CONFIG"),
+        ("ARRAY[3] = 1", "ARRAY"),
+        ("FRAME.loc[0, 'a'] = 2", "FRAME"),
+        ("RANDOM.random()", "RANDOM"),
     ],
 )
-def test_a_change_is_found(watched: tuple[Any, Changes], statement: str, name: str, is_quick: bool) -> None:
+def test_a_change_is_found(watched: tuple[Any, Changes], statement: str, name: str) -> None:
     study, changes = watched
     exec(statement, vars(study))
-    assert changes.seems_unchanged() is not is_quick
+    assert not changes.seems_unchanged()
     assert changed(changes) == [name]
 
 
-def test_a_large_changed_value_is_sent_or_named(watched: tuple[Any, Changes], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_large_changed_value_is_sent_or_refused(watched: tuple[Any, Changes], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("corpgrid._program.changes._MAX_VALUE_BYTES", 2**20)
     study, changes = watched
     # The bound counts the framing of the pickle too.
     study.NAMES = bytes(2**20 - 64)
-    [(_, _, data, _)] = changes.settings()[0].changes
+    [(_, _, data, _)] = changes.settings()[0].state.changes
     assert data is not None
     assert pickle.loads(data) == study.NAMES
     study.NAMES = bytes(2**20)
-    with pytest.warns(NotReproducibleWarning, match=r"study\.NAMES: it is larger than 1 MiB\. Pass it as an argument"):
-        assert changed(changes) == []
+    [(_, _, data, _)] = changes.settings()[0].state.changes
+    with pytest.raises(NotReproducibleError, match=r"study\.NAMES was not sent .* larger than 1 MiB"):
+        len(pickle.loads(data))
 
 
 @pytest.mark.parametrize(
@@ -124,37 +118,34 @@ def test_secrets_are_recognized(name: str, value: object, expected: bool) -> Non
 
 def test_a_worker_rounds_as_the_submitting_thread_does(watched: tuple[Any, Changes]) -> None:
     _, changes = watched
-
-    def rounded() -> str:
-        # This thread has the default context, like a worker and like the threads from which joblib submits.
-        AppliedSettings().apply(Settings(decimal_context=changes.settings()[0].decimal_context))
-        return str(decimal.Decimal("2.665").quantize(decimal.Decimal("0.01")))
-
     with decimal.localcontext() as context, ThreadPoolExecutor(1) as other:
         context.rounding = decimal.ROUND_HALF_UP
         assert not changes.seems_unchanged()
-        assert other.submit(rounded).result() == "2.67"
+        # This thread has the default context, like the threads from which joblib submits.
+        libraries = dict(other.submit(changes.settings).result()[0].state.libraries)
+        assert pickle.loads(libraries["decimal"]) == {"rounding": decimal.ROUND_HALF_UP}
     assert not changes.seems_unchanged()
 
 
-def test_a_variable_of_the_shell_that_a_module_reads_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "scaled.py").write_text('import os\nFACTOR = os.getenv("SCALE"), os.getenv("GIVEN"), os.getenv("TERM")\nRATE = 1\n')
-    monkeypatch.syspath_prepend(tmp_path)
-    changes = Changes({"GIVEN"})
-    for name in ("SCALE", "GIVEN", "TERM", "RATE"):
-        monkeypatch.setenv(name, "2")
-    # The shell has set them, not the program.
-    monkeypatch.setattr(process, "variables_set", lambda *_: [])
-    importlib.import_module("scaled")
-    with pytest.warns(NotReproducibleWarning) as caught:
-        changes.settings()
-    del sys.modules["scaled"]
-    assert re.findall(r"variable (\w+)", str(caught[0].message)) == ["SCALE"]
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ("db.connect(password='correct-horse')", True),
+        ("CONFIG = {'api_key': 'abcdef123'}", True),
+        ("URL = 'postgres://me:word@db/x'", True),
+        (f"# ghp_{'a1' * 18}", True),
+        ("password = arguments.password or os.environ['PASSWORD']", False),
+        ("URL = 'postgres://{user}:{password}@db/x'", False),
+        ("parser.add_argument('--password', help='the password: ask the operator')", False),
+        ("auth, EOS_TOKEN = 'kerberos', '</s>'", False),
+    ],
+)
+def test_secrets_in_a_script_are_recognized(source: str, expected: bool) -> None:
+    assert any(secret_lines(source)) is expected
 
 
-def test_a_variable_that_a_pickled_function_reads_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("SCALE", "2")
-    variable_names.clear()
-    pickle_whole(lambda: [os.environ.get("SCALE", "unset") for _ in range(2)], "the function")
-    with pytest.warns(NotReproducibleWarning, match="the environment variable SCALE: [^\n]*$"):
-        Changes(()).warn_of_variables(variable_names)
+@pytest.mark.parametrize(
+    ("value", "expected"), [("q8Zr2LxT0vNw5KpB7mYc", True), ("ExperimentRun2026", False), ("/data/Xq7Zr2LxT0vNw5", False)]
+)
+def test_a_generated_value_is_a_secret_under_any_name(value: str, expected: bool) -> None:
+    assert is_secret_variable("SETTING", value) is expected

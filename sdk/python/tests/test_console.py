@@ -1,5 +1,7 @@
 """The progress line."""
 
+import json
+
 import pytest
 
 from corpgrid._console import Console, Estimate
@@ -22,3 +24,15 @@ def test_interruptions_are_shown_when_they_change(capsys: pytest.CaptureFixture[
 
 def test_copies_are_in_the_spec_only_when_they_are_off() -> None:
     assert [Options(copies=copies).spec({"run": [], "bundles": []}, []).get("copies") for copies in (True, False)] == [None, False]
+
+
+def test_a_log_record_that_is_cut_or_forged_reaches_the_handlers_as_plain_values(
+    capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    record = {"name": "study", "levelno": 40, "msg": "%s \x1b[2J", "args": ["x"], "getMessage": 1}
+    data = f'before\x1e{json.dumps({"logger": "", "record": record})}\nafter\n\x1e{{"logger": 1}}\n'.encode()
+    console = Console(False)
+    for at in range(len(data)):
+        console.show("stdout", data[at : at + 1], 0)
+    assert caplog.messages == ["%s \ufffd[2J"]
+    assert capsys.readouterr().out == 'beforeafter\n\ufffd{"logger": 1}\n'

@@ -53,6 +53,9 @@ class Grid:
         self._results: list[dict[str, Any]] = []
         self._shards = 0
 
+    def upload_parts(self, *_: object, **__: object) -> str:
+        return "0" * 64
+
     def request(self, method: str, path: str, body: Any = None, **_: object) -> Any:
         with self._changed:
             if path == "/api/jobs":
@@ -125,16 +128,13 @@ def test_an_append_brings_its_result_unless_another_has_followed(grid: Any) -> N
     assert job.results(0) == {"results": [{"shard": 3, **ONE}], "cursor": "4", "shards": 5, "ended": False}
 
 
-def test_the_record_is_read_after_the_first_call_and_the_last_one(
-    grid: Grid, executor: corpgrid.Executor, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("corpgrid._files.missed._PAUSE_SECONDS", 600)
+def test_calls_that_use_no_files_cost_no_request_for_the_record(grid: Grid, executor: corpgrid.Executor) -> None:
     for _ in range(5):
         future = executor.submit(int)
         grid.end_next(ONE)
         assert future.result() == 1
     executor.shutdown()
-    assert grid.record_reads == 2
+    assert grid.record_reads == 1
 
 
 def test_short_calls_finish_if_the_coordinator_ignores_the_cursor_of_an_append(
@@ -173,6 +173,9 @@ def test_a_call_that_ran_twice_is_delivered_once(grid: Grid, executor: corpgrid.
 
 def test_a_detached_map_is_closed_at_once_and_collected_in_order(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> None:
     sent: dict[str, Any] = {}
+
+    def upload_parts(self, *_: object, **__: object) -> str:
+        return "0" * 64
 
     def request(method: str, path: str, body: Any = None, **_: object) -> Any:
         name = path.rpartition("/")[2]

@@ -4,7 +4,6 @@ import json
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -377,21 +376,14 @@ SOURCE = Path(corpgrid.__file__).parent
 
 
 @pytest.mark.skipif(not SYSTEM_PYTHON.exists(), reason="the system has no Python")
-def test_an_older_python_describes_its_environment_with_files_that_ruff_keeps_at_3_10(tmp_path: Path) -> None:
+def test_an_older_python_describes_its_environment(tmp_path: Path) -> None:
     subprocess.run([SYSTEM_PYTHON, "-m", "venv", "--without-pip", tmp_path], check=True)
     python = tmp_path / "bin" / "python"
     version = subprocess.check_output([python, "-c", "import sys; print('%d.%d' % sys.version_info[:2], end='')"], text=True)
     arguments = json.dumps({"prefix": str(tmp_path), "workdir": None, "is_alike": True})
-    ended = subprocess.run([python, "-B", "-v", SOURCE / "_describe.py", arguments], capture_output=True, text=True, env={})
+    ended = subprocess.run([python, "-B", SOURCE / "_describe.py", arguments], capture_output=True, text=True, env={})
     assert ended.returncode == 0, ended.stderr[-2000:]
     assert json.loads(ended.stdout)["request"] == {"conda": [f"python={version}"]}
-    loaded = {file for file in SOURCE.rglob("*.py") if f"code object from {file}\n" in ended.stderr or f" matches {file}\n" in ended.stderr}
-    targets = tomllib.loads((SOURCE.parent.parent / "pyproject.toml").read_text())["tool"]["ruff"]["per-file-target-version"]
-    kept = set()
-    for pattern in targets:
-        folder, names = pattern.removeprefix("**/corpgrid").removesuffix(".py").rsplit("/", 1)
-        kept.update(file for name in names.strip("{}").split(",") for file in SOURCE.glob(f".{folder}/{name}.py"))
-    assert loaded | {SOURCE / "_describe.py"} == kept
 
 
 @pytest.mark.skipif(not SYSTEM_PYTHON.exists(), reason="the system has no Python")

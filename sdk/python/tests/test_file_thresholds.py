@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 from test_files import deliver
-from test_worker_files import APPEND, Project
 
 from corpgrid._environment import own_code
 from corpgrid._files.inputs import Inputs
@@ -15,14 +14,17 @@ from corpgrid._workflow import _CHANGED_BYTES, _MENTIONED_BYTES, _SHARED_BYTES
 pytestmark = pytest.mark.parametrize("excess", [0, 1])
 
 
-def test_empty_folders(tmp_path: Path, excess: int, recwarn: pytest.WarningsRecorder) -> None:
-    for n in range(998 + excess):
-        (tmp_path / f"out/{n}").mkdir(parents=True)
-    (tmp_path / "out/0/deep").mkdir()
-    assert "out/0/deep" in Inputs(tmp_path, ["out"], ()).place({})[0].folders
-    assert not recwarn
-    assert "out/0/deep" in Inputs(tmp_path, [], ("out",)).place({})[0].folders or excess
-    assert len(recwarn) == excess
+@pytest.mark.parametrize(("limit", "size"), [("_MAX_FOLDERS", 3), ("_PROJECT_FILES", 2), ("_PROJECT_BYTES", 2)])
+def test_a_missed_file_is_sent_from_a_project_of_any_size(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, excess: int, limit: str, size: int
+) -> None:
+    monkeypatch.setattr(f"corpgrid._files.inputs.{limit}", size - excess)
+    for name in "ab":
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "file").write_text("1")
+    added = Inputs(tmp_path, [], None).add({tmp_path / "a/file"}, lambda _: False)
+    assert {tmp_path / "a", tmp_path / "a/file"} <= added
+    assert ({tmp_path / "b", tmp_path / "b/file"} <= added) == (not excess)
 
 
 def test_an_existing_output(tmp_path: Path, excess: int) -> None:
@@ -30,28 +32,12 @@ def test_an_existing_output(tmp_path: Path, excess: int) -> None:
     os.truncate(log, 64 * 2**20 + excess)
     assert Inputs(tmp_path, [], ("log",)).find() == ([] if excess else [log])
     if excess:
-        assert "without the present content" in str(Project(tmp_path, "log").run(APPEND))
-
-
-def test_searches_that_find_nothing(tmp_path: Path, excess: int) -> None:
-    (tmp_path / "data").touch()
-    with pytest.warns(Warning, match="over 1000 searches" if excess else "found no dat"):
-        Project(tmp_path).run(f"[glob.glob(str(name)) for name in [*range({999 + excess}), 'dat*']]")
-
-
-def test_files_that_stay_on_the_worker(tmp_path: Path, excess: int) -> None:
-    with pytest.warns(Warning, match=r'outputs=\["\*\.txt"\]'):
-        Project(tmp_path).run(f"[pathlib.Path(str(n) + '.txt').touch() for n in range({20 + excess})]")
-
-
-def test_the_last_warning_says_that_it_is_the_last(tmp_path: Path, excess: int, recwarn: pytest.WarningsRecorder) -> None:
-    deliver(tmp_path, [], ({}, [f"file{n}" for n in range(9 + excess)], []))
-    assert ("Further warnings" in str(recwarn.pop().message)) == bool(excess)
+        assert "without the present content" in str(deliver(tmp_path, ["log"], ({"log": b"new"}, {}, ["log"])))
 
 
 def test_the_depth_and_length_of_an_output(tmp_path: Path, excess: int) -> None:
     for name in ("d/" * (63 + excess) + "f", ("n" * 199 + "/") * 10 + "f" * (48 + excess)):
-        error = deliver(tmp_path, [""], ({name: b""}, [], []))
+        error = deliver(tmp_path, [""], ({name: b""}, {}, []))
         assert ((tmp_path / name).exists(), "cannot be used" in str(error)) == (not excess, bool(excess))
 
 

@@ -1,9 +1,7 @@
 """The client's checks of the files that a device sends, and of the options that name files."""
 
 import os
-import subprocess
 import sys
-import warnings
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -31,8 +29,6 @@ class Devices:
 
 def deliver(folder: Path, patterns: list[str], parts: object, device: str = "desktop") -> BaseException | None:
     connection: Any = Devices()
-    if isinstance(parts, tuple) and len(parts) == 3:
-        parts = (*parts, {}, [], False)
     return Outputs(connection, Options(cwd=folder, outputs=tuple(patterns))).deliver(bytes(encode(parts, 2**20)), {"device": device}, None)
 
 
@@ -60,7 +56,7 @@ def test_patterns(pattern: str, path: str, expected: bool) -> None:
 )
 def test_a_bad_or_unmatched_name_is_refused_from_every_device(tmp_path: Path, name: str) -> None:
     (folder := tmp_path / "project").mkdir()
-    error = deliver(folder, ["out", "a*", "*/*/*"], ({"out/good": b"", name: b"x"}, [], []), "server")
+    error = deliver(folder, ["out", "a*", "*/*/*"], ({"out/good": b"", name: b"x"}, {}, []), "server")
     assert isinstance(error, corpgrid.OutputError)
     assert error.files[name] == b"x"
     assert list(tmp_path.rglob("*")) == [folder]
@@ -71,9 +67,9 @@ def test_a_bad_or_unmatched_name_is_refused_from_every_device(tmp_path: Path, na
 )
 def test_a_hidden_or_importable_file_is_taken_only_from_a_trusted_device(tmp_path: Path, name: str) -> None:
     for device in ("desktop", "unknown"):
-        assert "not trusted" in str(deliver(tmp_path, [name], ({name: b"x"}, [], []), device))
+        assert "not trusted" in str(deliver(tmp_path, [name], ({name: b"x"}, {}, []), device))
     assert list(tmp_path.iterdir()) == []
-    assert deliver(tmp_path, [name], ({name: b"x"}, [], []), "server") is None
+    assert deliver(tmp_path, [name], ({name: b"x"}, {}, []), "server") is None
     assert (tmp_path / name).read_bytes() == b"x"
 
 
@@ -81,38 +77,30 @@ def test_a_link_is_followed_only_if_the_pattern_names_it(tmp_path: Path) -> None
     for name in ("project", "scratch"):
         (tmp_path / name).mkdir()
     (tmp_path / "project/link").symlink_to(tmp_path / "scratch")
-    assert "symbolic link" in str(deliver(tmp_path / "project", [""], ({"link/a": b"x"}, [], [])))
-    assert deliver(tmp_path / "project", ["link/*"], ({"link/a": b"x"}, [], [])) is None
+    assert "symbolic link" in str(deliver(tmp_path / "project", [""], ({"link/a": b"x"}, {}, [])))
+    assert deliver(tmp_path / "project", ["link/*"], ({"link/a": b"x"}, {}, [])) is None
     assert os.listdir(tmp_path / "scratch") == ["a"]
 
 
 def test_a_file_is_replaced_only_if_it_is_named_exactly(tmp_path: Path) -> None:
     (tmp_path / "a").write_text("mine")
-    assert deliver(tmp_path, ["*"], ({"a": b"mine"}, [], [])) is None
-    assert "would replace" in str(deliver(tmp_path, ["*"], ({"a": b"ours"}, [], [])))
+    assert deliver(tmp_path, ["*"], ({"a": b"mine"}, {}, [])) is None
+    assert "would replace" in str(deliver(tmp_path, ["*"], ({"a": b"ours"}, {}, [])))
     assert (tmp_path / "a").read_text() == "mine"
-    assert "without the present content" in str(deliver(tmp_path, ["a"], ({"a": b"ours"}, [], [])))
-    assert deliver(tmp_path, ["a"], ({"a": b"ours"}, [], [], {"a": digest_of(tmp_path / "a")}, [], False)) is None
+    assert "without the present content" in str(deliver(tmp_path, ["a"], ({"a": b"ours"}, {}, [])))
+    assert deliver(tmp_path, ["a"], ({"a": b"ours"}, {"a": digest_of(tmp_path / "a")}, [])) is None
     assert (tmp_path / "a").read_text() == "ours"
 
 
-@pytest.mark.parametrize("parts", [None, ({}, []), ({"a": "text"}, [], []), ({1: b""}, [], []), ({}, [1], [])], ids=str)
+@pytest.mark.parametrize("parts", [None, ({}, []), ({"a": "text"}, {}, []), ({1: b""}, {}, []), ({}, {}, [1])], ids=str)
 def test_a_malformed_list_of_files_fails_the_call(tmp_path: Path, parts: object) -> None:
     assert isinstance(deliver(tmp_path, [""], parts), corpgrid.ResultError)
-
-
-def test_a_warning_that_is_an_error_becomes_the_exception_of_the_call(tmp_path: Path) -> None:
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        assert isinstance(deliver(tmp_path, [], ({}, ["a.txt"], [])), corpgrid.FileWarning)
-        assert deliver(tmp_path, [], ({}, [], ["missing/*", "*.csv"])) is None
 
 
 def test_a_folder_sends_no_hidden_or_secret_file_unless_it_is_named(tmp_path: Path) -> None:
     for name in ("a.csv", "tokenizer.json", ".env", "server.pem", "secrets.yaml"):
         (tmp_path / name).touch()
-    with pytest.warns(corpgrid.NotReproducibleWarning, match=r"have \S*secrets\.yaml\. "):
-        assert [file.name for file in Inputs(tmp_path, [".", "server.pem"], ()).find()] == ["a.csv", "server.pem", "tokenizer.json"]
+    assert [file.name for file in Inputs(tmp_path, [".", "server.pem"], ()).find()] == ["a.csv", "server.pem", "tokenizer.json"]
     with pytest.raises(FileNotFoundError, match=r"\*\.txt"):
         Inputs(tmp_path, ["*.txt"], ()).find(must_exist=True)
 
@@ -123,43 +111,18 @@ def test_a_pattern_sends_no_secret_file(tmp_path: Path, pattern: str, name: str)
     (tmp_path / "secrets").mkdir()
     for each in ("a.csv", name):
         (tmp_path / each).touch()
-    with pytest.warns(corpgrid.NotReproducibleWarning, match=name):
-        assert Inputs(tmp_path, [pattern], ()).find() == [tmp_path / "a.csv"]
+    assert Inputs(tmp_path, [pattern], ()).find() == [tmp_path / "a.csv"]
     assert Inputs(tmp_path, [name], ()).find() == [tmp_path / name]
 
 
 @pytest.mark.parametrize("name", ["out/HEAD", "matplotlibrc", "libz.so.1", "a.lnk"])
 def test_an_untrusted_device_writes_no_file_that_other_programs_load(tmp_path: Path, name: str) -> None:
-    assert "not trusted" in str(deliver(tmp_path, [""], ({name: b"x"}, [], [])))
+    assert "not trusted" in str(deliver(tmp_path, [""], ({name: b"x"}, {}, [])))
 
 
 def test_a_path_object_in_sys_path_does_not_refuse_all_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "path", [*sys.path, tmp_path])
-    assert deliver(tmp_path, ["a"], ({"a": b"x"}, [], [])) is None
-
-
-def test_a_file_at_an_absolute_path_is_named_but_a_temporary_one_is_not(tmp_path: Path) -> None:
-    home, work = tmp_path / "home", tmp_path / "work"
-    for folder in (home, work):
-        folder.mkdir()
-    program = """
-import os, pathlib, tempfile
-from corpgrid._worker.files import Layout, WorkFolder
-folder = WorkFolder(Layout())
-tempfile.mkstemp()
-for name in (".cache", "parts"):
-    (pathlib.Path.home() / name).mkdir()
-    (pathlib.Path.home() / name / "0.txt").touch()
-print(*folder.take_remarks()[0])
-"""
-    env = {**os.environ, "HOME": str(home), "TMPDIR": str(home), "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
-    names = subprocess.check_output([sys.executable, "-c", program], cwd=work, env=env, text=True).split()
-    assert names == [str(home / "parts/0.txt")]
-    with pytest.warns(corpgrid.FileWarning, match=r"home/parts/0\.txt, which stayed.* write below the working directory"):
-        deliver(work, [], ({}, names, []))
-    os.remove(names[0])
-    with pytest.warns(corpgrid.FileWarning, match=r'outputs=\["parts"\]'):
-        deliver(home, [], ({}, names, []))
+    assert deliver(tmp_path, ["a"], ({"a": b"x"}, {}, [])) is None
 
 
 def test_outputs_are_relative_to_the_working_directory() -> None:
@@ -174,3 +137,8 @@ def test_outputs_are_relative_to_the_working_directory() -> None:
 def test_a_bad_option_is_named(option: dict[str, Any]) -> None:
     with pytest.raises((ValueError, TypeError), match=next(iter(option))):
         corpgrid.Executor(**option)
+
+
+def test_the_files_of_a_result_that_release_0_5_has_stored_arrive(tmp_path: Path) -> None:
+    assert deliver(tmp_path, ["a"], ({"a": b"x"}, ["other"], [], {}, [], True)) is None
+    assert (tmp_path / "a").read_bytes() == b"x"

@@ -165,7 +165,6 @@ def test_dask_keeps_its_chunks_on_the_grid(grid: LocalGrid, executor: Any) -> No
 
 
 @pytest.mark.parametrize("form", ["csv", "parquet"])
-@pytest.mark.filterwarnings("error::corpgrid.FileWarning")
 def test_dask_reads_the_copies_of_sent_files(grid: LocalGrid, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, form: str) -> None:
     monkeypatch.chdir(tmp_path)
     getattr(frames.from_dict({"amount": range(10)}, npartitions=2), f"to_{form}")("data", compute_kwargs={"scheduler": "sync"})

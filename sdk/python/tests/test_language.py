@@ -114,6 +114,7 @@ def read():
 """
 
 
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="new in Python 3.14")
 def test_annotations_aliases_and_slices_equal_a_pool(tmp_path: Path) -> None:
     assert run(tmp_path, ANNOTATIONS + COMPARE) == []
 
@@ -125,13 +126,13 @@ def test_lazy_imports_sentinels_and_frozen_dicts_equal_a_pool(tmp_path: Path) ->
 
 def test_a_pool_inside_a_call_starts_from_a_fork_server_with_the_scripts_definitions(tmp_path: Path) -> None:
     script = """
-        import concurrent.futures, typing
+        import concurrent.futures, multiprocessing, typing
         class Row:
             count: int
         def tail(items):
             return items[1:], list(typing.get_type_hints(Row))
         def nested():
-            with concurrent.futures.ProcessPoolExecutor(1) as pool:
+            with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context("forkserver")) as pool:
                 return pool.submit(tail, [1, 2]).result()
         with grid() as pool:
             print(pool.submit(nested).result())

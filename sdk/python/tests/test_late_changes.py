@@ -1,4 +1,4 @@
-"""A call gets what the program has changed before it, or the program is warned, however long the client needs to look for changes."""
+"""A call gets what the program has changed before it, however long the client needs to look for changes."""
 
 import importlib
 import os
@@ -15,7 +15,6 @@ from local_grid import LocalGrid
 import corpgrid
 from corpgrid._preparation import Session
 from corpgrid._program.fingerprint import Fingerprint
-from corpgrid._worker.portable_digest import PortableDigests
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::corpgrid.NotReproducibleWarning")]
 SOURCE = """
@@ -39,49 +38,29 @@ def late(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     del sys.modules["late"]
 
 
-CHANGES = [("late.ARRAY[0] = 1", r"late\.ARRAY", (1, 0, "old")), ("Path('data.txt').write_text('newer')", r"data\.txt", (0, 0, "newer"))]
+def test_a_change_between_calls_arrives(late: Any) -> None:
+    with corpgrid.Executor(1, files=["data.txt"]) as executor:
+        assert executor.submit(late.look).result() == (0, 0, "old")
+        Path("data.txt").write_text("newer")
+        assert executor.submit(late.look).result() == (0, 0, "newer")
 
 
-@pytest.mark.parametrize(("statement", "name", "expected"), CHANGES)
-def test_a_change_that_a_call_has_missed_causes_a_warning(
-    late: Any, monkeypatch: pytest.MonkeyPatch, statement: str, name: str, expected: object
-) -> None:
-    monkeypatch.setattr(Session, "_is_due", lambda *_: False)
-    with pytest.warns(corpgrid.NotReproducibleWarning, match=f"{name} changed while"), corpgrid.Executor(1, files=["data.txt"]) as executor:  # noqa: PT031
-        executor.submit(late.look).result()
-        exec(statement)
-        assert executor.submit(late.look).result() != expected
-
-
-@pytest.mark.parametrize(("statement", "name", "expected"), CHANGES)
-def test_a_change_after_all_results_arrives_without_a_warning(
-    late: Any, monkeypatch: pytest.MonkeyPatch, statement: str, name: str, expected: object
-) -> None:
+def test_a_change_in_a_small_container_or_array_arrives_while_calls_wait(late: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Session, "_is_due", lambda *_: False)
     with corpgrid.Executor(1, files=["data.txt"]) as executor:
-        gate = Future[int]()
-        futures = [executor.submit(lambda _: late.look(), gate) for _ in range(20)]
+        gate, futures = Future[int](), []
+        for late.ARRAY[0], late.SMALL["rate"] in ((0, 0), (1, 0), (1, 2)):
+            futures.append(executor.submit(lambda _: late.look()[:2], gate))
         gate.set_result(0)
-        assert [each.result() for each in futures] == 20 * [(0, 0, "old")]
-        exec(statement)
-        assert list(executor.map(lambda _: late.look(), [1])) == [expected]
-
-
-def test_a_change_in_a_small_container_arrives_at_once(late: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Session, "_is_due", lambda *_: False)
-    with corpgrid.Executor(1, files=["data.txt"]) as executor:
-        for rate in range(3):
-            late.SMALL["rate"] = rate
-            assert executor.submit(late.look).result() == (0, rate, "old")
+        assert [each.result() for each in futures] == [(0, 0), (1, 0), (1, 2)]
 
 
 def test_a_change_at_the_end_of_a_large_array_is_found() -> None:
     array = np.zeros(LARGE, "u1")
-    before, digest = Fingerprint(array), PortableDigests(__file__).of(array)
+    before = Fingerprint(array)
     assert before.matches(Fingerprint(array))
     array[-1] = 1
     assert not before.matches(Fingerprint(array))
-    assert PortableDigests(__file__).of(array) != digest
 
 
 @pytest.mark.parametrize("size", [4096, 4097])

@@ -1,5 +1,7 @@
 """Ordinary objects arrive whole or not at all, exceptions keep their class, and forged ones run no code."""
 
+from __future__ import annotations
+
 import abc
 import collections
 import dataclasses
@@ -11,7 +13,7 @@ import subprocess
 import types
 import urllib.error
 import uuid
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Generic, TypeVar
 
 import numpy as np
 import pandas as pd
@@ -28,6 +30,7 @@ from corpgrid._decode import decode
 from corpgrid._worker.encode import encode
 from corpgrid._worker.scientific import UnsupportedError
 
+T = TypeVar("T")
 CALLS: list[str] = []
 
 
@@ -37,7 +40,7 @@ class Key:
 
 
 @dataclasses.dataclass
-class Box[T]:
+class Box(Generic[T]):
     item: T
 
     @functools.cached_property

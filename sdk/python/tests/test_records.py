@@ -1,5 +1,7 @@
 """Generated record types travel to the real worker program and back, from a script and from a module that the worker imports."""
 
+from __future__ import annotations
+
 import importlib
 import random
 import sys
@@ -77,7 +79,9 @@ class Program:
                 *(f"class {name}({base}): pass\n" for base in ("dict", "types.SimpleNamespace", "argparse.Namespace")),
                 f"class {name}(collections.namedtuple('{name}', {fields})): __slots__ = ()\n",
                 f"{name} = collections.namedtuple('{name}', {fields})\n",
-                f"{name} = dataclasses.make_dataclass('{name}', {fields}, {self.flags('frozen', 'slots')})\n",
+                # Before Python 3.12, no other process can find such a class in a module without the assignment.
+                f"{name} = dataclasses.make_dataclass('{name}', {fields}, {self.flags('frozen', 'slots')})\n"
+                f"if __name__ != '__main__': {name}.__module__ = __name__\n",
                 f"{name} = attrs.make_class('{name}', {fields}, {self.flags('frozen', 'slots')})\n",
                 f"{name} = argparse.Namespace\n",
             ]

@@ -1,5 +1,7 @@
 """Results travel as data: what is encoded comes back equal, and everything else is refused."""
 
+from __future__ import annotations
+
 import collections
 import dataclasses
 import datetime as dt
@@ -9,6 +11,7 @@ import fractions
 import json
 import pathlib
 import subprocess
+import sys
 import uuid
 import zoneinfo
 from typing import Any
@@ -54,7 +57,7 @@ PLAIN: list[Any] = [
     *([], (), {}, {1, 2}, frozenset([(1, "a")]), {(1, 2): [{"a": None}], 3: ()}),
     *([0.5] * 20, list(range(20)), [2**70] * 20, [True] * 20, [1, 1.0] * 10),
     *(collections.OrderedDict(b=1, a=2), collections.Counter("aab"), collections.defaultdict(list, a=[1]), collections.deque([1], 3)),
-    *(dt.date(2024, 2, 29), dt.time(1, 2, 3, 4), dt.timedelta(-1, 2, 3), dt.datetime(2024, 1, 2, 3, tzinfo=dt.UTC)),
+    *(dt.date(2024, 2, 29), dt.time(1, 2, 3, 4), dt.timedelta(-1, 2, 3), dt.datetime(2024, 1, 2, 3, tzinfo=dt.timezone.utc)),
     *(dt.datetime(2024, 10, 27, 2, 30, tzinfo=BERLIN, fold=1), dt.timezone(dt.timedelta(hours=2), "EET"), dt.datetime.min),
     *(decimal.Decimal("1.10"), fractions.Fraction(1, 3), uuid.UUID(int=5), pathlib.Path("a/b"), pathlib.PureWindowsPath("C:/a")),
     *(Point(1, [2]), Color.RED),
@@ -159,8 +162,9 @@ EXCEPTIONS: list[BaseException] = [
     *(FileNotFoundError(2, "No such file", "a.txt"), UnicodeDecodeError("utf-8", b"\xff", 0, 1, "bad"), ImportError("no", name="x")),
     *(json.JSONDecodeError("bad", "{", 1), subprocess.CalledProcessError(1, ["ls"], b"out"), SyntaxError("bad", ("<remote>", 1, 2, "x ="))),
     *(np.linalg.LinAlgError("singular"), ValueError(range(3), {"a": 1}), OSError(5, "Failed", pathlib.Path("a"))),
-    ExceptionGroup("two", [KeyError(1), OSError()]),
 ]
+if sys.version_info >= (3, 11):
+    EXCEPTIONS.append(ExceptionGroup("two", [KeyError(1), OSError()]))  # noqa: F821
 
 
 @pytest.mark.parametrize("error", EXCEPTIONS, ids=type)

@@ -1,90 +1,182 @@
-"""Calls that use files, run by the worker's code in a process of its own and delivered by the client's."""
+"""Calls that use files, run by the real executor and worker program."""
 
+import glob
+import logging
 import os
-import pickle
-import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
+import cloudpickle
+import joblib
 import pytest
+from local_grid import LocalGrid
 
 import corpgrid
 from corpgrid._detached import Collection
-from corpgrid._files.inputs import Inputs
-from corpgrid._files.outputs import Outputs
 from corpgrid._options import Options
-from corpgrid._outcomes import read_records
 
-WORKER = """
-import glob, os, pathlib, pickle, sys, types
-from corpgrid._worker.calls import Control, Runner, Settings, Shard, WorkFolder
-layout, source, args, count = pickle.load(sys.stdin.buffer)
-function = eval("lambda *args: " + source)
-call = [((1, (pickle.dumps(value),), ()), None) for value in (types.SimpleNamespace, (args, {}), Settings())]
-runner = Runner(2**20, True, WorkFolder(layout))
-runner._function = lambda *_: function
-shards = [Shard({}, [(*call, Control(), None)], False) for _ in range(count)]
-pickle.dump([shard.records for shard in shards if runner.run(shard, int)], sys.stdout.buffer)
-"""
-APPEND = "print('new', file=open('log', 'a'), flush=True)"
+pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
 
 
-class Project:
-    def __init__(self, folder: Path, *outputs: str) -> None:
-        self._inputs = Inputs(folder, [], outputs)
-        self._outputs = Outputs(Mock(), Options(cwd=folder, outputs=outputs))
-
-    def run(self, source: str, *args: object, count: int = 1) -> Any:
-        """The exception of the last call's delivery."""
-        layout, files, _ = self._inputs.place({})
-        env = {**os.environ, "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
-        with tempfile.TemporaryDirectory() as work:
-            for name, file in files.items():
-                Path(work, name).parent.mkdir(exist_ok=True)
-                shutil.copy(file, Path(work, name))
-            request = pickle.dumps((layout, source, args, count))
-            batches = pickle.loads(subprocess.check_output([sys.executable, "-c", WORKER], input=request, cwd=work, env=env))
-        records = [read_records(b"\0" + bytes(batch), 1)[1][0] for batch in batches]
-        return [self._outputs.deliver(record.files, {}, None) if record.files else None for record in records][-1]
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.chdir(tmp_path)
+    for patch in LocalGrid().patches():
+        monkeypatch.setattr(*patch)
+    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    yield
+    cloudpickle.unregister_pickle_by_value(sys.modules[__name__])
 
 
-def test_an_append_keeps_the_earlier_lines(tmp_path: Path) -> None:
-    (tmp_path / "log").write_text("old\n")
-    assert Project(tmp_path, "log").run(APPEND) is None
-    assert (tmp_path / "log").read_text() == "old\nnew\n"
+def run(function: Callable[..., object], *args: object, **options: Any) -> Any:
+    """The result or the exception of one call in a new executor, as in another run of a script."""
+    with corpgrid.Executor(1, **options) as executor:
+        future = executor.submit(function, *args)
+        return future.exception() or future.result()
 
 
-def test_equal_appends_do_not_collapse_and_a_deleted_output_can_be_written_again(tmp_path: Path) -> None:
-    project = Project(tmp_path, "log")
-    assert "also written by another call" in str(project.run(APPEND, count=2))
-    (tmp_path / "log").unlink()
-    assert project.run("pathlib.Path('log').write_text('other')", count=2) is None
-    assert (tmp_path / "log").read_text() == "other"
+def write(files: dict[str, str]) -> None:
+    for name, text in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
 
 
-def test_the_file_of_a_last_call_is_named_after_a_slow_scan(tmp_path: Path) -> None:
-    source = "open('last.txt', 'w').close() if os.path.exists('many') else [os.makedirs(f'many/{n}') for n in range(500)]"
-    with pytest.warns(corpgrid.FileWarning, match=r"last\.txt"):
-        Project(tmp_path).run(source, count=2)
+def append(name: str = "log") -> None:
+    with open(name, "a") as file:
+        file.write("new\n")
 
 
-@pytest.mark.parametrize("source", ["os.listdir('data')", "list(pathlib.Path('data').iterdir())", "glob.glob('data/*')"])
-def test_an_empty_listing_of_a_folder_with_unsent_files_warns(tmp_path: Path, source: str) -> None:
-    (tmp_path / "data").mkdir()
-    (tmp_path / "data/a").touch()
-    with pytest.warns(corpgrid.FileWarning, match=r'files=\["data"\]'):
-        Project(tmp_path, "data").run(source)
+def read_or_default(name: str) -> str:
+    try:
+        return Path(name).read_text()
+    except OSError:
+        return "default"
 
 
-@pytest.mark.filterwarnings("error")
-def test_a_result_that_translated_paths_may_change_warns(tmp_path: Path) -> None:
-    assert "relative paths" in str(Project(tmp_path, "a").run("len(args[0])", f"{tmp_path}/a"))
-    assert "relative paths" in str(Project(tmp_path, "a").run("types.SimpleNamespace(path=os.path.abspath('a'))"))
-    assert Project(tmp_path, "a").run("len(args[0])", "a") is None
+SEARCHES: dict[str, Callable[[], object]] = {
+    "listdir": lambda: sorted(os.listdir("data")),
+    "iterdir": lambda: sorted(Path("data").iterdir()),
+    "scandir": lambda: sorted(each.name for each in os.scandir("data")),
+    "glob": lambda: sorted(glob.glob("data/*.csv")),
+    "rglob": lambda: sorted(Path().rglob("*.csv")),
+    "walk": lambda: [sorted(names) for *_, names in os.walk("data")],
+    "exists": lambda: os.path.exists("data/other[1].csv"),
+    "open": lambda: read_or_default("data/other[1].csv"),
+}
+
+
+@pytest.mark.parametrize("name", SEARCHES)
+def test_a_call_that_misses_a_file_runs_again_with_the_project(name: str) -> None:
+    write({"data/sent.csv": "", "data/other[1].csv": "1"})
+    assert run(SEARCHES[name], files="data/sent.csv") == SEARCHES[name]()
+
+
+def test_absolute_paths_of_the_project_work_in_both_directions(tmp_path: Path) -> None:
+    write({"a.txt": "text"})
+    Path("out").mkdir()
+    assert (
+        run(lambda source, target: target.write_text(source.read_text()) and target, tmp_path / "a.txt", tmp_path / "out/b")
+        == tmp_path / "out/b"
+    )
+    assert Path("out/b").read_text() == "text"
+    assert run(lambda: write({"c": ""}) or os.path.abspath("c")) == str(tmp_path / "c")
+    assert "relative paths" in str(run(lambda: write({"d": ""}) or SimpleNamespace(path=os.path.abspath("d"))))
+
+
+def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
+    write({".gitignore": "ignored.txt", "ignored.txt": "", ".hidden": "", "db.yaml": "password: correct-horse", "plain.txt": "plain"})
+    subprocess.run(["git", "init", "-q"], check=True)
+    with corpgrid.Executor(1) as executor:
+        for name in ("ignored.txt", ".hidden", "db.yaml"):
+            with pytest.raises(corpgrid.NotReproducibleError, match=f"found no {name}"):
+                executor.submit(read_or_default, name).result()
+        assert list(executor.map(read_or_default, ["plain.txt", "nowhere"])) == ["plain", "default"]
+    assert 'files=["plain.txt"]' in run(read_or_default, "plain.txt", job={"network": {"allow": ["example.com"]}}).fix
+
+
+def test_no_call_keeps_a_value_that_was_computed_without_a_file() -> None:
+    write({"rate": "5"})
+
+    def cached() -> str:
+        return os.environ.get("CACHED") or os.environ.setdefault("CACHED", read_or_default("rate"))
+
+    with corpgrid.Executor(1) as executor:
+        assert list(executor.map(lambda _: cached(), range(20))) == ["5"] * 20
+
+
+def test_a_second_run_replaces_its_outputs_but_no_edited_file_and_none_of_the_user() -> None:
+    for text in ("first", "second"):
+        assert run(write, {"out/a": text}) is None
+        assert Path("out/a").read_text() == text
+    write({"out/a": "edited", "mine": "same"})
+    assert run(write, {"mine": "same"}) is None
+    for name in ("out/a", "mine"):
+        assert f'outputs=["{name}"]' in run(write, {name: "third"}).fix
+    assert run(write, {"out/a": "third"}, outputs="out/a") is None
+    assert (Path("out/a").read_text(), Path("mine").read_text()) == ("third", "same")
+
+
+def test_a_later_call_reads_and_extends_the_output_of_an_earlier_one() -> None:
+    with corpgrid.Executor(1) as executor:
+        for _ in range(2):
+            executor.submit(append).result()
+    assert run(append) is None
+    assert Path("log").read_text() == "new\n" * 3
+
+
+def test_an_append_keeps_the_earlier_lines() -> None:
+    write({"log": "old\n"})
+    assert run(append, outputs="log") is None
+    assert Path("log").read_text() == "old\nnew\n"
+
+
+def test_concurrent_calls_cannot_overwrite_each_others_file() -> None:
+    with corpgrid.Executor(1) as executor:
+        gate = Future[None]()
+        first, second = (executor.submit(lambda text, _: write({"a": text}), text, gate) for text in "12")
+        gate.set_result(None)
+    assert first.result() is None
+    assert "also written by another call" in str(second.exception())
+
+
+def test_caches_stay_on_the_worker() -> None:
+    square = joblib.Memory("cache", verbose=0).cache(lambda number: number**2)
+    assert square(2) == 4
+    before = sorted(Path().rglob("*"))
+    assert [run(square, 2), run(square, 3)] == [4, 9]
+    assert run(lambda: write({".cache/a": "", "target/CACHEDIR.TAG": "", "target/b": ""}) or len(tempfile.mkstemp())) == 2
+    assert sorted(Path().rglob("*")) == before
+
+
+def test_a_change_that_cannot_arrive_raises_unless_outputs_leaves_it_out() -> None:
+    write({"a": ""})
+    assert "deleted a file" in str(run(os.remove, "a", files="a"))
+    assert run(lambda: os.remove("a") or write({"b": "", "c": ""}), files="a", outputs="b") is None
+    assert sorted(os.listdir()) == ["a", "b"]
+
+
+def test_text_and_log_records_beyond_the_size_of_the_log_arrive(
+    capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    def work() -> None:
+        print("é" * 2**20)
+        try:
+            raise KeyError("k")
+        except KeyError:
+            logging.getLogger("study").exception("fold %d", 7, extra={"score": 0.5})
+
+    assert run(work) is None
+    assert capsys.readouterr().out == "é" * 2**20 + "\n"
+    (record,) = caplog.records
+    assert (record.name, record.getMessage(), record.score) == ("study", "fold 7", 0.5)
+    assert record.exc_text.endswith("KeyError: 'k'")
 
 
 def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
@@ -94,20 +186,3 @@ def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
     connection.request.side_effect = [caller, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
     with pytest.raises(corpgrid.ConflictError, match="not limited to trusted devices"):
         Collection(connection, Options(pickle_results=True), "n", Mock())
-
-
-@pytest.mark.filterwarnings("error")
-@pytest.mark.parametrize("source", ["os.path.exists('a.cfg')", "pathlib.Path('a.cfg').is_file()"])
-def test_a_check_for_a_file_warns_if_only_the_client_has_it(tmp_path: Path, source: str) -> None:
-    assert Project(tmp_path).run(source) is None
-    (tmp_path / "a.cfg").touch()
-    assert 'files=["a.cfg"]' in str(Project(tmp_path).run(source))
-
-
-@pytest.mark.filterwarnings("error")
-@pytest.mark.parametrize("search", ["glob.glob('*.csv')", "os.scandir('.')", "os.listdir()", "pathlib.Path().rglob('*.csv')"])
-def test_a_search_warns_if_it_finds_only_some_of_the_files(tmp_path: Path, search: str) -> None:
-    (tmp_path / "sent.csv").touch()
-    assert Project(tmp_path, "sent.csv").run(f"len(list({search}))") is None
-    (tmp_path / "other.csv").touch()
-    assert "found only some of" in str(Project(tmp_path, "sent.csv").run(f"len(list({search}))"))

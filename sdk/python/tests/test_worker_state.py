@@ -1,4 +1,4 @@
-"""A worker keeps state as a forked one does, or a warning says how it differs. Each program is a script of its own."""
+"""A worker keeps state as a forked one does, or the call raises. Each program is a script of its own."""
 
 import os
 import subprocess
@@ -11,8 +11,8 @@ from state_programs import differences
 
 START = """
 import functools, os, pathlib, random, sys, warnings, corpgrid
-from local_grid import LocalGrid
 def grid(workers=1, **options):
+    from local_grid import LocalGrid
     for patch in LocalGrid(workers, {each.name: each.resolve() for each in pathlib.Path().glob("own*.py")}).patches():
         setattr(*patch)
     return corpgrid.Executor(workers, **options)
@@ -20,16 +20,18 @@ warnings.showwarning = lambda message, *_: print("warning:", message)
 """
 
 
-def run(folder: Path, script: str, own: str = "", *arguments: str) -> list[str]:
-    (folder / "main.py").write_text(START + textwrap.dedent(script))
+def run(folder: Path, script: str, own: str = "", *arguments: str, start: str = START) -> list[str]:
+    (folder / "main.py").write_text(start + textwrap.dedent(script))
     (folder / "own.py").write_text(textwrap.dedent(own))
     env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(Path(__file__).parent), str(Path(__file__).parent.parent / "src")])}
+    env["CORPGRID_CACHE_DIR"] = str(folder / ".cache")
     env.pop("PYTHONHASHSEED", None)
     return subprocess.check_output([sys.executable, "main.py", *arguments], cwd=folder, env=env, text=True).splitlines()
 
 
-def test_generated_programs_equal_a_forked_pool(tmp_path: Path) -> None:
-    assert "\n\n".join(differences(tmp_path, "local", 1, 130)[:5]) == ""
+@pytest.mark.parametrize(("count", "is_guarded"), [(100, True), (60, False)])
+def test_generated_programs_equal_the_pools(tmp_path: Path, count: int, is_guarded: bool) -> None:
+    assert "\n\n".join(differences(tmp_path, "local", 1, count, is_guarded)[:5]) == ""
 
 
 def test_workers_draw_different_numbers_and_share_their_hashes(tmp_path: Path) -> None:
@@ -43,59 +45,6 @@ def test_workers_draw_different_numbers_and_share_their_hashes(tmp_path: Path) -
     """
     own = "import random, numpy\nrandom.seed(0); numpy.random.seed(0)\ndef draw(_): return random.random()"
     assert run(tmp_path, script, own) == ["6", "6", "6", "6", "1"]
-
-
-REPEATING = {
-    "rng": "rng = np.random.default_rng(1); draw = lambda _: rng.random()",
-    "legacy": "legacy = np.random.RandomState(); draw = lambda _: legacy.rand()",
-    "source": "draw = (lambda source: lambda _: source.random())(random.Random())",
-    "given": "draw = functools.partial(lambda _, given: given.random(), given=random.Random(1))",
-    "parent": "parent = np.random.default_rng(1); draw = lambda _: parent.spawn(1)[0].random()",
-    "bits": "bits = np.random.PCG64(1); draw = lambda _: np.random.Generator(bits).random()",
-    "seeds": "seeds = np.random.SeedSequence(1); draw = lambda _: seeds.spawn(1)[0].entropy",
-    "own.seeded": "draw = own.draw",
-}
-OWN_GENERATOR = "import random\nseeded = random.Random(1)\ndef draw(_): return seeded.random()"
-
-
-@pytest.mark.parametrize("name", REPEATING)
-def test_a_generator_that_repeats_its_numbers_gets_one_warning(tmp_path: Path, name: str) -> None:
-    script = f"import numpy as np, own\n{REPEATING[name]}\nwith grid(2) as pool: [pool.submit(draw, n).result() for n in range(6)]"
-    (warning,) = run(tmp_path, script, OWN_GENERATOR)
-    assert f"copies of the random generator {name} have given" in warning
-
-
-def test_generators_that_do_not_repeat_get_none(tmp_path: Path) -> None:
-    script = """
-        import numpy as np
-        unused, reseeded = random.Random(1), random.Random(1)
-        with grid(2) as pool:
-            print(len(set(pool.map(lambda rng: unused and rng.random(), np.random.default_rng(1).spawn(6)))))
-            print(len({pool.submit(lambda n: reseeded.seed(n) or reseeded.random(), n).result() for n in range(6)}))
-    """
-    assert run(tmp_path, script) == ["6", "6"]
-
-
-@pytest.mark.parametrize(
-    "use", ["pool.submit(WORK, table[2:])", "pool.submit(lambda: WORK(table))", "pool.submit(WORK, np.asarray(table))"]
-)
-def test_only_a_write_to_a_memmap_warns(tmp_path: Path, use: str) -> None:
-    script = f"""
-        import numpy as np
-        table = np.memmap("table", "f8", "w+", shape=(8, 2))
-        with grid() as pool:
-            print({use.replace("WORK", "np.sum")}.result())
-            for _ in range(2):
-                {use.replace("WORK", "(lambda rows: rows.fill(1))")}.result()
-    """
-    total, warning = run(tmp_path, script)
-    assert (total, warning[:35]) == ("0.0", "warning: a call wrote to the memmap")
-
-
-def test_dask_warns_of_a_store_into_an_array(tmp_path: Path) -> None:
-    script = "import dask.array as da, numpy as np\nwith grid() as pool: da.store(da.ones(4, chunks=2), np.zeros(4), scheduler=pool)"
-    (warning,) = run(tmp_path, script)
-    assert "dask.array.store wrote to copies of your ndarray" in warning
 
 
 def test_what_the_initializer_has_set_survives_a_changed_global(tmp_path: Path) -> None:
@@ -118,19 +67,6 @@ def test_what_the_initializer_has_set_survives_a_changed_global(tmp_path: Path) 
     assert run(tmp_path, script) == [f"({rate}, 1, {{'a': 2}}, 3, [4])" for rate in (1, 2)]
 
 
-def test_a_loop_variable_does_not_reload_a_model(tmp_path: Path) -> None:
-    script = """
-        @functools.cache
-        def model(): return os.urandom(8)
-        with grid() as pool:
-            results = set()
-            for index in range(3):
-                results.add(pool.submit(lambda: (index, model())).result())
-        print(len(results), len({loaded for _, loaded in results}))
-    """
-    assert run(tmp_path, script) == ["3 1"]
-
-
 def test_a_change_in_an_imported_module_clears_the_caches_that_depend_on_it(tmp_path: Path) -> None:
     script = """
         import own
@@ -142,28 +78,6 @@ def test_a_change_in_an_imported_module_clears_the_caches_that_depend_on_it(tmp_
     """
     own = "import functools\nSCALE = 1\ndef read(): return SCALE\n@functools.cache\ndef inner(): return read()"
     assert run(tmp_path, script, own) == ["(1, 1)", "(2, 2)"]
-
-
-def test_the_remaining_differences_warn(tmp_path: Path) -> None:
-    script = """
-        import own
-        from own import shelf
-        count, nodes = 0, [[]]
-        index = {0: nodes[0]}
-        def step():
-            global count
-            count += 1
-        with grid() as pool:
-            for count in (0, 5):
-                pool.submit(step).result()
-            pool.submit(lambda: nodes[0].append(1)).result()
-            pool.submit(lambda: len(index[0] + nodes)).result()
-            pool.submit(lambda: own and shelf).result()
-    """
-    assigned, reloaded, copied = run(tmp_path, script, "import os\nshelf = [os.getpid()]")
-    assert "changed the global count, but a worker keeps" in assigned
-    assert "lost its changes to the global nodes" in reloaded
-    assert "imported own.shelf by its name" in copied
 
 
 def test_classes_that_refer_to_each_other_travel_and_a_pickled_result_leaves_them_alone(tmp_path: Path) -> None:
@@ -286,20 +200,6 @@ def test_state_behind_helpers_follows_a_changed_global(tmp_path: Path) -> None:
     assert run(tmp_path, script, own) == ["(20, 20, 100) (2, 2, 2, 2)", "(30, 30, 100) (3, 3, 3, 3)"]
 
 
-def test_the_initializer_has_the_globals_of_the_first_call_and_a_later_change_is_named(tmp_path: Path) -> None:
-    script = """
-        CONFIG = {"rate": 1}
-        def start():
-            CONFIG["first"] = CONFIG["rate"]
-        with grid(initializer=start) as pool:
-            for CONFIG["rate"] in (2, 3):
-                print(pool.submit(lambda: CONFIG["first"]).result())
-    """
-    first, warning, _ = run(tmp_path, script)
-    assert first == "2"
-    assert warning.startswith("warning: you have changed the global CONFIG")
-
-
 def test_globals_that_a_call_does_not_name_are_there(tmp_path: Path) -> None:
     script = """
         class Rule: pass
@@ -356,70 +256,6 @@ def test_a_changed_global_reaches_the_initializers_objects_cached_arguments_and_
     assert run(tmp_path, script) == ["1", "2"] * 3
 
 
-def test_a_modules_state_that_a_change_affects_is_named(tmp_path: Path) -> None:
-    script = """
-        import own
-        with grid(initializer=own.start) as pool:
-            for own.RATE in (1, 2):
-                own.OPTIONS["rate"] = own.RATE
-                pool.submit(own.table).result()
-    """
-    own = """
-        OPTIONS, RATE, _table = {"rate": 1}, 1, None
-        def start(): OPTIONS["device"] = "gpu"
-        def table():
-            global _table
-            _table = _table or [RATE]
-    """
-    overwritten, kept = run(tmp_path, script, own)
-    assert overwritten.startswith("warning: your change of own.OPTIONS")
-    assert kept.startswith("warning: a worker keeps the global own._table")
-
-
-def test_a_write_to_shared_memory_is_named(tmp_path: Path) -> None:
-    script = """
-        import multiprocessing, numpy
-        shared = numpy.frombuffer(multiprocessing.RawArray("d", 4))
-        with grid() as pool:
-            pool.submit(lambda: shared.fill(1)).result()
-    """
-    (warning,) = run(tmp_path, script)
-    assert "shared, but it had a copy" in warning
-
-
-def test_values_that_differ_after_a_workers_import_are_named(tmp_path: Path) -> None:
-    script = """
-        import own
-        with grid(2) as pool:
-            [pool.submit(own.read).result() for _ in range(4)]
-    """
-    own = """
-        import argparse, enum, logging, numpy, os, pandas, pathlib, re, threading, time, uuid
-        parser = argparse.ArgumentParser()
-        parser.add_argument("--rate", type=float, default=1)
-        OPTIONS, RUN, WEIGHTS, UNREAD = parser.parse_known_args()[0], os.getenv("UNSET") or uuid.uuid4(), numpy.random.rand(3), time.time()
-        NAMES = set("abcdefghijklmnopqrstuvwxyz")
-        LABELS, PATTERN, Label = list(NAMES), re.compile("|".join(NAMES)), enum.IntEnum("Label", list(NAMES))
-        class Node: pass
-        nodes = [Node() for _ in range(20)]
-        for node in nodes: node.others = set(nodes)
-        here = pathlib.Path(__file__).parent
-        ALIKE = [logging.getLogger(), threading.Lock(), pandas.DataFrame({"a": [1.5], "b": ["x"]}), nodes, dict.fromkeys(NAMES), parser]
-        ALIKE += [here, here.parent, here / "data", f"sqlite:///{here}/data.db", "/usr/share"]
-        def read(): return [OPTIONS, RUN, LABELS, NAMES, PATTERN, WEIGHTS, ALIKE] and None
-    """
-    arguments, *others = run(tmp_path, script, own, "--rate", "0.5")
-    assert "has read sys.argv" in arguments
-    assert [each.split()[6] for each in others] == [f"own.{each}" for each in ("OPTIONS", "RUN", "WEIGHTS", "LABELS", "PATTERN", "Label")]
-
-
-def test_a_call_that_reads_missing_arguments_is_named(tmp_path: Path) -> None:
-    script = "import argparse\nwith grid() as pool: pool.submit(lambda: vars(argparse.ArgumentParser().parse_args())).result()"
-    (warning,) = run(tmp_path, script, "", "--password", "secret")
-    assert "has read sys.argv" in warning
-    assert run(tmp_path, script) == []
-
-
 def test_default_arguments_keep_their_objects(tmp_path: Path) -> None:
     script = """
         import own
@@ -472,20 +308,6 @@ def test_a_deleted_global_leaves_the_worker(tmp_path: Path) -> None:
     assert run(tmp_path, script) == ["1 NoneType", "1 NameError", "1 NameError"]
 
 
-def test_a_global_that_was_not_sent_is_not_taken_for_missing(tmp_path: Path) -> None:
-    script = """
-        def double(number): return 2 * number
-        def apply(name): return globals().get(name, abs)(3)
-        with grid() as pool:
-            print(pool.submit(apply, "double").exception(), pool.submit(apply, "other").result(), sep="\\n")
-            print(pool.submit(lambda: double and apply("double")).result())
-    """
-    warning, error, *results = run(tmp_path, script)
-    assert "a call has examined globals()" in warning
-    assert error.startswith("the global double was not sent")
-    assert results == ["3", "6"]
-
-
 def test_functions_that_the_initializer_stores_see_changed_globals(tmp_path: Path) -> None:
     script = """
         def shifted(): return SHIFT
@@ -500,38 +322,201 @@ def test_functions_that_the_initializer_stores_see_changed_globals(tmp_path: Pat
     assert run(tmp_path, script) == ["(1, 2)", "(3, 4)"]
 
 
-def test_sizes_do_not_hide_shared_objects_or_generators(tmp_path: Path) -> None:
+def test_a_write_that_cannot_arrive_raises(tmp_path: Path) -> None:
+    script = """
+        import dask.array as da, multiprocessing, numpy as np
+        shared, counter = np.frombuffer(multiprocessing.RawArray("d", 4)), multiprocessing.Value("i")
+        def fill(): shared.fill(1)
+        def count(): counter.value += 1
+        if __name__ == "__main__":
+            table = np.memmap("table", "f8", "w+", shape=(8, 2))
+            with grid() as pool:
+                print(pool.submit(np.sum, table[2:]).result())
+                for call in ((fill,), (lambda: table.fill(1),), (lambda rows: rows.fill(1), np.asarray(table))):
+                    print("read-only copy of a memmap" in pool.submit(*call).exception().__notes__[0])
+                print(pool.submit(count).exception().code)
+                try: da.store(da.ones(4, chunks=2), np.zeros(4), scheduler=pool)
+                except corpgrid.NotReproducibleError as error: print(error.message)
+    """
+    stored = "dask.array.store would write to a copy of your ndarray."
+    assert run(tmp_path, script) == ["0.0", "True", "True", "True", "UNPICKLABLE", stored]
+
+
+def test_only_a_global_that_calls_use_gives_a_new_process_with_its_initializer(tmp_path: Path) -> None:
+    script = """
+        CONFIG, count = {"rate": 1}, 0
+        def start(): CONFIG["first"] = CONFIG["rate"]
+        def step():
+            global count
+            count += 1
+            return CONFIG["first"], count
+        with grid(initializer=start) as pool:
+            for unused, CONFIG["rate"] in enumerate((2, 2, 3)):
+                print(pool.submit(step).result())
+            count = 10
+            print(pool.submit(step).result())
+    """
+    assert run(tmp_path, script) == ["(2, 1)", "(2, 2)", "(3, 1)", "(3, 11)"]
+
+
+def test_a_new_process_has_the_libraries_already_and_draws_other_numbers(tmp_path: Path) -> None:
+    script = """
+        def look():
+            was_loaded = "numpy.random" in sys.modules
+            import numpy.random
+            return was_loaded, numpy.random.rand() + STEP * 0
+        with grid() as pool:
+            results = []
+            for STEP in range(3):
+                results.append(pool.submit(look).result())
+        print([loaded for loaded, _ in results], len({number for _, number in results}))
+    """
+    assert run(tmp_path, script) == [f"{[False, *[sys.platform != 'darwin'] * 2]} 3"]
+
+
+def test_a_global_that_was_not_sent_is_not_taken_for_missing(tmp_path: Path) -> None:
+    script = """
+        def double(number): return 2 * number
+        def apply(name): return globals().get(name, abs)(3)
+        class Rule: pass
+        with grid() as pool:
+            print(pool.submit(apply, "double").exception().message, pool.submit(apply, "other").result(), sep="\\n")
+            print(pool.submit(lambda: double and apply("double")).result())
+            print(pool.submit(lambda: [name for name, each in list(globals().items()) if isinstance(each, type)]).result())
+    """
+    error, *results = run(tmp_path, script)
+    assert error.startswith("The global double was not sent")
+    assert results == ["3", "6", "['Rule']"]
+
+
+def test_sizes_do_not_hide_shared_objects(tmp_path: Path) -> None:
     script = """
         inner = []
         outer = [inner, *range(500_000)]
-        sources = [*(random.Random(n) for n in range(5000))]
         with grid(2) as pool:
             [pool.submit(lambda: outer[0].append(1)).result() for _ in range(2)]
             print(pool.submit(lambda: inner).result())
-            [pool.submit(lambda: sources[-1].random()).result() for _ in range(2)]
     """
-    shared, warning = run(tmp_path, script)
-    assert shared == "[1]"
-    assert "random generator sources" in warning
+    assert run(tmp_path, script) == ["[1]"]
 
 
-def test_a_cached_value_that_differs_from_the_clients_is_named(tmp_path: Path) -> None:
+def test_workers_run_the_top_of_a_guarded_script_and_get_only_its_later_changes(tmp_path: Path) -> None:
     script = """
-        import own, uuid
-        @functools.cache
-        def run_id(): return uuid.uuid4()
-        def read(): return [run_id(), own.seed(), own.table(), own.unused_here()] and None
-        run_id(), own.seed(), own.table()
+        import dataclasses, fractions, http.cookiejar, inspect, own
+        print("top")
+        pathlib.Path("started").write_text(str(os.getpid()))
+        DEVICE = "cuda" if "CORPGRID_WORKER" in os.environ else "cpu"
+        CONFIG, RATE, nodes, jar = {"a": 1}, 1, [[0]], http.cookiejar.DefaultCookiePolicy()
+        own.auth = "kerberos"
+        @dataclasses.dataclass
+        class Row:
+            size = 1
+            value: object
+        def look(config=CONFIG):
+            index[0].append(1)
+            return Row([DEVICE, own.DEVICE, own.auth, own.LIMIT, RATE, config, Row.size, nodes, jar.netscape, later()])
+        if __name__ == "__main__":
+            CONFIG["b"] = RATE = Row.size = own.LIMIT = 2
+            jar.netscape, index, UNUSED = False, {0: nodes[0]}, os.urandom(2**22)
+            def later(): return inspect.getsource(Row).split()[2]
+            for options in ({}, {"pickle_results": True}):
+                with grid(**options) as pool:
+                    row = pool.submit(look).result()
+                    print(type(row) is Row, *row.value, pool._dispatcher.session().connection.uploaded < 2**20)
+            print(pathlib.Path("started").read_text() == str(os.getpid()))
+    """
+    own = "import os\nDEVICE, auth, LIMIT = os.environ.get('CORPGRID_WORKER'), None, 1"
+    line = "True cuda 1 kerberos 2 2 {'a': 1, 'b': 2} 2 [[0, 1]] False Row: True"
+    assert run(tmp_path, script, own) == ["top", line, line, "True"]
+
+
+def test_a_changed_global_that_only_a_registered_function_reads_raises(tmp_path: Path) -> None:
+    script = """
+        import codecs
+        MARK = "?"
+        codecs.register_error("mark", lambda error: (MARK * 2, error.end))
+        if __name__ == "__main__":
+            MARK = "!"
+            with grid() as pool:
+                print(pool.submit(lambda: "é".encode("ascii", "mark")).exception().code)
+                print(pool.submit(lambda: MARK and "é".encode("ascii", "mark")).result())
+    """
+    assert run(tmp_path, script) == ["NOT_SENT", "b'!!'"]
+
+
+def test_a_guard_above_the_import_of_the_client_counts_too(tmp_path: Path) -> None:
+    script = """
+        import calendar, sqlite3
+        calendar.setfirstweekday(6)
+        db, TABLE, RATE = sqlite3.connect(":memory:"), {}, 1
+        def look(): return calendar.firstweekday(), db.execute("select 1").fetchone(), TABLE, RATE
+        if __name__ == "__main__":
+            TABLE["a"] = RATE = 2
+            import corpgrid
+            with grid() as pool: print(pool.submit(look).result())
+    """
+    assert run(tmp_path, script, start=START.replace(", corpgrid", "")) == ["(6, (1,), {'a': 2}, 2)"]
+
+
+@pytest.mark.parametrize("top", ["assert 'CORPGRID_WORKER' not in os.environ", "DB_PASSWORD = 'correct-horse'"])
+def test_a_top_that_cannot_run_or_looks_secret_names_the_option(tmp_path: Path, top: str) -> None:
+    script = f"""
+        {top}
+        if __name__ == "__main__":
+            for run_main in (True, False):
+                try: print(grid(run_main=run_main).submit(lambda: 1).result())
+                except corpgrid.GridError as error: print("run_main=False" in error.fix)
+    """
+    assert run(tmp_path, script) == ["True", "1"]
+
+
+def test_a_script_that_submits_above_its_guard_travels_by_value(tmp_path: Path) -> None:
+    script = """
+        print(grid().submit(abs, -1).result())
+        if __name__ == "__main__": print(grid().submit(abs, -2).result())
+    """
+    assert run(tmp_path, script) == ["1", "2"]
+
+
+def test_an_unguarded_script_brings_the_settings_of_common_libraries(tmp_path: Path) -> None:
+    script = """
+        import decimal, pandas, sklearn
+        from mpmath import mp
+        def look():
+            numbers = float((mp.mpf(10) ** 20 + 2) - mp.mpf(10) ** 20), str(decimal.Decimal(1) / 3)
+            return *numbers, pandas.Series([1.234]).to_string(index=False), sklearn.get_config()["transform_output"]
         with grid() as pool:
-            pool.submit(read).result()
+            print(*pool.submit(look).result())
+            mp.dps = decimal.getcontext().prec = 30
+            pandas.set_option("display.float_format", lambda number: f"{number:.1f}")
+            sklearn.set_config(transform_output="pandas")
+            print(*pool.submit(look).result())
+    """
+    assert run(tmp_path, script) == [f"0.0 0.{'3' * 28} 1.234 default", f"2.0 0.{'3' * 30} 1.2 pandas"]
+
+
+def test_variables_the_zone_and_arguments_travel_and_using_a_secret_one_raises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"RATE": "5", "TZ": "JST-9", "DB_PASSWORD": "hunter2", "SSH_TTY": "/dev/pts/1"}.items():
+        monkeypatch.setenv(name, value)
+    script = """
+        import own, time
+        PASSWORD = os.environ["DB_PASSWORD"]
+        if __name__ == "__main__":
+            own.TOKEN, own.HANDLE = "abcd1234efgh", own.sqlite3.connect(":memory:")
+            own.connect()
+            with grid() as pool:
+                for os.environ["MODE"] in "ab":
+                    print(pool.submit(lambda: ([os.getenv(each) for each in ("RATE", "MODE", "SSH_TTY")], time.localtime(0)[3])).result())
+                print(pool.submit(lambda: (sys.argv[1:4], own.connect())).result())
+                for use in (lambda: PASSWORD, lambda: f"{sys.argv[4]}", lambda: bool(own.TOKEN), lambda: own.HANDLE.name):
+                    print(pool.submit(use).exception().code)
     """
     own = """
-        import functools, os
-        @functools.cache
-        def seed(): return os.urandom(8)
-        @functools.cache
-        def table(): return {"a": [1.5]}
-        @functools.cache
-        def unused_here(): return os.getpid()
+        import sqlite3
+        TOKEN = HANDLE = db = None
+        def connect():
+            global db
+            db = db or sqlite3.connect(":memory:")
     """
-    assert sorted(each.split()[1] for each in run(tmp_path, script, own)) == ["__main__.run_id()", "own.seed()"]
+    lines = run(tmp_path, script, own, "--rate", "3", "--password", "hunter2")
+    assert lines == ["(['5', 'a', None], 9)", "(['5', 'b', None], 9)", "(['--rate', '3', '--password'], None)", *["NOT_SENT"] * 4]

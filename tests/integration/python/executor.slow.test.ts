@@ -47,7 +47,11 @@ it('Python programs give the same output and files as with a local pool, or say 
   await expectToPass('test_comparison.py', 50);
 }, 900_000);
 
-it('generated Python programs keep their state as in a forked pool', async () => {
+it('guarded Python programs with common libraries give the result of a pool, also in a second run', async () => {
+  await expectToPass('test_pools.py', 20);
+}, 900_000);
+
+it('generated Python programs keep their state as in a pool', async () => {
   await expectToPass('test_state.py', 3);
 }, 900_000);
 
@@ -55,7 +59,7 @@ it('Python results stay on the grid for later calls, and a call that lacks memor
   await expectToPass('test_kept.py', 6);
 }, 900_000);
 
-it('the Python executor names the files that a C library or a subprocess missed', async () => {
+it('the Python executor sends or names the files that a C library or a subprocess missed', async () => {
   await expectToPass('test_missed_files.py', 5);
 }, 900_000);
 

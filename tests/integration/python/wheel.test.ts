@@ -25,7 +25,7 @@ it('Python imports the client from the coordinator’s wheel, whose files match 
   expect(JSON.parse(execFileSync(pythonWith('dev'), ['-I', '-c', PROGRAM, wheel], { encoding: 'utf8' }))).toEqual({
     module: path.join(wheel, 'corpgrid', '__init__.py'),
     unverified: ['RECORD'],
-    requires: ['cloudpickle>=3.1.2', 'packaging>=22'],
+    requires: ['cloudpickle>=3.1.2,<=3.1.3', 'packaging>=22'],
   });
 });
 

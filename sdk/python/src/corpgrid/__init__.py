@@ -12,7 +12,6 @@ from ._errors import (
     BusyError,
     ConfigurationError,
     ConflictError,
-    FileWarning,
     ForbiddenError,
     GridError,
     NotFoundError,
@@ -22,7 +21,6 @@ from ._errors import (
     RemoteTraceback,
     ResultError,
     StartError,
-    StateWarning,
     TooLargeError,
     UnpicklableError,
     UnreachableError,
@@ -38,7 +36,6 @@ __all__ = [
     "ConfigurationError",
     "ConflictError",
     "Executor",
-    "FileWarning",
     "ForbiddenError",
     "GridError",
     "NotFoundError",
@@ -48,7 +45,6 @@ __all__ = [
     "RemoteTraceback",
     "ResultError",
     "StartError",
-    "StateWarning",
     "TooLargeError",
     "UnpicklableError",
     "UnreachableError",
@@ -57,8 +53,10 @@ __all__ = [
 
 if "CORPGRID_WORKER" not in os.environ:
     from ._program.imports import watch as _watch_imports
+    from ._program.top import watch as _watch_top
 
     _watch_imports()
+    _watch_top()
 
 if not TYPE_CHECKING:
 

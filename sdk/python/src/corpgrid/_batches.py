@@ -2,10 +2,11 @@
 
 import contextlib
 import pickle
+import time
 from collections import deque
 from collections.abc import Hashable
 from concurrent.futures import InvalidStateError
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from ._pickling import Packed, Reference, pickle_whole
@@ -44,6 +45,9 @@ class Call:
     settings: Packed = _NO_SETTINGS
     control: Control = _NO_CONTROL
     inputs: Inputs | None = None
+    submitted_at: float = field(default_factory=time.time)
+    sent_at: float = 0
+    """By the wall clock, to be compared with the times of files."""
     started: bool = False
     """It was sent once, so it can no longer be cancelled."""
     repeats: int = 0
@@ -85,6 +89,7 @@ class Batcher:
         """
         most = min(_MAX_CALLS, max(1, len(waiting) // workers))
         batch: list[Call] = []
+        now = time.time()
         files: set[str] = set()
         seconds = size = dropped = 0.0
         while waiting and len(batch) < most:
@@ -99,7 +104,7 @@ class Batcher:
                 break
             waiting.popleft()
             if not call.receiver.done() if call.started else call.receiver.set_running_or_notify_cancel():
-                call.started = True
+                call.started, call.sent_at = True, now
                 batch.append(call)
             else:
                 dropped += 1

@@ -4,6 +4,8 @@ import base64
 import codecs
 import contextlib
 import functools
+import json
+import logging
 import math
 import re
 import shutil
@@ -12,6 +14,8 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
+
+from ._worker.messages import LOG_RECORD
 
 _CONTROL = re.compile(r"(\x1b\[[0-9;]{0,40}m)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
 _QUIET_SECONDS = 2
@@ -40,6 +44,22 @@ def notice(text: str) -> None:
     _write("stderr", f"corpgrid: {text}\n")
 
 
+def _handle(line: str) -> bool:
+    """Returns False if it is no log record. Another machine has written it, so it gives only plain values, and replaces no method."""
+    try:
+        sent = json.loads(line)
+        logger = logging.root.manager.loggerDict[sent["logger"]] if sent["logger"] else logging.root
+        fields = {name: printable(value) if type(value) is str else value for name, value in sent["record"].items()}
+        record = logging.makeLogRecord({name: value for name, value in fields.items() if not hasattr(logging.LogRecord, name)})
+        record.args = record.exc_info = None
+        for handler in getattr(logger, "handlers", ()):
+            if record.levelno >= handler.level:
+                handler.handle(record)
+    except Exception:
+        return False
+    return True
+
+
 @dataclass
 class Estimate:
     """How much is left of a wait that reports its progress in steps."""
@@ -65,17 +85,32 @@ class Console:
         self._line_width = 0
         self._notes: Sequence[str] = ()
         self._estimate = Estimate("", 0.0)
-        self._unfinished: dict[tuple[int, int, str], bytes] = {}
-        """The first bytes of a character whose remainder is in the next entry of the log."""
+        self._unfinished: dict[object, bytes] = {}
+        """The start of a character or a log record whose remainder is in the next entry of the log."""
+        self._offsets: dict[object, int] = {}
 
     def log(self, entry: Mapping[str, Any]) -> None:
+        key, data = (entry["shard"], entry["attempt"], entry["stream"]), base64.b64decode(entry["base64"])
+        if (lost := entry.get("offset", 0) - self._offsets.pop(key, 0)) > 0:
+            self.note(f"the log lacks {lost:,} bytes that a subprocess or compiled code has printed; redirect them to a file")
+        self._offsets[key] = entry.get("offset", 0) + len(data)
+        if len(self._offsets) > 10_000:
+            del self._offsets[next(iter(self._offsets))]
+        self.show(entry["stream"], data, key)
+
+    def show(self, stream: str, data: bytes, key: object) -> None:
+        """Printed text goes to this process's stream, and log records go to its handlers."""
         self._erase()
-        key = entry["shard"], entry["attempt"], entry["stream"]
-        data = self._unfinished.pop(key, b"") + base64.b64decode(entry["base64"])
+        data = self._unfinished.pop(key, b"") + data
         text, used = codecs.utf_8_decode(data, "replace", False)
+        start = text.rfind(LOG_RECORD[0])
+        if start >= 0 and "\n" not in text[start:] and LOG_RECORD.startswith(text[start : start + len(LOG_RECORD)]):
+            text, used = text[:start], data.rindex(LOG_RECORD[0].encode())
         if used < len(data):
             self._unfinished[key] = data[used:]
-        _write("stdout" if entry["stream"] == "stdout" else "stderr", printable(text))
+        for index, part in enumerate(re.split(f"({re.escape(LOG_RECORD)}.*\n)", text)):
+            if part and not (index % 2 and _handle(part[1:])):
+                _write("stdout" if stream == "stdout" else "stderr", printable(part))
 
     def waiting(self, reason: str, detail: str, advice: Sequence[str] = (), done: float | None = None) -> None:
         """A terminal or a notebook gets one line that is rewritten. A file gets a line for each new reason, and at intervals."""

@@ -4,6 +4,8 @@ Dask assumes two things of an executor that do not hold for the grid. Its defaul
 that data is kept on the client instead. Its "processes" scheduler unpickles what a worker returns, so it gets only pickles made here.
 """
 
+from __future__ import annotations
+
 import functools
 import importlib
 import os
@@ -21,6 +23,7 @@ from ._decode import malformed
 from ._decode.checks import exact
 from ._futures import Future as GridFuture
 from ._pickling import pickle_whole
+from ._program.top import Top
 from ._worker.dask_tasks import Bucket, Shuffle, run_task, task_result
 
 _STORE_KEY = re.compile(r"z?partd-[0-9a-f]{32}")
@@ -46,8 +49,8 @@ class _Store:
     def __reduce__(self) -> tuple[Any, ...]:
         return Shuffle, (self._name,)
 
-    def add(self, number: int, part: object) -> None:
-        data = pickle_whole(part, "a part of a shuffle")
+    def add(self, number: int, part: object, top: Top | None) -> None:
+        data = pickle_whole(part, "a part of a shuffle", top)
         with self._lock:
             self._places.setdefault(number, []).append((self._file.seek(0, os.SEEK_END), len(data)))
             self._file.write(data)
@@ -114,7 +117,7 @@ def _downloaded(value: Any) -> Any:
     return task_result(returned)
 
 
-def compute_graph(submit: Callable[..., Future[Any]], workers: int, graph: Any, keys: Any, **options: Any) -> Any:
+def compute_graph(submit: Callable[..., Future[Any]], top: Top | None, workers: int, graph: Any, keys: Any, **options: Any) -> Any:
     """`submit` keeps results on the grid."""
     dask, local = sys.modules["dask"], sys.modules["dask.local"]
     # These give the values of tasks to code in this process.
@@ -124,15 +127,15 @@ def compute_graph(submit: Callable[..., Future[Any]], workers: int, graph: Any, 
     keeps = all(each.startswith(("dask.diagnostics", "tqdm")) for each in readers) and not reruns and options.get("cache") is None
     options.pop("num_workers", None)
     # A second task for each worker hides the round trip.
-    results = local.get_async(lambda _, tasks: submit_batch(submit, tasks, keeps), 2 * workers, graph, keys, **options)
+    results = local.get_async(lambda _, tasks: submit_batch(submit, top, tasks, keeps), 2 * workers, graph, keys, **options)
 
     def download(key: Any, result: Any) -> Any:
-        return tuple(map(download, key, result, strict=True)) if isinstance(key, list) else _downloaded(result)
+        return tuple(map(download, key, result)) if isinstance(key, list) else _downloaded(result)
 
     return download(keys, results)
 
 
-def submit_batch(submit: Callable[..., Future[Any]], tasks: Any, keeps: bool = False) -> Future[Any]:
+def submit_batch(submit: Callable[..., Future[Any]], top: Top | None, tasks: Any, keeps: bool = False) -> Future[Any]:
     """Each task becomes a call of its own. A task that reads a shuffle is sent again with the data that it has asked for."""
     batch: Future[Any] = Future()
     batch.set_running_or_notify_cancel()
@@ -160,7 +163,7 @@ def submit_batch(submit: Callable[..., Future[Any]], tasks: Any, keeps: bool = F
                 return send(task, {**received, missing: store.read(missing[1])})
             for bucket, parts in written.items():
                 for part in parts:
-                    _store_of(bucket).add(bucket[1], part)
+                    _store_of(bucket).add(bucket[1], part, top)
             result = iter(exact(result, list)) if is_lazy is True else result
         except BaseException as error:
             return finish(task, (error, error.__traceback__), True)

@@ -1,6 +1,5 @@
-"""Pickles what Python evaluates only on its first use: annotations, type aliases and lazy imports."""
+"""Pickles what Python 3.14 and later evaluate only on its first use: annotations, type aliases and lazy imports."""
 
-import annotationlib
 import contextlib
 import dis
 import functools
@@ -9,6 +8,8 @@ import importlib
 import sys
 import types
 from typing import Any
+
+import annotationlib
 
 from ._worker.language import is_lazy, lazy_import, make_alias, make_generic_alias, set_alias
 
@@ -39,7 +40,14 @@ def add_annotations(kind: type, attributes: dict[str, Any]) -> None:
         attributes["__annotations__"] = annotations
 
 
-def reduce_reference(reference: Any) -> Any:
+def reduce(value: object) -> Any:
+    """None unless it is a forward reference or a lazy import."""
+    if type(value) is annotationlib.ForwardRef:
+        return _reduce_reference(value)
+    return _reduce_lazy(value) if is_lazy(value) else None
+
+
+def _reduce_reference(reference: Any) -> Any:
     """Its own pickle would hold all globals of the script."""
     create = functools.partial(annotationlib.ForwardRef, module=reference.__forward_module__, is_class=reference.__forward_is_class__)
     return create, (reference.__resolved_str__,)
@@ -52,7 +60,7 @@ def reduce_alias(alias: Any) -> Any:
     return make_alias, (alias.__module__, alias.__name__), (value,), None, None, set_alias
 
 
-def reduce_lazy(value: object) -> Any:
+def _reduce_lazy(value: object) -> Any:
     """For an import that fails on the client. Only the text of the object and the garbage collector show its statement."""
     name = repr(value).split("'")[1]
     if any(map(is_lazy, gc.get_referents(value))):

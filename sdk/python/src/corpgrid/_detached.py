@@ -16,13 +16,12 @@ from ._console import Console, printable
 from ._decode import malformed
 from ._errors import ConflictError, GridError, NotFoundError, ResultError
 from ._failures import Failure
-from ._files.missed import MissedFiles
+from ._files.missed import MissedFiles, with_cause
 from ._files.outputs import Outputs
 from ._files.record import Origin
 from ._open_job import OpenJob
 from ._options import Options
-from ._outcomes import ending_of, read_records
-from ._remarks import Remarks
+from ._outcomes import ending_of, read_records, show_printed
 
 _MARK = "DETACHED_CALLS"
 _FORMAT = 1
@@ -105,9 +104,8 @@ class Collection:
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
         self._options = options
         self._outputs = Outputs(connection, options)
-        self._remarks = Remarks(options.variables)
-        self._missed = MissedFiles(self._job.record, origin, self._outputs, options)
-        self._missed.sent_at = job["submittedAt"] / 1000
+        self._missed = MissedFiles(self._job.get, origin, options)
+        self._sent_at = job["submittedAt"] / 1000
         self._finished: dict[int, Mapping[str, Any]] = {}
 
     def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:
@@ -120,8 +118,6 @@ class Collection:
             device = printable(result.get("deviceName") or "a device")
             if result["state"] != "done":
                 failure = Failure(result, device)
-                self._missed.delivered(None)
-                self._missed.check()
                 yield from [(None, failure.start_error() or failure.call_error())] * count
                 continue
             try:
@@ -131,16 +127,22 @@ class Collection:
             except ResultError as error:
                 yield from [(None, error)] * count
                 continue
-            for call, record in enumerate(records, first + 1):
+            misses = self._missed.check(result, records, self._sent_at)
+            for call, (record, miss) in enumerate(zip(records, misses, strict=True), first + 1):
                 value, raised = ending_of(record, self._options, device)
-                raised = self._outputs.deliver(record.files, result, raised) if record.files else raised
-                raised = self._remarks.deliver(record.remarks, raised) if record.remarks else raised
+                show_printed(record, self._console)
                 self._missed.delivered(raised)
-                self._missed.check(is_last=call == self._calls)
+                if miss is not None:
+                    raised = with_cause(miss, raised)
+                elif record.files:
+                    raised = self._outputs.deliver(record.files, result, raised)
+                if call == self._calls:
+                    self._missed.finish(self._job.record())
                 yield value, raised
 
     def _receive(self, needed: int) -> None:
         answer = self._job.results(1)
+        self._missed.next_results()
         self._finished.update((result["shard"], result) for result in answer["results"])
         self._console.interruptions(answer.get("notes", ()))
         if "waiting" in answer and not answer["results"]:

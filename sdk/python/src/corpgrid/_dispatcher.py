@@ -33,13 +33,13 @@ from ._dependencies import add_results, futures_of, has_failed, when_decided
 from ._errors import ConflictError, GridError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
-from ._files.missed import MissedFiles
+from ._files.missed import REPEAT, MissedFiles, with_cause
 from ._files.record import Origin
 from ._futures import STEP_SECONDS, Future
 from ._kept import KeptOutput
 from ._open_job import JobState, OpenJob
 from ._options import Options
-from ._outcomes import Record, ending_of, read_records
+from ._outcomes import FAILED_STARTS, Record, ending_of, read_records, show_printed
 from ._pickling import Packed
 from ._preparation import Session
 from ._worker.kept import read_result
@@ -93,6 +93,8 @@ class Dispatcher:
         self._held = _Held.LIVE
         self._is_outdated = False
         """The program's modules have changed, so later calls need a new job."""
+        self.late_errors: list[GridError] = []
+        """Of calls whose results had been delivered."""
         self._log_read_at = self._counted_at = time.monotonic()
 
     @property
@@ -102,7 +104,7 @@ class Dispatcher:
     @property
     def origin(self) -> Origin:
         """An executor that has sent nothing assumes that the files came from its working directory."""
-        return (self._session.inputs if self._session else Inputs(self._options.cwd, (), ())).origin
+        return (self._session.inputs if self._session else Inputs(self._options.cwd, (), None)).origin
 
     def session(self) -> Session:
         """Prepares the session in the calling thread, so that a wrong key or environment is raised there. A later call tries again."""
@@ -334,7 +336,6 @@ class Dispatcher:
                 if not is_awaited:
                     self._can_receive.notify()
             if batches:
-                job.missed.sent_at = time.time()
                 job.append(first, [shard_of(batch) for batch in batches], is_awaited)
         except Exception as error:
             if isinstance(error, ConflictError) and job is not None:
@@ -361,7 +362,8 @@ class Dispatcher:
                 raise
         kind = OpenJob if self._options.durable else CalledJob
         job = kind(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
-        job.missed = MissedFiles(job.record, session.inputs.origin, session.outputs, self._options)
+        add = functools.partial(session.inputs.add, was_returned=session.outputs.returned.has) if session.may_repeat else None
+        job.missed = MissedFiles(job.get, session.inputs.origin, self._options, add)
         self._job = job
         job.submit(session.spec)
         if job is not self._job:
@@ -376,7 +378,6 @@ class Dispatcher:
             with self._lock:
                 # One more round after the last result shows what child processes have printed.
                 pause: float = _POLL_SECONDS if was_busy else _HEARTBEAT_SECONDS
-                pause = min(pause, self._job.missed.seconds_to_check()) if self._job else pause
                 was_busy = bool(self._can_receive.wait_for(lambda: self._is_stopped() or (self._job and self._job.batches), pause))
                 job = self._job
                 if self._is_stopped():
@@ -390,7 +391,6 @@ class Dispatcher:
             self._close_job(job)
         assert self._session is not None
         self._session.connection.close()
-        self._session.confirm(is_idle=True, is_last=True)
 
     def _receive(self, job: OpenJob) -> None:
         stored, refuses = job.stored, job.state is JobState.REFUSING
@@ -404,11 +404,8 @@ class Dispatcher:
         if answer["results"] and len(self._options.systems) > 1:
             for line in job.first_warnings():
                 self._console.note(f"warning: {printable(line)}")
-        if answer["results"] and self._session is not None:
-            arriving = sum(len(job.batches.get(result["shard"], ())) for result in answer["results"])
-            self._session.confirm(arriving >= self.unfinished)
+        job.missed.next_results()
         self._deliver_all(job, answer["results"])
-        job.missed.check()
         if job.starts.fatal is not None and not job.batches:
             self.abort(job.starts.fatal, job)
         if answer["ended"]:
@@ -448,7 +445,8 @@ class Dispatcher:
         job.close()
         with contextlib.suppress(GridError):
             self._read_log(job)
-        job.missed.check(is_last=True)
+        if late := job.missed.finish(job.record()):
+            self.late_errors.append(late)
 
     def _read_log(self, job: OpenJob) -> None:
         for entry in job.new_log_entries():
@@ -473,12 +471,14 @@ class Dispatcher:
             if (printed or result.get("stderrBase64")) and not has_read_log:
                 self._read_log(job)
                 has_read_log = True
-            if not self._hold(job, result["shard"], ending, device):
+            misses = job.missed.check(result, ending, batch[0].sent_at) if isinstance(ending, list) else []
+            if job.missed.needs_new_workers and job is self._job:
+                self._is_outdated = True
+            if not self._hold(job, result["shard"], ending, device, misses):
                 continue
             if isinstance(ending, list):
-                self._deliver(job, batch[: len(ending)], ending, device, result, kept)
+                self._deliver(job, [*zip(batch, ending, misses, strict=False)], device, result, kept)
             elif isinstance(ending, Failure):
-                job.missed.delivered(None)
                 self._crashed(batch, ending)
             else:
                 self._fail(batch, ending)
@@ -493,11 +493,11 @@ class Dispatcher:
         except ResultError as error:
             return True, error.with_traceback(None), None
 
-    def _hold(self, job: OpenJob, shard: int, ending: _Ending, device: str) -> bool:
+    def _hold(self, job: OpenJob, shard: int, ending: _Ending, device: str, misses: list[GridError | None]) -> bool:
         """Removes the shard from its job, and puts back the calls that did not run. Returns whether any are left to finish."""
         records = ending if isinstance(ending, list) else []
         failed_start: BaseException | None = ending.start_error() if isinstance(ending, Failure) else None
-        if records and records[0].outcome == Outcome.INITIALIZER_RAISED:
+        if records and records[0].outcome in FAILED_STARTS and not misses[0]:
             failed_start = self._ending(records[0], device)[1]
         with self._lock:
             if (batch := job.batches.pop(shard, None)) is None:
@@ -516,23 +516,33 @@ class Dispatcher:
             return True
 
     def _deliver(
-        self, job: OpenJob, calls: list[Call], records: list[Record], device: str, result: Mapping[str, Any], kept: KeptOutput | None
+        self,
+        job: OpenJob,
+        calls: list[tuple[Call, Record, GridError | None]],
+        device: str,
+        result: Mapping[str, Any],
+        kept: KeptOutput | None,
     ) -> None:
         assert self._session is not None
         repeated: list[Call] = []
-        for call, record in zip(calls, records, strict=True):
+        for call, record, miss in calls:
             value, error, may_repeat = self._ending(record, device, kept)
             job.missed.delivered(error)
-            if may_repeat and call.repeats < MAX_REPEATS:
-                call.repeats += 1
+            show_printed(record, self._console)
+            if miss is REPEAT or (may_repeat and call.repeats < MAX_REPEATS):
+                # Each repetition for a file has more files, so they end.
+                call.repeats += miss is not REPEAT
                 repeated.append(call)
             else:
-                error = self._session.outputs.deliver(record.files, result, error) if record.files else error
+                if miss is not None:
+                    error = with_cause(miss, error)
+                elif record.files:
+                    error = self._session.outputs.deliver(record.files, result, error, call.submitted_at)
                 future = call.receiver if isinstance(call.receiver, Future) and record.outcome in (Outcome.VALUE, Outcome.PICKLE) else None
                 if future is not None and (call.control.keeps or future.has_dependents):
                     data = bytes([record.outcome]) + record.payload
                     future.copy_result = functools.partial(read_result, data, self._options.pickle_results)
-                call.finish(value, self._session.remarks.deliver(record.remarks, error) if record.remarks else error)
+                call.finish(value, error)
         if kept is not None:
             kept.delivered()
         self._put_back(repeated)

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from concurrent.futures import BrokenExecutor
 from typing import Any
 
+RUN_MAIN_FIX = "Move that below the guard, or use Executor(run_main=False), which sends the functions by value."
+
 
 class GridError(Exception):
     """An expected failure. `code` is stable, `path` names the field or setting, and `fix` says what to do."""
@@ -63,19 +65,11 @@ class UnreachableError(GridError):
 
 
 class NotReproducibleError(GridError):
-    """The workers cannot get the client's environment. The message says why."""
+    """The workers cannot get the client's environment, or a call has used a value or file that was not sent. The message says why."""
 
 
 class NotReproducibleWarning(UserWarning):
-    """The workers will lack packages, modules, files or settings of the client. The message names each, and the reason."""
-
-
-class FileWarning(UserWarning):
-    """A call has written a file that `outputs` does not cover, or has searched for files that `files` does not send."""
-
-
-class StateWarning(UserWarning):
-    """Calls have used copies of an object, such as a random generator or a memmap, with another result than a local run would have."""
+    """The workers will lack packages or modules of the client. The message names each, and the reason."""
 
 
 class OutputError(GridError):

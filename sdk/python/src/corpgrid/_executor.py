@@ -1,5 +1,7 @@
 """The grid as a `concurrent.futures.Executor`."""
 
+from __future__ import annotations
+
 import atexit
 import concurrent.futures
 import copy
@@ -15,7 +17,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Mapping
 from os import getpid
 from types import CodeType, TracebackType
-from typing import Any, Literal
+from typing import Any, Literal, ParamSpec, TypeVar
 
 from . import _detached
 from ._batches import Call, Receiver
@@ -25,10 +27,26 @@ from ._dependencies import add_results, futures_of
 from ._dispatcher import Dispatcher
 from ._errors import AuthenticationError, TooLargeError, UnpicklableError
 from ._futures import Future, Slot
-from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, output_patterns, paths_of, reservations, systems_of, uses_of
-from ._pickling import Packed, code_left_by, pickle_whole
+from ._options import (
+    INITIALIZER,
+    MAX_RESULT_MIB,
+    Options,
+    Paths,
+    check_control,
+    mebibytes,
+    output_patterns,
+    paths_of,
+    reservations,
+    systems_of,
+    uses_of,
+)
+from ._pickling import Packed, pickle_whole
+from ._program.top import current_top
 from ._script_globals import PlainFunction
 from ._worker.messages import Control
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 _dispatchers: weakref.WeakSet[Dispatcher] = weakref.WeakSet()
 
@@ -46,9 +64,10 @@ class Executor(concurrent.futures.Executor):
             Without it, the reservation follows the measured use, and calls that run out are repeated with more.
         gpu_memory, gpu_type: only GPUs of at least this size, or with this text in their vendor or name. Each implies one GPU.
         uses: the counted resources that each worker holds, such as "matlab" or {"matlab": 2}. An idle worker then ends.
-        files: files, folders and patterns to send. Calls open them by the same relative paths, or beside `__file__`.
-        outputs: files, folders and patterns below the working directory. What a call writes there arrives before its result.
-        env: environment variables of the workers. Those of this process are not sent.
+        files: files, folders and patterns to send at once. Without them, a call that misses a file runs again with the project's files.
+        outputs: only these files, folders and patterns arrive before a call's result. By default all that it writes, except caches.
+        env: further environment variables of the workers. They get those of this process, unless they look secret.
+        run_main: False does not run the script above its `__main__` guard on the workers, and sends its functions by value.
         retries: how often a call that raises an Exception is tried again, at once and in the same worker.
         durable: store each result, with a receipt, before it is delivered. False makes a single call about three times as fast.
         os: the systems that may run calls: "linux" (the default), "windows", "macos", several of them, or "any".
@@ -101,13 +120,11 @@ class Executor(concurrent.futures.Executor):
         copies: bool = True,
         watch: bool = True,
         max_tasks_per_child: int | None = None,
+        run_main: bool = True,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
-        what = "the initializer or its arguments"
-        pickle_initializer = None if initializer is None else functools.partial(pickle_whole, (initializer, tuple(initargs)), what)
-        self._initial_code = [] if initializer is None else code_left_by(initializer, what)
-        """The initializer may have stored it in a global, so every call brings the globals that it reads."""
+        start = None if initializer is None else (initializer, tuple(initargs))
         self._options = Options(
             max_workers=max_workers,
             pip=_reusable(pip),
@@ -122,8 +139,9 @@ class Executor(concurrent.futures.Executor):
             copies=copies,
             watch=watch,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
-            initializer=None if pickle_initializer is None else pickle_initializer(),
-            pickle_initializer=pickle_initializer,
+            initializer=start and pickle_whole(start, INITIALIZER, current_top() if run_main else None),
+            start=start,
+            run_main=run_main,
             pickle_results=pickle_results,
             result_mib=mebibytes(result_limit, "result_limit", MAX_RESULT_MIB),
             time_limit=time_limit,
@@ -131,7 +149,7 @@ class Executor(concurrent.futures.Executor):
             job=copy.deepcopy(dict(job or {})),
             progress=progress,
             files=paths_of(files, "files"),
-            outputs=output_patterns(outputs),
+            outputs=None if outputs is None else output_patterns(outputs),
             env=dict(env or {}),
             retries=retries,
             durable=durable,
@@ -151,7 +169,7 @@ class Executor(concurrent.futures.Executor):
         """Dask keeps this many tasks in progress."""
         return self._options.max_workers or self._dispatcher.session().workers
 
-    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> concurrent.futures.Future[T]:
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> concurrent.futures.Future[T]:
         """Schedules `fn(*args, **kwargs)`. The function and the arguments are pickled at once, so later changes do not reach the call.
 
         A future among them, at any depth, is replaced by its result. The call waits for it without a worker, and inherits its exception.
@@ -159,7 +177,7 @@ class Executor(concurrent.futures.Executor):
         Raises a GridError if the grid cannot be used. The future has all other errors.
         """
         if is_dask_batch(fn):
-            return submit_batch(self.submit, args[0])
+            return submit_batch(self.submit, self._dispatcher.session().packer.top, args[0])
         future: Future[T] = Future(self._dispatcher.abort)
         try:
             self._add(self._pack_function(fn), _kind_of(fn), args, kwargs, future)
@@ -169,7 +187,8 @@ class Executor(concurrent.futures.Executor):
 
     def __call__(self, graph: Any, keys: Any, **options: Any) -> Any:
         """Computes a graph for Dask, as in `array.compute(scheduler=grid)`. Only the requested values are downloaded."""
-        return compute_graph(self.with_options(keep=self._options.durable).submit, self._max_workers, graph, keys, **options)
+        top = self._dispatcher.session().packer.top
+        return compute_graph(self.with_options(keep=self._options.durable).submit, top, self._max_workers, graph, keys, **options)
 
     def with_options(self, *, retries: int | None = None, time_limit: float | None = None, keep: bool | None = None) -> Executor:
         """This executor with other options for some calls, as in `grid.with_options(retries=2).submit(fetch, url)`.
@@ -208,7 +227,7 @@ class Executor(concurrent.futures.Executor):
         self._dispatcher.stop(future)
         return True
 
-    def map[T](
+    def map(
         self,
         fn: Callable[..., T],
         *iterables: Iterable[Any],
@@ -290,6 +309,8 @@ class Executor(concurrent.futures.Executor):
         except KeyboardInterrupt:
             self._dispatcher.abort()
             raise
+        if wait and self._dispatcher.late_errors:
+            raise self._dispatcher.late_errors.pop()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> Literal[False]:
         if isinstance(error, KeyboardInterrupt):
@@ -306,11 +327,10 @@ class Executor(concurrent.futures.Executor):
         if last is not None and plain is not None and plain.is_still(fn):
             return last, self._dispatcher.settings(is_thorough)
         try:
-            packed = session.packer.pack(fn, "the function", self._initial_code, takes_futures=True)
+            packed = session.packer.pack(fn, "the function", takes_futures=True, also=session.initial_globals)
         except UnpicklableError:
             # A global that only the initializer's code reads, such as a connection, stays as the worker has it.
-            classes = [each for each in self._initial_code if isinstance(each, type)]
-            packed = session.packer.pack(fn, "the function", classes, takes_futures=True)
+            packed = session.packer.pack(fn, "the function", takes_futures=True)
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         if packed == last:
             packed = last
@@ -322,14 +342,13 @@ class Executor(concurrent.futures.Executor):
     def _call(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> Call:
         session = self._dispatcher.session()
         arguments = session.packer.pack_arguments(args, kwargs)
-        session.warn_of_variables()
         has_changed = arguments.pickled[1] is not None and session.has_changed_imports(arguments)
         return Call(packed[0], arguments, kind, to, self._dispatcher.settings(True) if has_changed else packed[1], self._control)
 
     def _add(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> None:
         self._dispatcher.add(self._call(packed, kind, args, kwargs, to))
 
-    def _slots(self, fn: Callable[..., object], rows: Iterator[tuple[Any, ...]]) -> Generator[Slot]:
+    def _slots(self, fn: Callable[..., object], rows: Iterator[tuple[Any, ...]]) -> Generator[Slot, None, None]:
         changed, kind, function = threading.Condition(), _kind_of(fn), None
         for args in rows:
             slot = Slot(changed)

@@ -14,7 +14,7 @@ from typing import Any
 
 from ._console import printable
 from ._errors import StartError, WorkerError
-from ._worker.messages import RESTART_STATUS
+from ._worker.messages import RESTART_ITEM, RESTART_STATUS
 from ._worker.system import TIMEOUT_STATUS
 
 MAX_REPEATS = 3
@@ -52,7 +52,7 @@ class Failure:
         """The call that the worker marked last."""
         self.was_killed = self._fields.get("signal") in _KILLED
         self.lacked_memory = (self._fields.get("limit") or {}).get("name") == "memoryMiB"
-        self.is_restart = self.item is None and result.get("exitCode") == RESTART_STATUS
+        self.is_restart = self.item in (None, RESTART_ITEM) and result.get("exitCode") == RESTART_STATUS
 
     def start_error(self) -> StartError | None:
         """Why the worker did not start. A worker that somebody has ended does not count."""

@@ -1,13 +1,17 @@
 """Where the results of calls arrive: a Future for `submit`, and a smaller slot for each item of `map`."""
 
+from __future__ import annotations
+
 import concurrent.futures
 import math
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from ._kept import Kept
+
+T = TypeVar("T")
 
 STEP_SECONDS = 0.2
 """On Windows, Ctrl-C takes effect only when a wait for a lock has ended, so the user's thread waits in steps."""
@@ -20,7 +24,7 @@ def _wait_for(changed: threading.Condition, has_ended: Callable[[], bool], timeo
             changed.wait(min(left, STEP_SECONDS))
 
 
-class Future[T](concurrent.futures.Future[T]):
+class Future(concurrent.futures.Future[T]):
     """Ctrl-C while waiting for it cancels the executor's calls. In a notebook, nothing else would."""
 
     def __init__(self, interrupt: Callable[[], None]) -> None:

@@ -1,5 +1,7 @@
 """The client's side of results that stay on the grid (_worker/kept.py). It reads only the start of their shard's output."""
 
+from __future__ import annotations
+
 import json
 import re
 import threading
@@ -51,7 +53,7 @@ class KeptOutput:
                 if entry["type"] != "file" or not is_named or type(size) is not int or size < 0:
                     raise ValueError
                 self._places[path], at = slice(at, at + size), at + size
-        except ValueError, TypeError, KeyError, RecursionError:
+        except (ValueError, TypeError, KeyError, RecursionError):
             at = -1
         if at != self.reference["size"] or not self._places:
             raise malformed("the list of its kept results is invalid")
@@ -62,7 +64,7 @@ class KeptOutput:
             name, classes = decode(payload)
             found = [(in_usual_place(*each), each[2]) for each in classes]
             place = self._places[name]
-        except TypeError, ValueError, KeyError, AttributeError:
+        except (TypeError, ValueError, KeyError, AttributeError):
             raise malformed("it names no kept result") from None
         kept = Kept(self, name, [kind for kind, known_as in found if kind is not None and _may_send(kind, known_as)])
         kept.data = self._whole and self._whole[place]

@@ -1,5 +1,7 @@
 """The requests of one open job (docs/reference/open-jobs.md). Each of them can be repeated, and is repeated through an outage."""
 
+from __future__ import annotations
+
 import base64
 import contextlib
 import math
@@ -9,7 +11,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum, auto
 from io import BytesIO
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from ._batches import Call
@@ -21,6 +23,8 @@ from ._kept import START_BYTES, KeptOutput
 from ._object_batch import HEAD, cut_into_batches, split_batch
 from ._pickling import Reference
 from ._worker.kept import MAGIC, MIN_KEPT_BYTES
+
+T = TypeVar("T")
 
 MAX_SHARDS = 1_000_000
 OUTAGE_SECONDS = 600
@@ -271,7 +275,7 @@ class OpenJob:
     def _request(self, method: str, path: str, body: object = None) -> Any:
         return self._patiently(lambda: self._connection.request(method, path, body))
 
-    def _patiently[T](self, request: Callable[[], T]) -> T:
+    def _patiently(self, request: Callable[[], T]) -> T:
         deadline, pause = None, 0.05
         while True:
             try:

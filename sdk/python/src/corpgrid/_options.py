@@ -4,7 +4,7 @@ import math
 import os
 import re
 import warnings
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,7 @@ from typing import Any
 from ._worker.messages import BATCH_BYTES, CALLS_VARIABLE
 
 MAX_RESULT_MIB = 4000
+INITIALIZER = "the initializer or its arguments"
 _MIB_OF = {"k": 1 / 1024, "m": 1, "": 1, "g": 1024, "t": 1024**2}
 _SYSTEMS = {"linux": "linux", "windows": "win32", "win32": "win32", "macos": "darwin", "darwin": "darwin", "any": "linux darwin win32"}
 _OWN_FIELDS = ("version", "run", "open", "worker", "bundles", "environment", "shards")
@@ -84,8 +85,9 @@ class Options:
     pools: tuple[str, ...] = ()
     initializer: bytes | None = None
     """The pickled function and its arguments."""
-    pickle_initializer: Callable[[], bytes] | None = field(default=None, compare=False)
-    """For the first call, at which a pool would fork."""
+    start: object = field(default=None, compare=False)
+    """The same, to be pickled again at the first call, at which a pool would fork."""
+    run_main: bool = True
     pickle_results: bool = False
     result_mib: int = 256
     time_limit: float | None = None
@@ -99,7 +101,7 @@ class Options:
     watch: bool = True
     env: Mapping[str, str] = field(default_factory=dict)
     files: tuple[str, ...] = ()
-    outputs: tuple[str, ...] = ()
+    outputs: tuple[str, ...] | None = None
     cwd: Path = field(default_factory=Path.cwd)
     """To which `files` and `outputs` are relative."""
 
@@ -124,7 +126,7 @@ class Options:
                 raise TypeError(f"env takes names and values that are strings; check {name!r}")
             if name == "PYTHONPATH":
                 raise ValueError("env cannot set PYTHONPATH: the modules that the program imports are sent without it")
-        for name in ("pickle_results", "durable", "copies", "watch"):
+        for name in ("pickle_results", "durable", "copies", "watch", "run_main"):
             if not isinstance(getattr(self, name), bool):
                 raise TypeError(f"{name} must be True or False")
         if own := [name for name in self.job or {} if name in _OWN_FIELDS]:

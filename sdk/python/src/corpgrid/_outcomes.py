@@ -5,9 +5,10 @@ import linecache
 import re
 from typing import Any, NamedTuple
 
-from ._console import printable
+from ._console import Console, printable
 from ._decode import decode, malformed
-from ._errors import RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
+from ._decode.checks import exact
+from ._errors import RUN_MAIN_FIX, RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
 from ._kept import KeptOutput
 from ._options import MAX_RESULT_MIB, Options
 from ._pickler import source_files
@@ -22,9 +23,13 @@ class Record(NamedTuple):
     seconds: float
     payload: bytes
     files: bytes = b""
-    """The payload of the `Outcome.FILES` that follows it."""
-    remarks: bytes = b""
-    """That of an `Outcome.REMARKS`."""
+    """The payload of the `Outcome.FILES` that follows it, and likewise the next ones."""
+    report: bytes = b""
+    printed: bytes = b""
+
+
+_ADDITIONS: dict[int, str] = {Outcome.FILES: "files", Outcome.REPORT: "report", Outcome.PRINTED: "printed"}
+FAILED_STARTS = (Outcome.INITIALIZER_RAISED, Outcome.TOP_RAISED)
 
 
 def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
@@ -34,11 +39,9 @@ def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
     while at + RECORD.size <= len(output) and len(records) <= calls:
         outcome, seconds, size = RECORD.unpack_from(output, at)
         at += RECORD.size + size
-        if outcome == Outcome.FILES and records and not records[-1].files:
-            records[-1] = records[-1]._replace(files=output[at - size : at])
-        elif outcome == Outcome.REMARKS and records and not records[-1].remarks:
-            records[-1] = records[-1]._replace(remarks=output[at - size : at])
-        else:
+        if outcome in _ADDITIONS and records and not getattr(records[-1], _ADDITIONS[outcome]):
+            records[-1] = records[-1]._replace(**{_ADDITIONS[outcome]: output[at - size : at]})  # type: ignore[arg-type]
+        elif outcome != Outcome.REMARKS:
             records.append(Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at]))
     if at != len(output) or not 0 < len(records) <= calls:
         raise malformed("its records do not match the calls")
@@ -55,15 +58,18 @@ def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | 
             return kept.result_of(payload), None
         if outcome == Outcome.PICKLE and options.pickle_results:
             return _unpickled(payload), None
-        if outcome in (Outcome.RAISED, Outcome.INITIALIZER_RAISED):
+        if outcome in (Outcome.RAISED, *FAILED_STARTS):
             error = _exception(decode(payload), options, device)
             if outcome == Outcome.RAISED:
                 return None, error
             failure = StartError("WORKER_START_FAILED", f"The initializer raised {type(error).__name__} on {device}.")
+            if outcome == Outcome.TOP_RAISED:
+                message = f"The script raised {type(error).__name__} above its __main__ guard on {device}."
+                failure = StartError("WORKER_START_FAILED", message, path="run_main", fix=RUN_MAIN_FIX)
             failure.__cause__ = error
             return None, failure
         if outcome == Outcome.TOO_LARGE:
-            message = f"The result{' with its files' if options.outputs else ''} exceeds the limit of {options.result_mib} MiB."
+            message = f"The result{'' if options.outputs == () else ' with its files'} exceeds the limit of {options.result_mib} MiB."
             higher = min(4 * options.result_mib, MAX_RESULT_MIB)
             other = f'raise the limit, as in Executor(result_limit="{higher}M")' if higher > options.result_mib else "use several calls"
             return None, TooLargeError("TOO_LARGE", message, fix=f"Return less, or {other}.")
@@ -78,6 +84,13 @@ def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | 
         return None, malformed("the outcome of a call is invalid")
     except ResultError as error:
         return None, error.with_traceback(None)
+
+
+def show_printed(record: Record, console: Console) -> None:
+    """Call it after the log was read, which has the earlier text."""
+    with contextlib.suppress(ResultError, TypeError, ValueError):
+        for descriptor, data in decode(record.printed) if record.printed else ():
+            console.show("stdout" if descriptor == 1 else "stderr", exact(data, bytes), descriptor == 1)
 
 
 def _unpickled(payload: bytes) -> Any:

@@ -1,52 +1,54 @@
 """Pickles one value. The script's functions and classes become references, and the globals that its code uses are only noted."""
 
-import annotationlib
 import builtins
 import concurrent.futures
-import dis
+import contextlib
 import functools
+import importlib
 import mmap
 import operator
 import pathlib
 import pickle
 import re
 import sys
+import threading
 import types
 import typing
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import cloudpickle
 
-from ._deferred import Annotated, add_annotations, reduce_alias, reduce_lazy, reduce_reference, resolved_globals
 from ._errors import UnpicklableError
 from ._worker.dask_tasks import store_chunk
-from ._worker.language import dump_code, is_lazy, load_code
-from ._worker.messages import IMPORTED, Key, Uses
+from ._worker.language import dump_code, load_code
+from ._worker.libraries import SHARED_OBJECTS
+from ._worker.messages import Key
 from ._worker.module_values import is_dispatcher, namespace_of
 from ._worker.objects import is_own_module
 from ._worker.paths import local_path, to_worker, translated
-from ._worker.remarks import SHARED_GENERATORS, is_generator, watched
 from ._worker.script_state import definition, make_class, make_function
-from ._worker.unpickling import CachedFunction, cached, dispatching, imported, result_of_future
+from ._worker.unpickling import CachedFunction, cached, dispatching, imported, read_only, result_of_future
 
-_NAMED_OBJECTS = 8
-"""Of the generators and mapped arrays in one value. Finding a name takes as long as pickling the value."""
+if sys.version_info >= (3, 14):
+    from . import _deferred
+
+_LOCKS = {type(threading.Lock()): threading.Lock, type(threading.RLock()): threading.RLock}
+_SHARING_MODULES = [f"multiprocessing.{name}" for name in ("sharedctypes", "shared_memory", "queues", "managers")]
 _HOLD_PATHS = ("dask", "dask_expr", "fsspec", "xarray", "pyarrow", "zarr", "joblib")
 """The packages whose objects carry absolute paths to the worker, for their own tasks."""
 _BY_NAME: dict[object, Callable[[Any], Any]] = {
     object: lambda _: NotImplemented,
     getattr(builtins, "sentinel", None): lambda value: (type(value), (value.__name__,)),
     typing.NewType: lambda value: (typing.NewType, (value.__name__, value.__supertype__), vars(value)),
-    typing.TypeAliasType: reduce_alias,
 }
 """How a worker creates these objects of the script. Their own pickles only name them, or lose their identity."""
 
+if sys.version_info >= (3, 14):
+    _BY_NAME[typing.TypeAliasType] = _deferred.reduce_alias
+
 source_files: set[str] = set()
 """The files of the functions that were pickled by value. The workers do not have them, so their tracebacks lack the lines."""
-
-variable_names: set[str] = set()
-"""The strings in such functions that may name an environment variable. The executor removes those that it has examined."""
 
 sent_globals: set[Key] = set()
 """Those that any call has needed. The program may have deleted them since."""
@@ -85,22 +87,17 @@ def is_definition(value: Any) -> bool:
 
 
 @functools.lru_cache(4096)
-def names_in(code: types.CodeType) -> tuple[frozenset[str], ...]:
-    """All names in it, the globals that it assigns, and the strings that may name an environment variable."""
-    inner = [names_in(constant) for constant in code.co_consts if type(constant) is types.CodeType]
-    assigned = [each.argval for each in dis.get_instructions(code) if each.opname in ("STORE_GLOBAL", "DELETE_GLOBAL")]
-    texts = code.co_consts if "environ" in code.co_names or "getenv" in code.co_names else ()
-    own = code.co_names, assigned, [text for text in texts if type(text) is str and text.isascii() and text.isidentifier()]
-    return tuple(frozenset(names).union(*(each[n] for each in inner)) for n, names in enumerate(own))
+def names_in(code: types.CodeType) -> frozenset[str]:
+    return frozenset(code.co_names).union(*(names_in(each) for each in code.co_consts if type(each) is types.CodeType))
 
 
 def may_look_up_globals(names: frozenset[str]) -> bool:
     """Whether code with these names may use globals that are not among them."""
-    return not names.isdisjoint(("globals", "modules", "eval", "exec", "query", "__subclasses__"))
+    return not names.isdisjoint(("globals", "modules", "eval", "exec", "query", "__subclasses__", "__main__"))
 
 
 def _has_namespace(names: frozenset[str]) -> bool:
-    return "globals" in names or {"modules", "__name__"} <= names
+    return "globals" in names or "__main__" in names or {"modules", "__name__"} <= names
 
 
 def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> dict[str, object]:
@@ -120,21 +117,19 @@ def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> d
     found: dict[str, object] = {}
     for name, value in list(function.__globals__.items()):
         is_constant = has_namespace and is_atom(value) and type(value) is not types.ModuleType and not name.startswith("_")
-        is_subclass = isinstance(value, type) and is_definition(value) and value.__bases__ != (object,)
-        if name in words or name.startswith(prefixes) or is_constant or (is_subclass and (has_namespace or "__subclasses__" in names)):
+        is_class = issubclass(type(value), type) and is_definition(value)
+        is_found = is_class and (has_namespace or ("__subclasses__" in names and value.__bases__ != (object,)))
+        if name in words or name.startswith(prefixes) or is_constant or is_found:
             found[name] = value
     return found
 
 
-def _can_hold_state(value: Any, names: Collection[str]) -> bool:
-    """Whether code with these names can store something in the value. A definition counts through the attributes that it names."""
-    if type(value) in (types.FunctionType, CachedFunction) or isinstance(value, type):
-        return any(name in names and not hasattr(type(each), "__get__") and not callable(each) for name, each in vars(value).items())
-    return not is_atom(value)
-
-
 def is_atom(value: object) -> bool:
-    return type(value) in (type(None), bool, int, float, complex, str, bytes, types.ModuleType)
+    return type(value) in (type(None), bool, int, float, complex, str, bytes) or issubclass(type(value), types.ModuleType)
+
+
+def _is_generator(value: object) -> bool:
+    return type(value).__module__.partition(".")[0] == "random" or type(value).__module__.startswith("numpy.random")
 
 
 def _is_mapped(array: Any) -> bool:
@@ -169,27 +164,22 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     ) -> None:
         super().__init__(file, 5, is_in_band)
         self._defined, self._roots = defined, roots
-        self._names = 0
         self._translates_texts = translates_texts
         self._opened: set[str] = set()
         self._texts: set[str] = set()
         self.references: dict[Key, None] = {}
         """The definitions that must exist before the pickle is loaded."""
-        self._reads: dict[Key, bool] = {}
-        """The globals that its functions read, and whether they can store something in each."""
-        self._assigns: set[Key] = set()
-        self._uses_imported = False
+        self.reads: dict[Key, None] = {}
+        """The globals that its functions read."""
+        self.modules: set[str] = set()
+        """Those of its functions."""
         self.searched: set[str] = set()
         """The modules whose globals its functions can look up by computed names."""
-        self._names_globals = False
         self.futures: list[concurrent.futures.Future[Any]] | None = None
         """Set it to a list to allow futures."""
 
-    def uses(self) -> Uses | None:
-        if not (self.references or self._reads or self._defined or self._names_globals):
-            return None
-        needs = (*{**self.references, **self._reads}, *([IMPORTED] if self._uses_imported else ()))
-        return Uses(needs, tuple(key for key, holds in self._reads.items() if holds), tuple(sorted(self._assigns)))
+    def needs(self) -> tuple[Key, ...]:
+        return tuple({**self.references, **self.reads})
 
     def has_paths_as_data(self) -> bool:
         """Whether a task has the name of a file beside the opened file, as for Dask's `include_path_column`. It must stay the client's."""
@@ -214,30 +204,35 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return self._reduce_code(value)
         if kind in (pathlib.PosixPath, pathlib.WindowsPath):
             return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
-        if kind is types.ModuleType:
-            self._uses_imported = self._uses_imported or is_own_module(value.__name__)
-        elif kind is object or (kind in _BY_NAME and is_script(value.__module__)):
+        if kind is object or (kind in _BY_NAME and is_script(value.__module__)):
             return self._reduce_singleton(value) or _BY_NAME[kind](value)
-        elif kind is annotationlib.ForwardRef:
-            return reduce_reference(value)
-        elif is_lazy(value):
-            return reduce_lazy(value)
-        elif kind in (typing.ParamSpec, typing.TypeVarTuple) and value.__module__ in ("typing", "__main__"):
+        if sys.version_info >= (3, 14) and (reduced := _deferred.reduce(value)):
+            return reduced
+        if kind is not types.ModuleType and issubclass(kind, types.ModuleType) and sys.modules.get(value.__name__) is value:
+            return importlib.import_module, (vars(value)["__name__"],)
+        if kind in _LOCKS and self.futures is None:
+            return _LOCKS[kind], ()  # A forked worker has its own copy. As with a pool, an argument cannot be a lock.
+        if kind in (typing.ParamSpec, getattr(typing, "TypeVarTuple", None)) and value.__module__ in ("typing", "__main__"):
             return kind, (value.__name__,)
-        elif kind in (types.MethodType, types.BuiltinFunctionType):
+        if kind in (types.MethodType, types.BuiltinFunctionType):
             return self._reduce_method(value)
-        elif issubclass(kind, concurrent.futures.Future):
+        if issubclass(kind, concurrent.futures.Future):
             return self._reduce_future(value)
-        elif is_generator(value):
-            for module, name in SHARED_GENERATORS:
+        package = str(kind.__module__).partition(".")[0]
+        if package == "numpy" and kind.__name__ in ("ndarray", "memmap"):
+            return self._reduce_mapped(value) if value.base is not None and _is_mapped(value) else NotImplemented
+        if package in ("random", "numpy", "mpmath"):
+            for module, name in SHARED_OBJECTS:
                 if getattr(sys.modules.get(module), name, None) is value:
                     return imported, (module, name)
-            return self._watched(value)
-        elif kind.__module__ == "numpy" and kind.__name__ in ("ndarray", "memmap"):
-            return self._watched(value) if value.base is not None and _is_mapped(value) else NotImplemented
-        elif self._roots and str(kind.__module__).partition(".")[0] in _HOLD_PATHS and kind not in self.dispatch_table:
+        if self._roots and package in _HOLD_PATHS and kind not in self.dispatch_table:
             return self._with_paths(value)
         return NotImplemented
+
+    def _reduce_mapped(self, array: Any) -> Any:
+        view = array.view(sys.modules["numpy"].ndarray)
+        view.flags.writeable = False
+        return read_only, (view,)
 
     def _reduce_code(self, value: Any) -> Any:
         if is_definition(value) and (key := (value.__module__, value.__qualname__.partition(".")[0])) not in self._defined:
@@ -251,40 +246,37 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if value.__module__ == "dask.array.core" and value.__qualname__ == "load_store_chunk":
             return imported, (store_chunk.__module__, store_chunk.__name__)
         reduced = super().reducer_override(value)
-        if isinstance(value, type) and reduced is not NotImplemented and len(reduced) > 2:
-            add_annotations(value, reduced[2][0])
         if reduced is NotImplemented:
-            self._uses_imported = self._uses_imported or is_own_module(str(value.__module__))
-        elif reduced[0] is cloudpickle.cloudpickle._make_skeleton_class:
+            return reduced
+        if sys.version_info >= (3, 14) and isinstance(value, type) and len(reduced) > 2:
+            _deferred.add_annotations(value, reduced[2][0])
+        if reduced[0] is cloudpickle.cloudpickle._make_skeleton_class:
             # cloudpickle creates a class without its slots, so the worker's instances would keep their fields where the client's cannot.
             if "__slots__" in vars(value) and not issubclass(value, tuple):
                 reduced[1][3]["__slots__"] = vars(value)["__slots__"]
             reduced[2][0].pop("__slotnames__", None)  # It appears when the first instance is pickled.
             return make_class, *reduced[1:]
-        elif type(value) is types.FunctionType:
-            return self._without_globals(value, reduced)
-        return reduced
+        return self._without_globals(value, reduced) if type(value) is types.FunctionType else reduced
 
     def _dynamic_function_reduce(self, function: types.FunctionType) -> Any:
         """cloudpickle calls it for a function that travels by value."""
-        read = resolved_globals(function, names_in(function.__code__)[0])
-        reduced = super()._dynamic_function_reduce(Annotated(function))
+        if sys.version_info < (3, 14):
+            return super()._dynamic_function_reduce(function)
+        read = _deferred.resolved_globals(function, names_in(function.__code__))
+        reduced = super()._dynamic_function_reduce(_deferred.Annotated(function))
         reduced[2][1]["__globals__"].update(read)
         return reduced
 
     def _without_globals(self, function: types.FunctionType, reduced: Any) -> Any:
-        names, assigned, variables = names_in(function.__code__)
+        names = names_in(function.__code__)
         source_files.add(function.__code__.co_filename)
-        variable_names.update(variables)
         module: Any = function.__globals__.get("__name__")
         if getattr(sys.modules.get(module), "__dict__", None) is not function.__globals__:
             return reduced
         used, reduced[2][1]["__globals__"] = reduced[2][1]["__globals__"], {}
-        for name, value in {**used, **_found_at_run_time(function, names)}.items():
-            self._reads[module, name] = self._reads.get((module, name), False) or _can_hold_state(value, names)
-        self._names_globals = self._names_globals or bool(assigned) or any((module, name) in sent_globals for name in names)
+        self.reads.update({(module, name): None for name in (*used, *_found_at_run_time(function, names))})
+        self.modules.add(module)
         self.searched.update([module] if _has_namespace(names) else ())
-        self._assigns.update((module, name) for name in assigned)
         return make_function, *reduced[1:]
 
     def _reduce_method(self, method: Any) -> Any:
@@ -295,7 +287,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             is_own = getattr(owner, getattr(method, "__name__", ""), None) == method
             # While a class is being loaded, it has no methods yet.
             return (getattr, (owner, method.__name__)) if is_own and not self._defined else NotImplemented
-        origin = None if isinstance(owner, type) or is_generator(owner) else origin_of(method)
+        origin = None if isinstance(owner, type) or _is_generator(owner) else origin_of(method)
         return NotImplemented if origin is None or is_own_module(origin[0]) else (imported, origin)
 
     def _reduce_singleton(self, value: object) -> Any:
@@ -319,21 +311,6 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.futures.append(future)
         return result_of_future, (len(self.futures) - 1,)
 
-    def _watched(self, value: Any) -> Any:
-        reduced = value.__reduce_ex__(5)
-        is_plain = len(reduced) <= 3 and (len(reduced) < 3 or reduced[2] is None or hasattr(value, "__setstate__"))
-        return (watched, (self._name_of(value), *reduced)) if is_plain else NotImplemented
-
-    def _name_of(self, value: Any) -> str:
-        self._names += 1
-        if self._defined:
-            return self._defined[0][1]
-        if self._names <= _NAMED_OBJECTS:
-            for holder in [sys.modules.get("__main__"), *(each for _, each in self.memo.copy().values())]:
-                if name := next((name for name, each in _parts_of(holder) if each is value and type(name) is str), None):
-                    return name
-        return f"of type {type(value).__name__} in the arguments"
-
     def _with_paths(self, value: Any) -> Any:
         is_file = type(value).__module__.startswith("fsspec")
 
@@ -347,8 +324,29 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return reduced if type(reduced) is str else (reduced[0], *translated(reduced[1:3], as_path, 8), *reduced[3:])
 
 
-def _parts_of(holder: Any) -> list[tuple[object, object]]:
-    if type(holder) is types.FunctionType:
-        cells = zip(holder.__code__.co_freevars, holder.__closure__ or (), strict=True)
-        return [(name, cloudpickle.cloudpickle._get_cell_contents(cell)) for name, cell in cells]
-    return list((vars(holder) if type(holder) is types.ModuleType else holder if type(holder) is dict else {}).items())
+class Surveyor(Pickler):
+    """Finds the globals that a value uses which the worker has from the top of the script. It skips what cannot be pickled."""
+
+    has_shared_memory = False
+    """A write to the worker's own copy would be lost."""
+
+    def write(self, value: object, what: str) -> None:
+        with contextlib.suppress(Exception):
+            self.dump(value)
+
+    def _reduce_mapped(self, array: Any) -> Any:
+        self.has_shared_memory = True
+        return int, ()
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        with contextlib.suppress(Exception):
+            if kind.__module__ in _SHARING_MODULES or (hasattr(kind, "_b_base_") and hasattr(value, "_wrapper")):
+                self.has_shared_memory = True
+            elif (
+                (reduced := super().reducer_override(value)) is not NotImplemented
+                or issubclass(kind, type | types.FunctionType)
+                or type(reduced := self.dispatch_table[kind](value) if kind in self.dispatch_table else value.__reduce_ex__(5)) is tuple
+            ):
+                return reduced
+        return int, ()

@@ -4,21 +4,19 @@ A pickle is cut where the pickler has written a large value, and arrays stay out
 value that has changed is uploaded again, and a bad cut can cost only time.
 """
 
-import dis
 import hashlib
 import itertools
 import pickle
-import sys
 import threading
 import time
-import types
 import zlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
 from ._chunks import changed
-from ._pickler import Pickler, is_definition, is_script
+from ._pickler import Pickler
+from ._program.top import Top
 from ._script_globals import Dump, Global, Piece, deleted_globals, gather, is_importable, unsent_globals
 from ._worker.messages import Key, Part, Pickled, Script, Stream, Variable
 from ._worker.unpickling import load, shared_bytes
@@ -76,6 +74,7 @@ def _dump(
     defined: Sequence[Key] = (),
     takes_futures: bool = False,
     translates_texts: bool = True,
+    kind: type[Pickler] = Pickler,
 ) -> Dump:
     writes = _Writes()
     buffers: list[Piece] = []
@@ -86,25 +85,31 @@ def _dump(
             buffers.append(view.obj if type(view.obj) is bytes and len(view.obj) == len(view) else view)
         return len(view) < _SHARED_BYTES
 
-    pickler = Pickler(writes, is_in_band, defined, roots, translates_texts)
+    pickler = kind(writes, is_in_band, defined, roots, translates_texts)
     pickler.futures = [] if takes_futures else None
     stream: list[Piece] = []
     for value in values:
         pickler.write(value, what)
-        stream += _cut(writes)
+        stream += _cut(writes) if writes else ()
         writes.clear()
     if pickler.has_paths_as_data():
-        return _dump(values, what, roots, defined, takes_futures, False)
+        return _dump(values, what, roots, defined, takes_futures, False, kind)
     return Dump(pickler, len(values), stream, buffers)
 
 
 def _with_script(
-    dump: Dump, what: str, roots: tuple[str, ...], parts_of: Callable[[list[Piece]], Sequence[Part]], max_files: int = 0
+    dump: Dump,
+    what: str,
+    roots: tuple[str, ...],
+    top: Top | None,
+    parts_of: Callable[[list[Piece]], Sequence[Part]],
+    max_files: int = 0,
+    also: Sequence[Key] = (),
 ) -> Pickled:
-    """Adds the globals that the value needs. `parts_of` decides how the pieces travel."""
-    uses = dump.pickler.uses()
-    groups = [] if uses is None else gather(uses.needs, lambda values, keys: _dump([values], what, roots, keys))
-    pieces = [piece for each in (dump, *(each for _, each in groups)) for piece in (*each.stream, *each.buffers)]
+    """Adds the globals that the value needs, and those in `also`. `parts_of` decides how the pieces travel."""
+    needs = (*also, *dump.pickler.needs())
+    groups = gather(needs, lambda values, keys, kind: _dump([values], what, roots, keys, kind=kind), top)
+    pieces = [piece for each in (dump, *(each for _, each in groups)) if each for piece in (*each.stream, *each.buffers)]
     parts = parts_of(pieces)
     remaining = iter(parts)
 
@@ -112,21 +117,25 @@ def _with_script(
         return each.pickles, tuple(itertools.islice(remaining, len(each.stream))), tuple(itertools.islice(remaining, len(each.buffers)))
 
     stream = stream_of(dump)
-    if uses is None:
+    if not needs and not dump.pickler.modules:
         return stream, None
     # A file with one piece is named by its hash.
     is_hashed = sum(len(piece) >= _SHARED_BYTES for piece in pieces) <= max_files
     hashes = {id(piece): part[0] for piece, part in zip(pieces, parts, strict=True) if is_hashed and not isinstance(part, bytes)}
 
     def variable_of(each: Global) -> Variable:
+        if each.is_from_top:
+            return Variable(each.key, b"", each.origin, False)
         own = [hashes.get(id(piece)) or hashlib.sha256(piece).hexdigest() for piece in (*each.alone.stream, *each.alone.buffers)]
-        return Variable(each.key, hashlib.sha256("".join(own).encode()).digest()[:16], each.uses, each.origin)
+        module, name = each.key
+        is_in_place = top is not None and module == "__main__" and top.ids.get(name) == id(vars(top.script.module)[name])
+        return Variable(each.key, hashlib.sha256("".join(own).encode()).digest()[:16], each.origin, is_in_place)
 
-    sent = tuple((tuple(map(variable_of, members)), stream_of(each)) for members, each in groups)
-    keys = {*uses.assigns, *(each.key for members, _ in groups for each in members)}
-    importable = tuple(filter(is_importable, sorted({module for module, _ in keys})))
-    unsent = unsent_globals([dump.pickler, *(each.pickler for _, each in groups)], keys)
-    return stream, Script(uses, sent, importable, deleted_globals(), unsent)
+    sent = tuple((tuple(map(variable_of, members)), each and stream_of(each)) for members, each in groups)
+    found = {each.key: each.alone.pickler for members, _ in groups for each in members}
+    picklers = [dump.pickler, *found.values()]
+    importable = tuple(filter(is_importable, sorted({module for each in picklers for module in each.modules})))
+    return stream, Script(sent, importable, deleted_globals(top), unsent_globals(picklers, found, top))
 
 
 class _Whole(NamedTuple):
@@ -136,30 +145,16 @@ class _Whole(NamedTuple):
         return load, (self.pickled, {})
 
 
-def pickle_whole(value: object, what: str) -> bytes:
+def pickle_whole(value: object, what: str, top: Top | None = None) -> bytes:
     """An ordinary pickle, which needs no files."""
     dump = _dump([value], what, ())
-    if not dump.buffers and dump.pickler.uses() is None:
+    if not dump.buffers and not dump.pickler.needs() and not dump.pickler.modules:
         return b"".join(dump.stream)
-    return pickle.dumps(_Whole(_with_script(dump, what, (), lambda pieces: list(map(bytes, pieces)))), 5)
+    return pickle.dumps(_Whole(_with_script(dump, what, (), top, lambda pieces: list(map(bytes, pieces)))), 5)
 
 
-def code_left_by(initializer: object, what: str) -> list[Any]:
-    """The script's code that may outlive it: the classes and functions that it uses, and those that it creates."""
-    uses = _dump([initializer], what, ()).pickler.uses()
-    groups = gather(uses.needs, lambda values, keys: _dump([values], what, (), keys)) if uses else []
-    values = [vars(sys.modules[each.key[0]])[each.key[1]] for members, _ in groups for each in members]
-    functions = [each for each in (initializer, *values) if type(each) is types.FunctionType and is_script(each.__module__)]
-    inner = [(code, each.__globals__) for each in functions for code in each.__code__.co_consts if type(code) is types.CodeType]
-    kept = [
-        types.FunctionType(code, namespace, None, None, tuple(types.CellType() for _ in code.co_freevars))
-        for code, namespace in inner
-        if code.co_name == "<lambda>" or code.co_name.isidentifier()
-    ]
-    # The lowest bit of the argument marks a global that is called.
-    loads = [each for function in functions for each in dis.get_instructions(function) if each.opname == "LOAD_GLOBAL"]
-    stored = {each.argval for each in loads if not (each.arg or 0) & 1}
-    return [*(each for each in values if is_definition(each) and (isinstance(each, type) or each.__name__ in stored)), *kept]
+def globals_of(value: object, what: str) -> tuple[Key, ...]:
+    return _dump([value], what, ()).pickler.needs()
 
 
 def _flat(write: Any) -> Piece:
@@ -202,6 +197,7 @@ class Packer:
         """Of the pieces that were seen twice. Comparing with a copy is several times as fast as hashing."""
         self.roots: tuple[str, ...] = ()
         """The client's folders that have other paths on a worker."""
+        self.top: Top | None = None
 
     def pack_arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Packed:
         args, kwargs = tuple(map(_wrapped, args)), {name: _wrapped(value) for name, value in kwargs.items()}
@@ -213,12 +209,18 @@ class Packer:
         return self.pack((classes, wrapped), "the result of a future", filter(may_be_large, wrapped), max_files=min(max_files, MAX_FILES))
 
     def pack(
-        self, value: object, what: str, first: Iterable[object] = (), takes_futures: bool = False, max_files: int = MAX_FILES
+        self,
+        value: object,
+        what: str,
+        first: Iterable[object] = (),
+        takes_futures: bool = False,
+        max_files: int = MAX_FILES,
+        also: Sequence[Key] = (),
     ) -> Packed:
         """`first` are parts of the value that may be large. Each is pickled before the rest, so its bytes do not depend on the rest."""
         dump = _dump([*first, value], what, self.roots, (), takes_futures)
         futures = dump.pickler.futures or ()
-        if not dump.buffers and sum(map(len, dump.stream)) < _SHARED_BYTES and dump.pickler.uses() is None:
+        if not dump.buffers and sum(map(len, dump.stream)) < _SHARED_BYTES and not (also or dump.pickler.needs() or dump.pickler.modules):
             data = b"".join(dump.stream)
             return Packed(((dump.pickles, (data,), ()), None), len(data), (), futures)
         files: dict[str, Reference] = {}
@@ -229,7 +231,7 @@ class Packer:
                 parts.extend(self._parts(pieces, files, max_files))
             return parts
 
-        pickled = _with_script(dump, what, self.roots, parts_of, max_files)
+        pickled = _with_script(dump, what, self.roots, self.top, parts_of, max_files, also)
         size = sum(_PART_BYTES + (len(part) if isinstance(part, bytes) else 0) for part in parts)
         return Packed(pickled, size, tuple(files.items()), futures)
 

@@ -1,7 +1,6 @@
 """What an executor prepares before its first call, and keeps current: the connection, the job spec and the program's settings."""
 
 import dataclasses
-import math
 import pickle
 import sys
 import threading
@@ -14,45 +13,46 @@ from ._bundles import upload_bundles
 from ._connection import Connection
 from ._console import notice
 from ._environment import describe
-from ._errors import NotReproducibleWarning, StartError, warn
+from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._files.project import Version, version_of
-from ._options import Options
-from ._pickler import variable_names
-from ._pickling import Packed, Packer
+from ._options import INITIALIZER, Options
+from ._pickling import Packed, Packer, globals_of, pickle_whole
 from ._program.changes import Changes
-from ._remarks import Remarks
-from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Layout, Outcome, Settings
+from ._program.secrets import secret_lines
+from ._program.top import current_top
+from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Outcome, Settings, Setup
 from ._worker.objects import is_own_module
-
-_CHEAP_SECONDS = 0.005
 
 
 class Session:
     def __init__(self, connect: Callable[[], Connection], options: Options) -> None:
-        if options.pickle_initializer is not None:
-            options = dataclasses.replace(options, initializer=options.pickle_initializer())
+        top = current_top(for_calls=True) if options.run_main else None
+        if top and (line := min(secret_lines(top.source.text), default=None)):
+            message = f"Workers run the script above its __main__ guard, but line {line} of {top.source.file} looks secret."
+            raise NotReproducibleError("NOT_SENT", message, path="run_main", fix=RUN_MAIN_FIX)
+        self.initial_globals = globals_of(options.start, INITIALIZER)
+        """Every call brings them, because a new process runs the initializer again."""
+        if options.start is not None:
+            options = dataclasses.replace(options, initializer=pickle_whole(options.start, INITIALIZER, top))
         self.connection = connection = connect()
         self._options = options
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
-        self.remarks = Remarks(options.variables)
+        self.packer.top = top
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
-        self._changes = Changes({"PYTHONHASHSEED", *options.variables})
+        self._changes = Changes({"PYTHONHASHSEED", *options.variables}, top)
         self._lock = threading.RLock()
         self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
-        self._has_unexamined_calls = False
-        self._skips_since_idle = 0
-        self._late: set[str] = set()
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
-        self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
-        """Packages that the program does not import are left out of the build, unless repeating a call could have outside effects."""
+        self.may_repeat = self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
+        """Packages and files are sent when a call needs them, unless repeating it could have outside effects."""
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
@@ -81,7 +81,7 @@ class Session:
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
             layout, files, links = self.inputs.place(own)
-            self.packer.roots = tuple(client for client, _ in layout.roots)
+            self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])
             bundles = upload_bundles(self.connection, files, links)
@@ -89,71 +89,38 @@ class Session:
             if versions:
                 listed = pickle.dumps([(name, modified) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
-            setup = {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
-            if setup or layout != Layout():
-                setup[SETUP_FILE] = pickle.dumps((layout, settings if setup else Settings()), 5)
-                bundles.append({"object": upload_file_set(self.connection, setup)})
+            top = self.packer.top
+            setup = {SETUP_FILE: pickle.dumps(Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None), 5)}
+            setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
+            bundles.append({"object": upload_file_set(self.connection, setup)})
             times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
             self.spec = {**options.spec(self.environment.spec, bundles), **times}
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
 
-        Files, arrays and large containers are examined if `is_thorough`, if that is cheap and no call is unfinished, and otherwise so
-        rarely that it takes 2 % of the time. If a call was submitted without that, a change that is found later causes a warning.
+        Files and large values are examined if `is_thorough` or no call is unfinished, and otherwise so rarely that it takes 2 % of the
+        time. A change of them while calls are unfinished would race with these calls in a pool too.
         """
         with self._lock:
             if is_thorough or self._is_due(is_idle):
                 return self._examine(is_idle)
-            self._has_unexamined_calls = True
-            self._skips_since_idle += 1
             return not self._changes.seems_unchanged() and self._take_settings(is_thorough=False)[1]
 
-    def confirm(self, is_idle: bool, is_last: bool = False) -> None:
-        """Does a skipped examination before the program gets results, after which a change would concern none of its calls.
-
-        Like a `map`, several calls in a row are worth one examination. Single calls are not.
-        """
-        if not self._has_unexamined_calls:
-            return
-        with self._lock:
-            is_batch = is_idle and self._skips_since_idle > 1
-            if is_idle:
-                self._skips_since_idle = 0
-            if is_last or is_batch or self._is_due(is_idle):
-                late = [*self._changes.find_hidden(), *self._edited(_versions_of(self._versions))]
-                self._warn_of_late(late)
-                self._has_unexamined_calls = False
-                self._examined_at = -math.inf if late else time.monotonic()
-
-    def _edited(self, versions: dict[Path, Version | None]) -> list[str]:
-        return [str(file) for file, version in self._versions.items() if versions.get(file) != version and file not in self.outputs.written]
-
     def _is_due(self, is_idle: bool) -> bool:
-        is_cheap = self._examining_seconds < _CHEAP_SECONDS
-        return time.monotonic() - self._examined_at > 50 * self._examining_seconds or (is_idle and is_cheap)
+        return is_idle or time.monotonic() - self._examined_at > 50 * self._examining_seconds
 
     def _examine(self, is_idle: bool) -> bool:
         start = time.monotonic()
         _, has_edits = self._take_settings()
         versions = _versions_of([*self.inputs.find(), *self._package_data])
         changed = {file for file, _ in versions.items() ^ self._versions.items()}
-        edited = self._edited(versions)
         # The outputs of running calls are no reason to replace their workers.
         if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):
             self._versions = versions
         self._examined_at = time.monotonic()
         self._examining_seconds = self._examined_at - start
-        self._warn_of_late(edited)
-        self._has_unexamined_calls = False
         return has_edits or has_changed_files
-
-    def _warn_of_late(self, changed: list[str]) -> None:
-        if self._has_unexamined_calls and (names := [name for name in changed if name not in self._late]):
-            self._late.update(names)
-            listed = ", ".join(names[:3]) + (f" and {len(names) - 3:,} more" if len(names) > 3 else "")
-            fix = "Pass the data as an argument, or submit with `map`, which always checks for changes"
-            warn(f"{listed} changed while calls were submitted, so some may have got the earlier contents. {fix}.", NotReproducibleWarning)
 
     def has_changed_imports(self, packed: Packed) -> bool:
         """Whether the value uses an object of the user's modules under a name of the script, and `settings` may lack a change of it."""
@@ -163,16 +130,8 @@ class Session:
         self._imported_digests.update(digests)
         return has_changed
 
-    def warn_of_variables(self) -> None:
-        """Of the unsent environment variables that the functions which were just pickled read."""
-        if variable_names:
-            names = variable_names.copy()
-            variable_names.difference_update(names)
-            self._changes.warn_of_variables(sorted(names))
-
     def _take_settings(self, is_thorough: bool = True) -> tuple[Settings, bool]:
         settings, has_edits = self._changes.settings(is_thorough)
-        self._warn_of_late(self._changes.hidden)
         if settings != self._settings or self.settings.files:
             self.settings = self.packer.pack(settings, "the settings")
             self._settings = settings

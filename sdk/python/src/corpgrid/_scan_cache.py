@@ -1,5 +1,7 @@
 """Remembers the file sets of unchanged files between runs, as sdk/client/pack/scan/scan.ts does. Every failure counts as a cache miss."""
 
+from __future__ import annotations
+
 import contextlib
 import hashlib
 import json
@@ -19,15 +21,16 @@ _SHOWS_CHANGES = sys.platform == "linux"
 _WRITEBACK_NS = 15 * 60 * 10**9
 _MAX_SINGLE_FLUSHES = 16
 _SYNC_TIMEOUT_SECONDS = 10
+_SCANS = "python-scans.json"
 _MAX_RECORDS = 4_096
 
 
-def _location() -> Path:
+def cache_file(name: str) -> Path:
     if given := os.environ.get("CORPGRID_CACHE_DIR"):
-        return Path(given, "python-scans.json")
+        return Path(given, name)
     default = "~/Library/Caches" if sys.platform == "darwin" else "~/.cache"
     base = os.environ.get("XDG_CACHE_HOME", "")
-    return Path(base if os.path.isabs(base) else default, "corpgrid", "python-scans.json").expanduser()
+    return Path(base if os.path.isabs(base) else default, "corpgrid", name).expanduser()
 
 
 def key_of(files: Mapping[str, os.stat_result], context: object, folder: str) -> str | None:
@@ -59,7 +62,7 @@ class Flusher:
             if status.st_dev in self._tmpfs_devices:
                 return False
             return status.st_ctime_ns < time.time_ns() - _WRITEBACK_NS or self._flush(file, status.st_dev)
-        except OSError, subprocess.SubprocessError:
+        except (OSError, subprocess.SubprocessError):
             return False
 
     def _flush(self, file: Path, device: int) -> bool:
@@ -77,8 +80,8 @@ class Flusher:
 def read_scans() -> dict[str, dict[str, Any]]:
     """References to file sets by their keys, the most recently used last."""
     try:
-        digest, _, records = _location().read_bytes().partition(b"\n")
-    except OSError, RuntimeError:
+        digest, _, records = cache_file(_SCANS).read_bytes().partition(b"\n")
+    except (OSError, RuntimeError):
         return {}
     # The file is neither flushed nor locked.
     return dict(json.loads(records)) if digest == hashlib.sha256(records).hexdigest().encode() else {}
@@ -88,5 +91,5 @@ def write_scans(used: Mapping[str, dict[str, Any]]) -> None:
     others = [record for record in read_scans().items() if record[0] not in used]
     records = json.dumps([*others, *used.items()][-_MAX_RECORDS:]).encode()
     with contextlib.suppress(OSError, RuntimeError):
-        _location().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        _location().write_bytes(hashlib.sha256(records).hexdigest().encode() + b"\n" + records)
+        cache_file(_SCANS).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        cache_file(_SCANS).write_bytes(hashlib.sha256(records).hexdigest().encode() + b"\n" + records)

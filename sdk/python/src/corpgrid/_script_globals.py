@@ -14,10 +14,15 @@ import zlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from ._pickler import Pickler, is_atom, is_definition, is_script, may_look_up_globals, names_in, origin_of, sent_globals
-from ._worker.messages import IMPORTED, Key, Script, Uses
+from ._errors import UnpicklableError
+from ._pickler import Pickler, Surveyor, is_atom, is_definition, is_script, may_look_up_globals, names_in, origin_of, sent_globals
+from ._program.top import Top
+from ._worker.language import is_lazy
+from ._worker.messages import Key, Script
+from ._worker.module_values import is_user_class
 from ._worker.objects import is_own_module
 from ._worker.unpickling import CachedFunction
+from ._worker.withheld import OWN_OBJECT
 
 Piece = bytes | memoryview
 
@@ -35,12 +40,25 @@ class Dump(NamedTuple):
 
 class Global(NamedTuple):
     key: Key
-    uses: Uses
     origin: Key | None
     alone: Dump
 
+    @property
+    def is_from_top(self) -> bool:
+        """The worker has it from the top of the script."""
+        return type(self.alone.pickler) is Surveyor
 
-Group = tuple[list[Global], Dump]
+    @property
+    def can_share(self) -> bool:
+        """Whether its pickle can hold an object of another global."""
+        value = _value_of(self.key)
+        if self.is_from_top and is_definition(value):
+            return False
+        return _has_state(value) or "<" in value.__qualname__ if type(value) is types.FunctionType else not is_atom(value)
+
+
+Group = tuple[list[Global], Dump | None]
+Dumper = Callable[[list[Any], list[Key], type[Pickler]], Dump]
 
 
 def is_importable(name: str) -> bool:
@@ -59,11 +77,6 @@ def _has_state(function: types.FunctionType) -> bool:
     return bool(function.__closure__ or vars(function)) or has_own_globals or not all(map(is_atom, defaults))
 
 
-def _can_share(value: Any) -> bool:
-    """Whether its pickle can hold an object of another global."""
-    return _has_state(value) or "<" in value.__qualname__ if type(value) is types.FunctionType else not is_atom(value)
-
-
 def _has_identity(value: Any) -> bool:
     """Whether a program could tell two copies from one object."""
     kind: Any = type(value)
@@ -79,7 +92,7 @@ def _has_identity(value: Any) -> bool:
 def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
     """The search takes several times as long as the pickling, so it is repeated only after a change."""
     global _last_pairs
-    if len(dumps := {key: each.alone for key, each in found.items() if _can_share(_value_of(key))}) < 2:
+    if len(dumps := {key: each.alone for key, each in found.items() if each.can_share}) < 2:
         return []
     marks = [(key, id(_value_of(key)), [*map(zlib.crc32, dump.stream)]) for key, dump in dumps.items()]
     if (last := _last_pairs)[0] != marks:
@@ -93,10 +106,11 @@ def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
     return last[1]
 
 
-def _partners_of(key: Key, dump: Dump) -> list[Key]:
+def _partners_of(found: Global) -> list[Key]:
     """The globals that shared an object with this one when it was first sent. They travel with it, even if a call uses only one."""
-    if key not in _first_sent and _can_share(_value_of(key)):
-        memo = dump.pickler.memo.copy()
+    key = found.key
+    if key not in _first_sent and found.can_share:
+        memo = found.alone.pickler.memo.copy()
         objects = {each for each, (_, value) in memo.items() if type(value) is not str and _has_identity(value)}
         partners = [(key[0], name) for name, value in list(vars(sys.modules[key[0]]).items()) if id(value) in objects and name[0] != "_"]
         partners += [other for other, (others, _) in list(_first_sent.items()) if not objects.isdisjoint(others) and _id_of(other)]
@@ -105,15 +119,32 @@ def _partners_of(key: Key, dump: Dump) -> list[Key]:
     return [other for other, ids in known[1].items() if ids == (_id_of(key), _id_of(other))] if known else []
 
 
-def deleted_globals() -> tuple[Key, ...]:
-    return tuple(sorted(key for key in sent_globals.copy() if _id_of(key) is None))
+def _held_by(found: Global, top: Top | None) -> list[Key]:
+    """The globals of the top that one of its definitions has as a default or an attribute, and whose content may have changed."""
+    if top is None or not found.is_from_top or not is_definition(_value_of(found.key)):
+        return []
+    memo = found.alone.pickler.memo.copy()
+    return [("__main__", name) for name, each in top.ids.items() if each in memo and _has_identity(memo[each][1])]
 
 
-def unsent_globals(picklers: Iterable[Pickler], sent: Collection[Key]) -> tuple[Key, ...]:
-    modules = sorted({module for each in picklers for module in each.searched})
-    return tuple(
-        (module, name) for module in modules for name in list(vars(sys.modules[module])) if name[0] != "_" and (module, name) not in sent
-    )
+def deleted_globals(top: Top | None) -> tuple[Key, ...]:
+    known = sent_globals.union(("__main__", name) for name in (top.ids if top else ()))
+    return tuple(sorted(key for key in known if _id_of(key) is None))
+
+
+def unsent_globals(picklers: Iterable[Pickler], sent: Collection[Key], top: Top | None) -> tuple[tuple[Key, str], ...]:
+    """After the top of the script, those that the program has assigned since. A library may call a function that reads one."""
+    searched = {module for each in picklers for module in each.searched}
+    unsent = []
+    for module in sorted(searched | ({"__main__"} if top else set())):
+        ids = top.ids if top and module == "__main__" else {}
+        for name, value in list(vars(sys.modules[module]).items()):
+            is_other = ids[name] not in (id(value), 0) if name in ids else module in searched and name[0] != "_"
+            if is_other and (module, name) not in sent and not is_lazy(value):
+                kind = type(value)
+                is_own = module in searched and is_user_class(kind)
+                unsent.append(((module, name), kind.__name__ if kind.__module__ == "builtins" else OWN_OBJECT if is_own else ""))
+    return tuple(unsent)
 
 
 def _id_of(key: Key) -> int | None:
@@ -128,7 +159,7 @@ class PlainFunction:
         values = [function, *(_value_of(each.key) for members, _ in (script.groups if script else ()) for each in members)]
         self._functions = [value for value in values if not is_atom(value)]
         self._is_plain = all(
-            type(each) is types.FunctionType and not _has_state(each) and not may_look_up_globals(names_in(each.__code__)[0])
+            type(each) is types.FunctionType and not _has_state(each) and not may_look_up_globals(names_in(each.__code__))
             for each in self._functions
         )
         if not self._is_plain:
@@ -139,28 +170,53 @@ class PlainFunction:
         parts: list[object] = []
         for each in self._functions:
             parts += each.__code__, each.__defaults__, _has_state(each), *(each.__kwdefaults__ or {}).values()
-            parts += map(each.__globals__.get, names_in(each.__code__)[0])
+            parts += map(each.__globals__.get, names_in(each.__code__))
         return parts
 
     def is_still(self, function: object) -> bool:
         if not self._is_plain or function is not self._functions[0] or self._modules != len(sys.modules):
             return False
         parts = self._current_parts()
-        return len(parts) == len(self._parts) and all(map(operator.is_, parts, self._parts, strict=True))
+        return len(parts) == len(self._parts) and all(map(operator.is_, parts, self._parts))
 
 
-def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -> list[Group]:
+def _dump_alone(key: Key, dump: Dumper, top: Top | None) -> Dump:
+    name, value = key[1], _value_of(key)
+    if top is None or key[0] != "__main__":
+        return dump([value], [key], Pickler)
+    if not top.is_unchanged(name, value):
+        try:
+            return dump([value], [key], Pickler)
+        except UnpicklableError:
+            # Using a connection changes it, and the worker has its own.
+            if not top.seems_unchanged(name, value) and not top.script.is_filled_lazily((name,)):
+                raise
+    survey: Any = dump([value], [key], Surveyor)
+    return dump([value], [key], Pickler) if survey.pickler.has_shared_memory else survey
+
+
+def _groups_of(members: list[Global], dump: Dumper) -> list[Group]:
+    own = [each for each in members if not each.is_from_top]
+    if not own or len(members) == 1:
+        return [(members, own[0].alone if own else None)]
+    try:
+        return [(members, dump([_value_of(each.key) for each in members], [each.key for each in members], Pickler))]
+    except UnpicklableError:
+        if len(own) == len(members):
+            raise
+    return [([each for each in members if each.is_from_top], None), *_groups_of(own, dump)]
+
+
+def gather(needs: Sequence[Key], dump: Dumper, top: Top | None) -> list[Group]:
     """These globals and those that they need, in the order in which a worker loads them."""
     found: dict[Key, Global] = {}
     waiting = list(needs)
     for key in waiting:
-        if key not in found and key != IMPORTED:
+        if key not in found and _id_of(key) is not None:
             value = _value_of(key)
-            alone = dump([value], [key])
-            uses: Any = alone.pickler.uses()
             is_object = not is_atom(value) and not isinstance(value, type | types.FunctionType | CachedFunction)
-            found[key] = Global(key, uses, origin_of(value) if is_object else None, alone)
-            waiting += (*uses.needs, *_partners_of(key, alone))
+            new = found[key] = Global(key, origin_of(value) if is_object else None, _dump_alone(key, dump, top))
+            waiting += (*new.alone.pickler.needs(), *_partners_of(new), *_held_by(new, top))
     sent_globals.update(found)
     groups: dict[Key, list[Key]] = {key: [key] for key in found}
 
@@ -170,8 +226,8 @@ def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -
 
     for pair in _sharing_pairs(found):
         merge(pair)
-    optional = {(key, each) for key in found for each in found[key].uses.needs if each != IMPORTED}
-    required = {(key, each) for key in found for each in found[key].alone.pickler.references}
+    optional = {(key, each) for key in found for each in found[key].alone.pickler.needs()}
+    required = {(key, each) for key in found if not found[key].is_from_top for each in found[key].alone.pickler.references}
     order = list(dict.fromkeys(members[0] for members in groups.values()))
     # Loading an object can run the code of its class, so what that code reads comes first, where no cycle prevents it.
     while required:
@@ -188,7 +244,4 @@ def gather(needs: Sequence[Key], dump: Callable[[list[Any], list[Key]], Dump]) -
         if (weakest := min(cycle - needed, default=None)) is None:
             merge([user for user, _ in cycle])
         optional = {edge for edge in optional if edges[edge] != weakest}
-    return [
-        ([found[key] for key in keys], found[keys[0]].alone if len(keys) == 1 else dump([_value_of(key) for key in keys], keys))
-        for keys in map(groups.__getitem__, order)
-    ]
+    return [group for first in order for group in _groups_of([found[key] for key in groups[first]], dump)]

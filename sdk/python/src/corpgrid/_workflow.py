@@ -1,5 +1,7 @@
 """Runs the commands of a workflow as jobs of one shard, in copies of its folder, and puts their files into that folder."""
 
+from __future__ import annotations
+
 import base64
 import contextlib
 import functools
@@ -266,7 +268,7 @@ class Workflow:
 
 
 def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, folder: Path) -> None:
-    """Creates a file or folder below `folder`. The filter `data` of `TarFile.extract` would allow links.
+    """Creates a file or folder below `folder`. Python before 3.10.12 and 3.11.4, as in Debian 12, has no filters for `TarFile.extract`.
 
     It gets the present time, because the workflow compares the times of files, and the device's clock may differ.
     """

@@ -143,16 +143,14 @@ STATE = {
         PRICES,
     ),
     "secret value": Program(
-        "import prices\nprices.TOKEN = 'abcd1234efgh'\nassert run(prices.get, 'TOKEN') is None",
-        PRICES,
-        r"prices\.TOKEN: it looks like a secret",
+        "import prices\nprices.TOKEN = 'abcd1234efgh'\nrun(prices.get, 'TOKEN')", PRICES, r"prices\.TOKEN was not sent.*a secret"
     ),
     "value that cannot be pickled": Program(
-        "import prices, threading\nprices.HANDLE = threading.Lock()\nrun(abs, 1)", PRICES, r"prices\.HANDLE: it cannot be pickled"
+        "import prices, socket\nprices.HANDLE = socket.socket()\nrun(prices.get, 'HANDLE')",
+        PRICES,
+        r"HANDLE was not sent.*pickled",
     ),
-    "environment variable": Program(
-        "import os\nos.environ['MODE'] = 'fast'\nIMPORT\nrun(os.getenv, 'MODE')", differs=r'variable MODE.*env=\{"MODE"'
-    ),
+    "environment variable": Program("import os\nos.environ['MODE'] = 'fast'\nIMPORT\nprint(run(os.getenv, 'MODE'))"),
     "environment variable in env": Program(
         "import os\nos.environ['MODE'] = '{index} $x'\nprint(run(os.getenv, 'MODE', env={'MODE': os.environ['MODE']}))"
     ),
@@ -166,9 +164,11 @@ STATE = {
             logging.getLogger("noisy.part").warning("hidden")
         run(work)
     """),
-    "log file": Program(
-        "import logging\nlogging.basicConfig(filename='run.log')\nrun(logging.error, 'lost?')", differs=r"(?s)log file .*run\.log.*lost\?"
-    ),
+    "log file": Program("""
+        import logging
+        logging.basicConfig(filename="run.log", format="%(levelname)s %(message)s")
+        if __name__ == "__main__": run(logging.error, "kept")
+    """),
     "warning filters": Program("""
         import warnings
         class Odd(UserWarning): pass
@@ -268,14 +268,19 @@ FILES = {
             "lab/d/t.csv": "1",
         },
     ),
-    "missing file": Program("run(Path('data/a.txt').read_text)", DATA, r"not sent to the workers.*files="),
-    "search in a folder that was not sent": Program(
-        "def find(): return list(Path('data').glob('*.txt'))\nrun(find)", DATA, r'found no data/\*\.txt.*files=\["data"\]'
+    "missing file": Program("print(run(Path('data/a.txt').read_text))", DATA),
+    "search in a folder that was not sent": Program("def find(): return list(Path('data').glob('*.txt'))\nprint(run(find))", DATA),
+    "file that the top reads": Program(
+        """
+        TEXT = (Path(__file__).parent / "data/a.txt").read_text()
+        if __name__ == "__main__": print(run(eval, "__import__('__main__').TEXT"))
+        """,
+        DATA,
     ),
     "secret file in a folder": Program(
-        "def find(): return Path('data/credentials.json').exists()\nassert not run(find, files='data')",
+        "def find(): return Path('data/credentials.json').exists()\nrun(find, files='data')",
         {**DATA, "data/credentials.json": "{}"},
-        r"will not have \S*credentials\.json",
+        r"found no data/credentials\.json",
     ),
     "outputs": Program(
         f"{SAVE}\nwith Executor(outputs='out') as pool: list(pool.map(save, [f'out/{{n % 3}}/{{n}}.txt' for n in range(200)]))"
@@ -288,13 +293,19 @@ FILES = {
     ),
     "equal outputs of two calls": Program(f"{SAVE}\nwith Executor(outputs='*.txt') as pool: list(pool.map(save, ['a.txt'] * 2))"),
     "different outputs of two calls": Program(
-        f"{SAVE}\nwith Executor(outputs='a.txt') as pool: list(pool.map(save, ['a.txt'] * 2, 'xy'))", differs="also written by another call"
+        f"{SAVE}\nimport concurrent.futures\ngate = concurrent.futures.Future()\nwith Executor() as pool:\n"
+        "    calls = [pool.submit(lambda text, _: save('a.txt', text), text, gate) for text in 'xy']\n"
+        "    gate.set_result(0), [call.result() for call in calls]",
+        differs="also written by another call",
     ),
     "file that is named exactly": Program(f"{SAVE}\nrun(save, 'data/a.txt', files='data', outputs='data/a.txt')", DATA),
     "file that is not named exactly": Program(f"{SAVE}\nrun(save, 'data/a.txt', outputs='data')", DATA, "would replace a file of yours"),
     "importable output": Program(f"{SAVE}\nrun(save, 'json.py', outputs='.')", differs="device is not trusted"),
-    "uncollected file": Program(f"{SAVE}\nrun(save, 'out/1.txt')", differs=r'wrote out/1\.txt.*outputs=\["out"\]'),
-    "uncollected change": Program(f"{SAVE}\nrun(save, 'data/a.txt', files='data')", DATA, r'outputs=\["data/a\.txt"\]'),
+    "output by default": Program(f"{SAVE}\nrun(save, 'out/1.txt')"),
+    "output at an absolute path": Program(f"{SAVE}\nrun(save, Path('out/1.txt').resolve())"),
+    "output of a subprocess": Program("import os\nPath('out').mkdir()\nprint(run(os.system, 'echo 1 > out/1.txt'))"),
+    "file in /tmp": Program(f"{SAVE}\nrun(save, '/tmp/results/1.txt')", differs=r"cannot arrive here: /tmp/results/1\.txt"),
+    "change of an input": Program(f"{SAVE}\nrun(save, 'data/a.txt', files='data')", DATA, r'outputs=\["data/a\.txt"\]'),
 }
 
 PROGRAMS = {**CALLS, **STATE, **CODE, **FILES}

@@ -39,33 +39,38 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(expression: str, **options: object) -> tuple[str, list[str]]:
-    """The value, and the files that the messages recommend."""
+    """The value, and the files that an error recommends."""
     env = {**os.environ, "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
     command = [sys.executable, "main.py", json.dumps(options), expression]
     ended = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
-    assert ended.returncode == 0, ended.stderr
-    return ended.stdout.strip(), [name for names in re.findall(r"files=(\[.*?\])", ended.stderr) for name in json.loads(names)]
+    advised = [name for names in re.findall(r"files=(\[.*?\])", ended.stderr) for name in json.loads(names)]
+    assert (ended.returncode, bool(ended.stderr)) == (int(bool(advised)), bool(advised)), ended.stderr
+    return ended.stdout.strip(), advised
+
+
+def test_sqlite_without_its_log_runs_again_with_it() -> None:
+    assert run(COUNT, files=["data/shop.db"], outputs=[]) == ("2", [])
 
 
 @pytest.mark.parametrize(
-    ("expression", "durable"), [(COUNT, True), (COUNT, False), ("next(grid.map(count, [0], detach=uuid.uuid4().hex))", True)]
+    ("expression", "durable", "printed"), [(COUNT, False, "1"), ("next(grid.map(count, [0], detach=uuid.uuid4().hex))", True, "")]
 )
-def test_sqlite_without_its_log_is_named_and_the_advice_works(expression: str, durable: bool) -> None:
-    assert run(expression, durable=durable, files=["data/shop.db"]) == ("1", ["data/shop.db-wal"])
-    assert run(expression, durable=durable, files=["data/shop.db", "data/shop.db-wal"]) == ("2", [])
+def test_a_call_that_cannot_run_again_raises_and_the_advice_works(expression: str, durable: bool, printed: str) -> None:
+    assert run(expression, durable=durable, files=["data/shop.db"], outputs=[]) == (printed, ["data/shop.db-wal"])
+    assert run(expression, durable=durable, files=["data/shop.db", "data/shop.db-wal"], outputs=[]) == ("2", [])
 
 
 def test_a_subprocess_of_a_later_call_misses_a_hidden_file_and_one_above_the_project() -> None:
     Path(".settings").write_text("hidden\n")
     Path("../rates.txt").write_text("above\n")
     expression = "[grid.submit(shell, line).result() for line in ('true', 'cat .settings ../rates.txt nowhere')][1]"
-    assert run(expression) == ("[]", ["../rates.txt", ".settings"])
-    assert run(expression, files=["../rates.txt"]) == ("['above']", [".settings"])
+    assert run(expression) == ("", ["../rates.txt", ".settings"])
+    assert run(expression, files=["../rates.txt"]) == ("", [".settings"])
     assert run(expression, files=["../rates.txt", ".settings"]) == ("['hidden', 'above']", [])
     assert run(expression, watch=False) == ("[]", [])
 
 
 def test_the_listing_of_a_subprocess_counts_and_that_of_the_worker_does_not() -> None:
-    assert run("grid.submit(shell, 'ls data').result()", files=["data/shop.db"]) == ("['shop.db']", ["data/shop.db-wal"])
-    Path("README.md").touch()
+    assert run("grid.submit(shell, 'ls data').result()", files=["data/shop.db"]) == ("['shop.db', 'shop.db-wal']", [])
+    Path("secrets.yaml").touch()
     assert run("grid.submit(importlib.metadata.version, 'packaging').result()", files=["data/shop.db"])[1] == []

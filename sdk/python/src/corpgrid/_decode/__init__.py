@@ -4,6 +4,8 @@ No byte chooses a function to call or a module to import: a tag selects one of t
 Time and memory are proportional to the number of bytes. Decision 0070 has the argument, and its limits.
 """
 
+from __future__ import annotations
+
 import collections
 import struct
 from typing import Any
@@ -86,7 +88,7 @@ def _read(data: bytes, at: int, depth: int, is_shown: bool) -> tuple[Any, int]:
         return "<a repeated object>", at
     try:
         value: Any = _BUILDERS[name](*items) if tag == "x" else _collection(tag, items)
-    except ResultError, ImportError:
+    except (ResultError, ImportError):
         if not is_shown:
             raise
         # The exception must arrive, so that it can be caught by its class.

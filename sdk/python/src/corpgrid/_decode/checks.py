@@ -1,10 +1,14 @@
 """The checks that builders apply to their parts. `decode` turns the ValueError into a ResultError."""
 
+from __future__ import annotations
+
 import importlib
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 Builders = dict[str, Callable[..., object]]
 
@@ -44,7 +48,7 @@ def require(condition: object, problem: str) -> None:
         raise ValueError(problem)
 
 
-def exact[T](value: Any, kind: type[T]) -> T:
+def exact(value: Any, kind: type[T]) -> T:
     """`value`, if it has exactly this type."""
     if type(value) is not kind:
         raise ValueError(f"a part is not of type {kind.__name__}")

@@ -92,7 +92,7 @@ class OwnCode:
         for name, folder in self._folders.items():
             found = dict(zip(range(MAX_UNIMPORTED_FILES + 1), _modules_below(folder), strict=False))
             if len(found) <= MAX_UNIMPORTED_FILES and name != "corpgrid":
-                for file in _not_ignored(folder, list(found.values())):
+                for file in not_ignored(folder, list(found.values())):
                     path = Path(*name.split("."), file.relative_to(folder)).as_posix()
                     if not _SECRET_NAME.search(path):
                         self.files.setdefault(path, file)
@@ -107,7 +107,7 @@ class OwnCode:
         found = list(itertools.islice(_data_below(folder), 10 * MAX_UNIMPORTED_FILES + 1))
         if len(found) > 10 * MAX_UNIMPORTED_FILES:
             self.problems[f"the data of {package}"] = "its folder has too many files to examine; name them in Executor(files=[...])"
-        found = _not_ignored(folder, found)
+        found = not_ignored(folder, found)
         room = MAX_DATA_BYTES
         for count, (size, file) in enumerate(sorted((file.stat().st_size, file) for file in found)):
             if is_secret_file(name := file.relative_to(folder).as_posix()):
@@ -141,7 +141,7 @@ class OwnCode:
             owners = self.owners_of(name)
             self.mentioned.update(owners)
             is_own = not any(not owner.is_editable for owner in owners) and not _SECRET_NAME.search(f"{name.replace('.', '/')}/")
-            if is_own and any(_not_ignored(place.parent, [place]) for place in self._locate(name) if self._is_own(name.partition(".")[0])):
+            if is_own and any(not_ignored(place.parent, [place]) for place in self._locate(name) if self._is_own(name.partition(".")[0])):
                 self._pending.append((name, False))
 
     def _is_own_uncached(self, top: str) -> bool:
@@ -293,7 +293,7 @@ def _data_below(folder: Path) -> Iterator[Path]:
                 yield entry
 
 
-def _not_ignored(folder: Path, files: list[Path]) -> list[Path]:
+def not_ignored(folder: Path, files: list[Path]) -> list[Path]:
     """The files that git does not ignore. In a repository that git cannot read, any of them may be ignored."""
     if not files or not any((parent / ".git").exists() for parent in (folder, *folder.parents)):
         return files

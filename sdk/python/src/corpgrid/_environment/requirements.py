@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import importlib
 import re
+import sys
 import warnings
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -130,11 +132,9 @@ def _script_header(file: Path) -> list[str]:
     match = re.search(r"^# /// script\n((?:#(?: .*)?\n)+)# ///$", "\n".join(line.rstrip() for line in _lines(file)), re.M)
     if match is None:
         raise _bad(f'{file} has no "# /// script" header', f"add one with `uv add --script {file} PACKAGE`")
-    import tomllib  # The command line imports this module with Python 3.10.
-
     try:
-        header = tomllib.loads(re.sub(r"(?m)^# ?", "", match[1]))
-    except ValueError as error:
+        header = importlib.import_module("tomllib" if sys.version_info >= (3, 11) else "tomli").loads(re.sub(r"(?m)^# ?", "", match[1]))
+    except (ValueError, ImportError) as error:
         raise _bad(f"the header of {file} cannot be read: {error}", 'write it as in: dependencies = ["numpy>=2"]') from None
     for setting in header.get("tool", {}).get("uv", {}):
         if setting in ("sources", "index") or f"--{setting}" in _SOURCES:

@@ -1,28 +1,35 @@
-"""Finds the files that `files=` names, and their places on a worker."""
+"""Finds the files that `files=` names or that calls have missed, and their places on a worker."""
 
 import contextlib
 import glob
 import os
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
-from .._errors import NotReproducibleWarning, warn
-from .._program.secrets import is_secret_file
+from .._environment.own_code import not_ignored
+from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
-from .._worker.patterns import literal_start
+from .._worker.patterns import is_cache, literal_start
+from .project import Listing
 from .record import MIRROR, Origin
 
 _MAX_FOLDERS = 1000
+_PROJECT_BYTES = 100 * 2**20
+_PROJECT_FILES = 10_000
+"""As for `corpgrid run`, a larger project is not sent whole."""
+_SCRIPT_FOLDER = ".script"
+"""Stands for that of a script outside the folders of the files."""
 _MAX_OUTPUT_BYTES = 64 * 2**20
 
 
 class Inputs:
-    def __init__(self, cwd: Path, files: Iterable[str], outputs: tuple[str, ...]) -> None:
+    def __init__(self, cwd: Path, files: Iterable[str], outputs: tuple[str, ...] | None) -> None:
         self._cwd = cwd
         self._files = tuple(files)
         self._outputs = outputs
-        self._warned: set[Path] = set()
+        self._added: frozenset[Path] = frozenset()
+        """The files and folders of the project, once a call has missed one."""
         self.origin = _origin_of(cwd, cwd, [cwd], [])
         """That of the last `place`."""
 
@@ -34,9 +41,8 @@ class Inputs:
             yield from (Path(os.path.normpath(self._cwd / each)) for each in found)
 
     def find(self, must_exist: bool = False) -> list[Path]:
-        """A folder gives its files, except hidden ones. It warns of those that look like secrets, and of links to folders."""
+        """A folder gives its files, except hidden ones, those that look like secrets, and links to folders."""
         found: set[Path] = set()
-        left: set[Path] = set()
         exact = {Path(os.path.normpath(self._cwd / given)) for given in self._files}
         starts = {Path(literal_start(path.as_posix())) for path in exact}
         for path in self._named(must_exist):
@@ -45,18 +51,37 @@ class Inputs:
                 path if path in exact else max(filter(path.is_relative_to, starts), key=lambda each: len(each.parts), default=path.parent)
             )
             for file in _below(path) if path.is_dir() else [path]:
-                is_secret = is_secret_file(file.relative_to(start).as_posix())
-                (found if file.is_file() and not is_secret else left).add(file)
-        if left := left - found - self._warned:
-            names = ", ".join(map(str, sorted(left)[:10]))
-            reason = "Links to folders, special files and what looks like a secret are sent only if files= names them exactly"
-            warn(f"the workers will not have {names}. {reason}.", NotReproducibleWarning)
-            self._warned |= left
-        return sorted(found.union(self._replaceable()))
+                if file.is_file() and not is_secret_file(file.relative_to(start).as_posix()):
+                    found.add(file)
+        return sorted(found.union(self._replaceable(), filter(Path.is_file, self._added)))
+
+    def add(self, missed: Collection[Path], was_returned: Callable[[Path], bool]) -> frozenset[Path]:
+        """Adds the files that `corpgrid run` would send, and those that earlier calls have returned. Returns all that were ever added."""
+        cwd, home = self._cwd, Path(os.path.expanduser("~"))
+        is_project = cwd not in (cwd.parent, home, *(home / name for name in ("Desktop", "Documents", "Downloads")))
+        if is_project and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
+            listing = Listing([str(cwd)])
+            sizes = {Path(file): version[0] for file, version in listing.files.items()}
+            files = {*not_ignored(cwd, [*sizes]), *filter(was_returned, sizes)}
+            beside = {path.parent for path in missed}.union(missed)
+            for narrower in ({file for file in files if file.parent in beside}, files.intersection(missed)):
+                if len(files) > _PROJECT_FILES or sum(map(sizes.__getitem__, files)) > _PROJECT_BYTES:
+                    files = narrower
+            folders = {*map(Path, listing.folders)}
+            folders = folders if len(folders) <= _MAX_FOLDERS else folders & beside
+            self._added |= {path for path in files | folders if self._may_add(path)}
+        return self._added
+
+    def _may_add(self, path: Path) -> bool:
+        name = path.relative_to(self._cwd).as_posix()
+        is_linked_out = not path.resolve().is_relative_to(self._cwd.resolve())
+        return not (
+            is_linked_out or is_cache(str(self._cwd), name) or is_secret_file(name) or (path.is_file() and has_secret_content(path))
+        )
 
     def _replaceable(self) -> Iterator[Path]:
         """A call may append to a file that `outputs` names exactly, or update it, so it needs the present content."""
-        for name in self._outputs:
+        for name in self._outputs or ():
             path = self._cwd / name
             with contextlib.suppress(OSError):
                 if path.is_file() and path.stat().st_size <= _MAX_OUTPUT_BYTES and not is_secret_file(name) and "/." not in f"/{name}":
@@ -66,16 +91,12 @@ class Inputs:
         """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets."""
         cwd, files = self._cwd, self.find()
         code = {file.parents[path.count("/")] for path, file in own_files.items()}
-        if not files and not self._files and not self._outputs:
-            self.origin = _origin_of(cwd, cwd, [cwd, *code], own_files.values())
-            return Layout(), {}, {}
         main = getattr(sys.modules.get("__main__"), "__file__", None)
         script = Path(os.path.abspath(main)).parent if main else cwd
         named = list(self._named(False))
         folders = [cwd, *([script] if any(path.is_relative_to(script) for path in named) else [])]
         base = Path(os.path.commonpath([*folders, *(path if path.is_dir() else path.parent for path in named)]))
         top = Path() if {base, *code} == {cwd} else Path(MIRROR)
-        self.origin = _origin_of(cwd, base, [*code, base.parent] if top.name else [cwd], [*files, *own_files.values()])
 
         def place_of(path: Path) -> str:
             return (top / path.relative_to(base)).as_posix()
@@ -85,25 +106,30 @@ class Inputs:
         }
         roots = {path for path in (*folders, *named) if path != path.parent}
         outermost = [(str(path), place_of(path)) for path in sorted(roots) if roots.isdisjoint(path.parents)]
-        layout = Layout(place_of(cwd), outermost, self._outputs, self._folders_for_outputs(named))
+        translates = bool(self._files or self._outputs or self._added)
+        beside = place_of(script) if script.is_relative_to(base) else _SCRIPT_FOLDER
+        made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added)]
+        names = sorted({Path(os.path.relpath(folder, cwd)).as_posix() for folder in made})
+        layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
+        sent = {*files, *own_files.values(), *made}
+        sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
+        origin = _origin_of(cwd, base, [*code, base.parent] if top.name else [cwd], sent)
+        self.origin = origin._replace(places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], translates=translates)
         return layout, {place_of(file): file for file in files}, {path: target for path, target in links.items() if path not in own_files}
 
-    def _folders_for_outputs(self, named: list[Path]) -> list[str]:
+    def _folders_for_outputs(self, named: list[Path]) -> list[Path]:
         """Calls expect the folders that the program has made, even if they are empty."""
-        starts = [self._cwd / literal_start(pattern) for pattern in self._outputs]
+        starts = [self._cwd / literal_start(pattern) for pattern in self._outputs or ()]
         folders = [next(each for each in (start, *start.parents) if each.is_dir()) for start in starts]
         for folder in (folders := list(dict.fromkeys(folders))):
             if len(folders) > _MAX_FOLDERS:
-                fix = "Create a folder in the call before writing to it"
-                warn(f"outputs= covers over {_MAX_FOLDERS} folders, and the workers may lack some. {fix}.", NotReproducibleWarning)
                 break
             if folder != self._cwd or folder in starts:
                 folders += _subfolders(folder)
         sent = [each for each in named if each.is_dir()]
         for folder in sent:
             sent += _subfolders(folder)
-        folders += sent
-        return sorted({Path(os.path.relpath(folder, self._cwd)).as_posix() for folder in folders})
+        return folders + sent
 
 
 def _origin_of(cwd: Path, mirrored: Path, tops: list[Path], sent: Iterable[Path]) -> Origin:

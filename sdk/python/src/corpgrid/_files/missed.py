@@ -1,112 +1,208 @@
-"""Reads the record of an executor's job from time to time, and tells the user which files its calls have missed."""
+"""Finds the files of this machine that calls have missed, from their workers' reports and their sandboxes' records."""
 
+import contextlib
+import glob
+import itertools
 import json
-import math
 import os
 import subprocess
-import threading
-import time
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._console import notice
-from .._errors import FileWarning, warn
+from .._decode import decode, malformed
+from .._errors import GridError, NotReproducibleError, OutputError, ResultError
 from .._options import Options
-from .._worker.patterns import literal_start, matches
-from .outputs import PRIVATE_FIX, Outputs
-from .record import Miss, MissFinder, Origin, delay_of, named, notes_on, time_zone_note
+from .._outcomes import Record
+from .._worker.messages import Outcome
+from .._worker.patterns import found_by, is_cache, literal_start
+from .local_disk import LocalDisk
+from .record import Miss, MissFinder, Origin, delay_of, named, notes_on
 
-_PAUSE_SECONDS = 5
-_LEASE_SECONDS = 6
-"""With `durable=False`, the record of a call arrives when its lease ends."""
 _MAX_ADVISED = 8
+_MAX_MATCHES = 1_000_000
+_RECORDS_PER_PAGE = 100
+
+REPEAT = GridError("REPEAT", "The call has missed a file that the next job has.")
+
+
+class _Report(NamedTuple):
+    searches: Sequence[tuple[str, int | None]] = ()
+    strays: Sequence[str] = ()
+    discarded: Sequence[str] = ()
+
+
+def _report_of(record: Record) -> _Report:
+    with contextlib.suppress(TypeError, ValueError):
+        report = _Report(*decode(record.report)) if record.report else _Report()
+        texts = [*(pattern for pattern, _ in report.searches), *report.strays, *report.discarded]
+        if all(type(text) is str for text in texts) and all(type(count) in (int, type(None)) for _, count in report.searches):
+            return report
+    raise malformed("its report of files is invalid")
 
 
 class MissedFiles:
-    def __init__(self, read: Callable[[], Mapping[str, Any] | None], origin: Origin, outputs: Outputs, options: Options) -> None:
-        self._read = read
-        self._finder = MissFinder(origin)
-        self._outputs = outputs
+    """For one job."""
+
+    def __init__(
+        self, get: Callable[[str], Any], origin: Origin, options: Options, add: Callable[[set[Path]], frozenset[Path]] | None = None
+    ) -> None:
+        """`get` reads a route of the job. `add` gives later jobs the files that it can, and returns these; None if no call may repeat."""
+        self._get = get
+        self._origin = origin
         self._options = options
-        self.sent_at = math.inf
-        """When the last call was sent, by the wall clock."""
-        self._lock = threading.Lock()
-        self._complete_at: float | None = None
-        """When the record has all delivered calls. None if it was read since."""
-        self._due_at = -math.inf
+        self._add = add
+        self._disk = LocalDisk(options.cwd)
+        main = getattr(sys.modules.get("__main__"), "__file__", None)
+        self._script = Path(os.path.abspath(main)) if main else options.cwd
+        self._explained: set[Path] = {self._script}
+        """The paths whose absence from a record means nothing: workers have reported them, or written their own."""
+        self._searched: set[tuple[Path, bool]] = set()
+        """The folders in which Python code has searched, each with whether it went deeper. A record lacks the patterns."""
+        self._spoiled: dict[object, GridError] = {}
+        """By device. A worker that has gone on without a file may have kept a wrong value for its later calls."""
+        self._records: tuple[int, Any] | None = None
+        self.needs_new_workers = False
         self._has_failed = False
-        self._delay: str | None = None
+        self._sent_at = 0.0
+
+    def next_results(self) -> None:
+        """The records that were read so far may lack the shards of these."""
+        self._records = None
+
+    def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
+        """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
+        device = result.get("device")
+        self._sent_at = sent_at
+        if not any(record.report for record in records):
+            return [self._spoiled.get(device)] * len(records)
+        try:
+            reports = [*map(_report_of, records)]
+        except ResultError as error:
+            return [error] * len(records)
+        discarded = {self._path_of(name) for report in reports for name in report.discarded}
+        self._explained |= discarded
+        own = [[miss for miss in self._searched_for(report, sent_at) if miss.path not in discarded] for report in reports]
+        reported = {miss.path for misses in own for miss in misses}
+        shared = [miss for miss in self._recorded(result, sent_at) if miss.path not in reported]
+        if not self._options.durable:
+            self._explained |= reported
+        verdicts = []
+        for record, report, misses in zip(records, reports, own, strict=True):
+            verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report.strays)
+            if verdict is not None and type(verdict) is not OutputError and (record.outcome != Outcome.RAISED or report.discarded):
+                self._spoiled[device] = verdict
+            self.needs_new_workers |= verdict is REPEAT or bool(self._spoiled)
+            verdicts.append(verdict)
+        return verdicts
 
     def delivered(self, error: BaseException | None) -> None:
         """A call has ended, perhaps with an error that the sandbox caused."""
         self._has_failed |= isinstance(error, OSError | subprocess.SubprocessError) and not isinstance(error, FileNotFoundError)
-        if self._options.watch:
-            self._complete_at = time.monotonic() + (0 if self._options.durable else _LEASE_SECONDS)
 
-    def seconds_to_check(self) -> float:
-        return math.inf if self._complete_at is None else max(0, self._due_at - time.monotonic())
-
-    def check(self, is_last: bool = False) -> None:
-        """Reads the record after the first call and the last one, and between them so rarely that it takes 2 % of the time."""
-        with self._lock:
-            start = time.monotonic()
-            if self._complete_at is not None and (is_last or start >= self._due_at):
-                self._complete_at = self._complete_at if start < self._complete_at else None
-                record = self._read()
-                self._due_at = start + max(_PAUSE_SECONDS, 50 * (time.monotonic() - start))
-                if record is not None:
-                    self._report(record)
-            if is_last and self._delay and self._options.progress:
-                notice(f"{self._delay}; Executor(watch=False) saves that time")
-
-    def _report(self, record: Mapping[str, Any]) -> None:
-        self._delay = delay_of(record)
+    def finish(self, record: Mapping[str, Any] | None) -> GridError | None:
+        """Takes the record of the whole job. With `durable=False`, it may show a miss whose call has been delivered."""
+        if record is None or not self._options.watch:
+            return None
         for text in notes_on(record, self._has_failed):
             notice(text)
-        if "TZ" not in {*self._options.env, *(self._options.job or {}).get("env", ())} and (zone := time_zone_note(record)):
-            notice(zone)
-        for (how, is_private, is_doubtful), names in self._grouped(self._finder.new_misses(record, self.sent_at)).items():
-            text = _describe(how, is_private, names)
-            try:
-                notice(text) if is_doubtful else warn(text, FileWarning)
-            except Warning:
-                # The program has made warnings errors. Ending the job would tell the grid that the file exists.
-                notice(f"warning: {text}")
+        if self._options.progress and (delay := delay_of(record)):
+            notice(f"{delay}; Executor(watch=False) saves that time")
+        if self._options.durable or self._spoiled:
+            return None
+        misses = [miss for miss in self._counted(record["observations"], self._sent_at) if miss.how != "created"]
+        return self._error_for(misses) if misses else None
 
-    def _grouped(self, misses: list[Miss]) -> dict[tuple[str, bool, bool], list[str]]:
-        groups: dict[tuple[str, bool, bool], list[str]] = {}
-        if not misses:
-            return groups
+    def _path_of(self, name: str) -> Path:
+        return Path(os.path.normpath(self._options.cwd / name))
+
+    def _searched_for(self, report: _Report, sent_at: float) -> Iterator[Miss]:
+        """It looks only in and beside the project, because the device chose the patterns."""
         cwd = self._options.cwd
-        patterns = self._options.outputs
-        # The worker itself looks for the outputs, and removes those that it has delivered.
-        made = {cwd / literal_start(pattern) for pattern in patterns}
-        made.update(each for file in list(self._outputs.written) for each in (file, *file.parents))
-        for path, how, is_private in sorted(misses, key=lambda miss: miss.how in ("companion", "listed")):
-            # The worker reports the searches of Python code with their patterns, which the record lacks.
-            is_searched = how in ("companion", "listed") and path.parent in self._outputs.searched
-            if path in made or (is_searched and how == "listed") or not self._outputs.is_first_report(path):
-                continue
-            name = Path(os.path.relpath(path, cwd)).as_posix()
-            is_setting = how == "system" or (how == "home" and is_private)
-            is_doubtful = is_searched or is_setting or how in ("listed", "created") or any(matches(pattern, name) for pattern in patterns)
-            groups.setdefault((how, is_private, is_doubtful), []).append(str(path) if is_setting else name)
-        return groups
+        for pattern, count in report.searches:
+            with contextlib.suppress(OSError, ValueError):
+                is_absolute = os.path.isabs(pattern)
+                start = literal_start(pattern)
+                folder = self._path_of(start)
+                allowed = [each for each in (cwd, self._script.parent, cwd if is_absolute else cwd.parent) if each != each.parent]
+                if not any(map(folder.is_relative_to, allowed)) or not self._disk.find(folder):
+                    continue
+                if start != pattern:
+                    self._searched.add((folder, "/" in pattern[len(start) + 1 :]))
+                found = [*map(Path, itertools.islice(found_by(os.path.join(glob.escape(str(cwd)), pattern)), _MAX_MATCHES))]
+                # Another process may have sent the files of a detached map.
+                for path in found if count is None or len(found) > count else ():
+                    if (is_absolute or path not in self._origin.sent) and self._is_missed(path, sent_at):
+                        yield Miss(path, "absolute" if is_absolute else "relative", self._disk.is_private(path))
+
+    def _is_missed(self, path: Path, sent_at: float) -> bool:
+        """A file that is newer than the call would have been missing in a pool too."""
+        status, cwd = path.stat(), self._options.cwd
+        is_ignored = path.is_relative_to(cwd) and is_cache(str(cwd), path.relative_to(cwd).as_posix())
+        return min(status.st_mtime, status.st_ctime) <= sent_at and not is_ignored
+
+    def _recorded(self, result: Mapping[str, Any], sent_at: float) -> list[Miss]:
+        """What libraries and subprocesses have missed in a shard."""
+        if not (self._options.watch and self._options.durable):
+            return []
+        shard = result["shard"]
+        if self._records is None or not 0 <= shard - self._records[0] < _RECORDS_PER_PAGE:
+            self._records = shard, self._get(f"/records?from={shard}")
+        attempts = [
+            each for each in self._records[1] if (each["shard"], each["device"], each["failed"]) == (shard, result["device"], False)
+        ]
+        fields = ("kind", "subject", "detail", "failed")
+        observations = [dict(zip(fields, (*each, False), strict=True)) for attempt in attempts for each in attempt["observations"]]
+        return [*self._counted(observations, sent_at)]
+
+    def _counted(self, observations: list[Any], sent_at: float) -> Iterator[Miss]:
+        """As for `corpgrid run`, the machine's software and the hidden files of the home do not count."""
+        for miss in MissFinder(self._origin).new_misses({"observations": observations}, sent_at) if observations else ():
+            path = miss.path
+            is_listed = miss.how in ("companion", "listed")
+            is_searched = is_listed and any(path.parent == top or (deep and path.is_relative_to(top)) for top, deep in self._searched)
+            is_setting = miss.how == "system" or (miss.how == "home" and "/." in path.as_posix())
+            with contextlib.suppress(OSError):
+                if not (is_searched or is_setting or path in self._explained) and self._is_missed(path, sent_at):
+                    yield miss
+
+    def _judge(self, misses: list[Miss], strays: Sequence[str]) -> GridError | None:
+        cwd, origin = self._options.cwd, self._origin
+        # Until the workers have files, an absolute path of the project stays as it is, and leads elsewhere.
+        moved = [name for name in strays if os.path.isabs(name) and Path(name).is_relative_to(cwd) and not origin.translates]
+        if self._add is not None and (misses or moved):
+            added = self._add({miss.path for miss in misses} | ({cwd} if moved else set()))
+            if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
+                return REPEAT
+        # If a call has created a file that this machine has, its delivery decides.
+        if misses := [miss for miss in misses if miss.how != "created"]:
+            return self._error_for(misses)
+        if strays:
+            message = f"A call has deleted a file, or written outside the working directory, which cannot arrive here: {named(strays)}."
+            fix = "Write below the working directory, and use `tempfile` for scratch files. With outputs=[...], other changes are ignored."
+            return OutputError("OUTPUT_REFUSED", message, fix=fix)
+        return None
+
+    def _error_for(self, misses: list[Miss]) -> GridError:
+        names = {miss: Path(os.path.relpath(miss.path, self._options.cwd)).as_posix() for miss in misses}
+        public = [name for miss, name in names.items() if not miss.is_private]
+        # A pattern or a folder leaves out files that are hidden or look secret.
+        advised = sorted(set(public) if len(public) <= _MAX_ADVISED else set(map(_pattern_for, public)))
+        listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())
+        path = ", and open them by these relative paths" if any(miss.how in ("absolute", "home") for miss in misses) else ""
+        fix = f"To send your files, add Executor(files={listed}){path}."
+        if not public:
+            fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
+        return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
 
 
-def _describe(how: str, is_private: bool, names: list[str]) -> str:
-    action = "listed a folder without" if how in ("companion", "listed") else "found no"
-    text = f"a call {action} {named(names)} on its worker."
-    if how == "system":
-        return f"{text} Your machine has it."
-    if is_private:
-        return f"{text} {PRIVATE_FIX}"
-    # A pattern or a folder leaves out files that are hidden or look secret.
-    advised = sorted(names if len(names) <= _MAX_ADVISED else set(map(_pattern_for, names)))
-    listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())
-    path = ", and open them by these relative paths" if how in ("absolute", "home") else ""
-    return f"{text} To send your files, add Executor(files={listed}){path}."
+def with_cause(miss: GridError, raised: BaseException | None) -> GridError:
+    """A copy for one call, which shows what that call has raised."""
+    error = type(miss)(miss.code, miss.message, path=miss.path, fix=miss.fix)
+    error.__cause__ = raised
+    return error
 
 
 def _pattern_for(name: str) -> str:

@@ -1,22 +1,17 @@
 """Finds the files of this machine that a job's record shows as missed (contract/agent/watch-record.ts).
 
-The record comes from machines that may lie, so it only ever causes a message.
+The record comes from machines that may lie, so it only ever causes an error, or sends what `Inputs.add` allows.
 """
 
 import contextlib
-import hashlib
 import os
 import re
 import sys
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
-from .._environment.own_code import main_sources
 from .._file_patterns import shared_pattern
-from .._program.imports import loaded_sources
-from .._scan_cache import read_scans, write_scans
 from .local_disk import LocalDisk
 
 MIRROR = ".corpgrid-files"
@@ -35,6 +30,8 @@ class Origin(NamedTuple):
     places: Sequence[tuple[str, Path]]
     """The starts of paths in a record, each with a local folder that it may stand for."""
     sent: Set[Path] = frozenset()
+    """Files and folders."""
+    translates: bool = False
 
 
 class Miss(NamedTuple):
@@ -156,28 +153,6 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
         yield "a worker used too many paths to check them all, so it may have missed a file without a warning"
     if "hidden" in subjects("incomplete", True):
         yield "a process of a worker could not be watched, so the files that it missed are not named"
-
-
-def time_zone_note(record: Mapping[str, Any]) -> str | None:
-    """None unless a worker has read the time zone, and this machine's is not UTC."""
-    if not (time.timezone or time.altzone) or not any(each["kind"] == "timeZone" for each in record["observations"]):
-        return None
-    if all(each["detail"] == "start" for each in record["observations"] if each["kind"] == "timeZone") and _is_repeated_guess():
-        return None
-    zone = os.environ.get("TZ") or os.path.realpath("/etc/localtime").partition("/zoneinfo/")[2] or "ZONE"
-    return f'a worker read the time zone, which is UTC on the grid. For yours, add Executor(env={{"TZ": "{zone}"}})'
-
-
-def _is_repeated_guess() -> bool:
-    """Python reads the time zone at every start. If the user's code does not use it, a package may, so only the first run gets the note."""
-    code = "\n".join([*main_sources(), *(source.decode(errors="replace") for source in loaded_sources().values())])
-    if not code or shared_pattern("usesLocalTime").search(code):
-        return False
-    program = [os.getcwd(), sys.argv[:1], re.findall(r"(?m)^[ \t]*(?:from|import) .*", code)]
-    key = hashlib.sha256(ascii(program).encode()).hexdigest()
-    if not (is_known := key in read_scans()):
-        write_scans({key: {}})
-    return is_known
 
 
 def delay_of(record: Mapping[str, Any]) -> str | None:

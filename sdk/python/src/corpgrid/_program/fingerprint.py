@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import hashlib
 import os
 import pickle
 import types
 import weakref
+import zlib
 from collections.abc import Callable
 from typing import Any
 
@@ -15,20 +17,26 @@ from .._worker.module_values import is_data, is_memmap, large_mapping_of
 
 
 class Fingerprint:
-    def __init__(self, value: object) -> None:
+    def __init__(self, value: object, is_deep: bool = False) -> None:
+        """`is_deep`: the objects of all libraries count by their content, as far as they can be pickled."""
         self.id = id(value)
+        self.size = 0
+        self.has_arrays = False
         self._hash = hashlib.sha256()
         self._identified: list[Callable[[], object]] = []
         """The objects that count by their address, which another object can get once they are freed."""
         try:
-            _Pickler(self).dump(value)
+            _Pickler(self, is_deep).dump(value)
         except Exception:
             self._hash = hashlib.sha256(b"%d" % self.identify(value))
         self.digest = self._hash.digest()
         del self._hash
 
     def write(self, data: Any) -> None:
-        self._hash.update(data if type(data) is bytes else pickle.PickleBuffer(data).raw())
+        data = data if type(data) is bytes else pickle.PickleBuffer(data).raw()
+        self.size += len(data)
+        # A checksum of a large array takes a fraction of the time.
+        self._hash.update(data if len(data) < 2**20 else b"%d %d" % (len(data), zlib.crc32(data)))
 
     def identify(self, value: object) -> int:
         try:
@@ -42,9 +50,10 @@ class Fingerprint:
 
 
 class _Pickler(pickle.Pickler):
-    def __init__(self, fingerprint: Fingerprint) -> None:
+    def __init__(self, fingerprint: Fingerprint, is_deep: bool) -> None:
         super().__init__(fingerprint, 5)
         self._fingerprint = fingerprint
+        self._is_deep = is_deep
 
     def reducer_override(self, value: Any) -> Any:
         if (mapping := large_mapping_of(value)) is not None:
@@ -52,7 +61,12 @@ class _Pickler(pickle.Pickler):
         if is_memmap(value):
             return int, (value.__array__(),)
         if value is int or is_data(value):
+            self._fingerprint.has_arrays |= type(value).__module__.startswith(("numpy", "pandas", "random", "array"))
             return NotImplemented
         if type(value) in (types.MethodType, types.BuiltinFunctionType):
             return int, (value.__qualname__, value.__self__)  # Each access to a method creates a new object.
+        if self._is_deep and not isinstance(value, type | types.FunctionType):
+            with contextlib.suppress(Exception):
+                if type(reduced := value.__reduce_ex__(5)) is tuple:
+                    return int, (type(value), *reduced[1:3], *(list(items or ()) for items in reduced[3:5]))
         return int, (self._fingerprint.identify(value),)

@@ -7,12 +7,12 @@ import os
 import re
 import sys
 import types
-from collections.abc import Callable, Iterator
-from importlib.machinery import SourceFileLoader
+from collections.abc import Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from typing import Any
 
 from .._worker.language import is_lazy
-from .._worker.module_values import ImportingLoader, Key, import_with, is_user_file, namespace_of, variables_of
+from .._worker.module_values import Key, is_user_file, namespace_of, variables_of
 from .fingerprint import Fingerprint
 
 records: dict[str, Imported] = {}
@@ -56,6 +56,11 @@ class Imported:
     def is_changed(self, key: Key, now: Fingerprint) -> bool:
         return key not in self.baseline or not self.baseline[key].matches(now)
 
+    def is_filled_lazily(self, key: Key) -> bool:
+        """Whether it was None, and a function of the module assigns it. A worker then makes its own connection or model."""
+        was_none = key in self.baseline and self.baseline[key].id == id(None)
+        return was_none and bool(re.search(rb"\bglobal [\w, ]*\b%s\b" % key[0].encode(), self.source))
+
     def take_baseline(self) -> Imported:
         self.baseline = {key: Fingerprint(value) for key, value in self.variables()}
         return self
@@ -82,20 +87,31 @@ def _finish(record: Imported) -> None:
             del record.baseline[key]
 
 
-def _import(module: types.ModuleType, run: Callable[[], None]) -> None:
-    record = None
-    with contextlib.suppress(OSError, KeyError):
-        record = Imported(module.__name__, module, is_exact=True)
-    run()
-    if record is not None:
-        # The import must not fail because of this. Without a record, the module is treated like one that was imported earlier.
-        with contextlib.suppress(Exception):
-            _finish(record)
+class _RecordingLoader(SourceFileLoader):
+    def exec_module(self, module: types.ModuleType) -> None:
+        record = None
+        with contextlib.suppress(OSError, KeyError):
+            record = Imported(module.__name__, module, is_exact=True)
+        super().exec_module(module)
+        if record is not None:
+            # The import must not fail because of this. Without a record, the module is treated like one that was imported earlier.
+            with contextlib.suppress(Exception):
+                _finish(record)
+
+
+class _Finder:
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: types.ModuleType | None = None) -> ModuleSpec | None:
+        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+            if hasattr(finder, "find_spec") and (spec := finder.find_spec(name, path, target)) is not None:
+                if type(spec.loader) is SourceFileLoader and is_user_file(spec.origin):
+                    spec.loader = _RecordingLoader(spec.loader.name, spec.loader.path)
+                return spec
+        return None
 
 
 def is_plainly_loaded(record: Imported) -> bool:
     """Other loaders, such as that of pytest, change the code."""
-    return type(namespace_of(record.module).get("__loader__")) in (SourceFileLoader, ImportingLoader)
+    return type(namespace_of(record.module).get("__loader__")) in (SourceFileLoader, _RecordingLoader)
 
 
 def record_of(name: str) -> Imported | None:
@@ -120,7 +136,5 @@ def loaded_sources() -> dict[str, bytes]:
 def watch() -> None:
     for name in sys.modules.keys() - {"__main__", "__mp_main__"}:
         record_of(name)
-    import_with(_import)
-
-
-initial_environment = dict(os.environ)
+    finders: list[Any] = sys.meta_path
+    finders.insert(finders.index(PathFinder) if PathFinder in finders else len(finders), _Finder())

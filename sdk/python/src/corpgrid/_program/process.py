@@ -1,83 +1,75 @@
-"""The logging, warning filters, `decimal` context and environment variables of the client's process."""
+"""The logging, environment variables and arguments of the client's process."""
 
 import contextlib
-import decimal
+import itertools
 import logging
 import os
 import re
 import sys
-from collections.abc import Collection, Iterable
+import time
+from collections.abc import Collection
 from pathlib import Path
 
-from .._environment.own_code import main_sources
 from .._file_patterns import shared_pattern
-from .._worker.messages import LoggerSetting, OutputSetting
-from .imports import Imported, initial_environment
+from .._worker.messages import LoggerSetting
+from .secrets import is_secret_variable
+
+_OF_THIS_PYTHON = re.compile(
+    r"PATH|HOME|SHELL|(PYTHON|PYTEST|PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|(DY)?LD_|XDG_|LC_|LANG|KMP_)\w*|MPLBACKEND|TZDIR"
+    r"|COLUMNS|LINES|\w*SSL_CERT_(FILE|DIR)|\w+_CA_(BUNDLE|CERTS)"
+)
+"""A worker has its own Python, home and locale."""
 
 
 def loggers() -> list[logging.Logger]:
     return [logging.root, *(each for each in list(logging.root.manager.loggerDict.values()) if isinstance(each, logging.Logger))]
 
 
-def logger_settings(problems: dict[str, str]) -> list[LoggerSetting]:
+def logger_settings() -> list[LoggerSetting]:
     """Of the loggers that differ from a new one."""
     settings = []
     for logger in loggers():
-        streams = [each for each in logger.handlers if isinstance(each, logging.StreamHandler)]
-        files = [each for each in streams if isinstance(each, logging.FileHandler) and each.baseFilename != os.path.abspath(os.devnull)]
-        consoles = [each for each in streams if getattr(each, "stream", None) in (sys.stdout, sys.stderr)]
-        for each in files:
-            problems[f"the log file {each.baseFilename}"] = "the calls' lines appear on stderr instead"
-        others = [each for each in logger.handlers if not isinstance(each, logging.NullHandler)]
-        outputs = [_output_of(each) for each in consoles or others[:1]]
+        handlers = [each for each in logger.handlers if not isinstance(each, logging.NullHandler)]
         is_root = logger is logging.root
-        if outputs or logger.level != (logging.WARNING if is_root else logging.NOTSET) or not logger.propagate or logger.disabled:
-            settings.append(LoggerSetting("" if is_root else logger.name, logger.level, logger.propagate, logger.disabled, outputs))
+        if handlers or logger.level != (logging.WARNING if is_root else logging.NOTSET) or not logger.propagate or logger.disabled:
+            level = min((each.level for each in handlers), default=None)
+            is_stdout = any(getattr(each, "stream", None) is sys.stdout for each in handlers)
+            settings.append(
+                LoggerSetting("" if is_root else logger.name, logger.level, logger.propagate, logger.disabled, level, is_stdout)
+            )
     return settings
 
 
-def _output_of(handler: logging.Handler) -> OutputSetting:
-    formatter = handler.formatter if type(handler.formatter) is logging.Formatter else logging.Formatter()
-    style = {logging.StrFormatStyle: "{", logging.StringTemplateStyle: "$"}.get(type(formatter._style), "%")
-    return OutputSetting(getattr(handler, "stream", None) is sys.stdout, handler.level, (formatter._fmt, formatter.datefmt, style))
+def variables(given: Collection[str]) -> dict[str, str | bool]:
+    """Through the filter of `corpgrid run`, and with True for a withheld one. `given` are the names of the job's own."""
+    prefix = os.path.join(sys.prefix, "")
+
+    def is_sent(name: str, value: str) -> bool:
+        is_of_machine = shared_pattern("machineVariable").search(name) or shared_pattern("machineAssignment").search(f"{name}={value}")
+        return not (name in given or is_of_machine or _OF_THIS_PYTHON.fullmatch(name) or value.startswith(prefix))
+
+    found = {**os.environ, "TZ": _time_zone()}
+    return {name: is_secret_variable(name, value) or value for name, value in sorted(found.items()) if is_sent(name, value)}
 
 
-def context_arguments(context: decimal.Context) -> tuple[object, ...]:
-    """The value of `Settings.decimal_context`. The flags are left out, because every calculation may set them."""
-    traps = [signal for signal, is_set in context.traps.items() if is_set]
-    return context.prec, context.rounding, context.Emin, context.Emax, context.capitals, context.clamp, None, traps
+def _time_zone() -> str:
+    """Its name, or else the rule at the end of its file, or else its present offset."""
+    if (given := os.environ.get("TZ", "/etc/localtime").removeprefix(":"))[:1] != "/":
+        return given
+    if named := re.search(r"/zoneinfo[^/]*/(?:posix/)?(.+)", os.path.realpath(given)):
+        return named[1]
+    with contextlib.suppress(OSError, IndexError, ValueError):
+        return Path(given).read_bytes().split(b"\n")[-2].decode("ascii")
+    hours, minutes = divmod(abs(offset := time.localtime().tm_gmtoff) // 60, 60)
+    return f"LOC{'-' if offset > 0 else '+'}{hours}:{minutes:02}"
 
 
-def is_unsent(name: str, given: Collection[str]) -> bool:
-    """Whether the workers lack this environment variable of the program, and have no value of their own for it."""
-    is_replaced = shared_pattern("providedVariable").search(name) or shared_pattern("sessionVariable").search(name)
-    return bool(os.environ.get(name)) and name not in given and not is_replaced
-
-
-def variables_read(records: Iterable[Imported], given: Collection[str]) -> list[str]:
-    """The unsent environment variables that the user's modules appear to read. A worker imports these modules again."""
-    names = set(os.environ)
-    read: set[str] = set()
-    for record in records:
-        if mentioned := {name for name in record.words & names if is_unsent(name, given)}:
-            code = re.sub(r"(?m)^[ \t]*#.*", "", record.source.decode(errors="replace"))
-            if shared_pattern("usesEnvironment").search(code):
-                read |= mentioned & {match[0] for match in shared_pattern("variableRead").finditer(code)}
-    return sorted(read)
-
-
-def variables_set(records: Iterable[Imported], given: Collection[str]) -> list[str]:
-    """The environment variables that the program has set. Libraries set some too, so the program or its .env file must mention the name."""
-    main = "\n".join(main_sources())
-    initial = dict(initial_environment)
-    try:
-        entries = Path("/proc/self/environ").read_bytes().split(b"\0")
-        initial = dict(os.fsdecode(entry).partition("=")[::2] for entry in entries)
-    except OSError:
-        for name in re.findall(r"""environ\[["'](\w+)["']\]\s*=(?!=)""", main):
-            initial.pop(name, None)
-    changed = [name for name, value in os.environ.items() if initial.get(name) != value and name not in given]
-    with contextlib.suppress(OSError):
-        main += Path(".env").read_text(errors="replace") if changed else ""
-    words = [set(re.findall(r"\w+", main)), *(record.words for record in records)] if changed else []
-    return [name for name in changed if not name.startswith("CORPGRID_") and any(name in each for each in words)]
+def arguments() -> list[str | None]:
+    """None for one that looks secret by itself, or as the value of its option."""
+    words = [str(each) for each in sys.argv]
+    found: list[str | None] = [*words[:1]]
+    for option, word in itertools.pairwise(words):
+        name, _, value = word.partition("=") if re.match(r"[\w.-]+=", word) else (option if option[:1] == "-" else "", "", word)
+        is_value = word[:2] != "--" or "=" in word
+        found.append(None if is_value and is_secret_variable(name.lstrip("-").replace("-", "_"), value) else word)
+    return found

@@ -2,13 +2,79 @@
 
 from __future__ import annotations
 
+import ast
 import pickletools
+import re
+from collections.abc import Iterator
+from pathlib import Path
 
 from .._file_patterns import shared_pattern
 
 
 def is_secret_file(path: str) -> bool:
     return any(shared_pattern(name).search(path) for name in ("credentialFile", "secretWord", "maybeSecretFile", "variablesFile"))
+
+
+def has_secret_content(file: Path) -> bool:
+    """By its start, as `isSecretFile` of the command line."""
+    with file.open("rb") as opened:
+        start = opened.read(16 * 2**10).decode(errors="replace")
+    if shared_pattern("privateKey").search(start) or ("\0" not in start and shared_pattern("accessToken").search(start)):
+        return True
+    settings = re.sub(r"(?m)^[ \t]*#.*", "", start)
+    return bool(shared_pattern("settingsFile").search(file.name) and shared_pattern("secretSetting").search(settings))
+
+
+def is_secret_variable(name: str, value: str) -> bool:
+    """As `isSecretVariable` of the command line."""
+    is_announced = len(value) >= 8 and shared_pattern("secretWord").search(name)
+    return bool(value) and bool(is_announced or _is_secret(name, value) or _is_secret_value(value) or _looks_generated(value))
+
+
+def _looks_generated(value: str) -> bool:
+    """As in sdk/client/file-rules/random-values.ts."""
+    words = [word[:2000] for word in value.split()]
+    plain = r"(^(-\w)?|[=:,])(~|\.*|[A-Z]:)[/\\](?!/)[^+]*(?<!=)$|^sha\d+[-:]"
+    is_password = re.fullmatch(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)(?=.*[!@#$&^])[\w!@#$%&^*+?-]{10,64}", value, re.A)
+    texts = (text for word in words if not re.search(plain, word) for text in re.split(r"(?a)[^\w+/-]", word))
+    return bool(is_password) or any(re.search(r"\w://[\w-]{20,}@", word) for word in words) or any(map(_is_random, texts))
+
+
+def _is_random(text: str) -> bool:
+    parts = [part for part in re.findall(r"[A-Za-z0-9]{5,}", text) if not re.fullmatch(r"(?i)(0x)?[\da-f]+", part)]
+    joined = "".join(parts)
+    has_lower = joined != joined.upper()
+    if not (has_lower and joined != joined.lower()) and joined.isalpha():
+        return False
+    readable = r"(?i:(?!.*[^aeiouy]{4})(?=.*[aeiouy])[a-z]{3,}|\d{2,})" + ("|[A-Z]{3,4}" if has_lower else "")
+    words = (word for part in parts for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+", part))
+    unreadable = sum(len(word) for word in words if not re.fullmatch(readable, word))
+    return any(len(part) >= 10 for part in parts) and len(set(joined)) >= 13 and unreadable >= max(9, len(joined) / 4)
+
+
+def secret_lines(source: str) -> Iterator[int]:
+    """Those with a token, or with a text under a name such as `password`."""
+    yield from (number for number, line in enumerate(source.split("\n"), 1) if shared_pattern("accessToken").search(line))
+    for node in ast.walk(ast.parse(source)):
+        text = str(node.value) if isinstance(node, ast.Constant) else ""
+        if shared_pattern("privateKey").search(text) or re.search(r"\w://[^/\s:@{]*:[^/\s@{%$]+@", text):
+            yield getattr(node, "lineno", 1)
+        texts = [(name, value) for name, value in _named_values(node) if isinstance(value, ast.Constant) and type(value.value) is str]
+        yield from (
+            value.lineno for name, value in texts if shared_pattern("secretSetting").search(f"{name}={value.value!s}".partition("://")[0])
+        )
+
+
+def _named_values(node: ast.AST) -> Iterator[tuple[str, ast.AST | None]]:
+    pairs: list[tuple[ast.AST | None, ast.AST | None]] = []
+    if isinstance(node, ast.keyword):
+        yield node.arg or "", node.value
+    elif isinstance(node, ast.Dict):
+        pairs += zip(node.keys, node.values, strict=True)
+    elif isinstance(node, ast.Assign | ast.AnnAssign):
+        pairs += [(target, node.value) for target in (node.targets if isinstance(node, ast.Assign) else [node.target])]
+    for target, value in pairs:
+        yield "".join(re.findall(r"\w+", ast.unparse(target))[-1:]) if target else "", value
 
 
 def _is_secret(name: str, text: str) -> bool:

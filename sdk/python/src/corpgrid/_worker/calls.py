@@ -11,19 +11,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import cloudpickle
-
-from . import kept, script_state
-from .client_process import report_singletons
+from .._errors import GridError
+from . import kept, script, script_state
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
-from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings
-from .paths import arguments_to_worker, check_result, result_to_worker, take_may_differ, to_client
-from .remarks import ImportsKeepSeeds, owned_by, take_remarks
+from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings, Setup, State
+from .output import Output
+from .paths import check_result, has_worker_path, result_to_worker, to_client, to_worker
 from .scientific import UnsupportedError
-from .settings import AppliedSettings
-from .system import deadline
+from .settings import AppliedSettings, set_environment
+from .system import count_waits, deadline
 from .unpickling import awaited, file_path, keep_bytes_of, load, load_bytes, load_script
 
 BATCH_SECONDS = 0.5
@@ -60,72 +58,106 @@ class Shard:
 
 
 class Runner:
-    def __init__(self, result_limit: int, pickle_results: bool, folder: WorkFolder, max_calls: int = 0) -> None:
+    def __init__(
+        self, limit: int, pickle_results: bool, folder: WorkFolder, output: Output, setup: Setup, initializer: bytes | None, max_calls: int
+    ) -> None:
         """With `max_calls`, the process runs no more calls than that."""
         self._folder = folder
+        self._output = output
+        self._setup = setup
+        self._initializer = initializer
         self._settings = AppliedSettings()
         self._applied: Pickled | None = None
-        self._loading = ImportsKeepSeeds()
-        self._limit = result_limit
+        self._state: State | None = None
+        self._limit = limit
         self._pickle_results = pickle_results
         self._max_calls = max_calls
         self._calls = 0
+        self._scan_seconds = 0.0
         self._failed_start: Ending | None = None
         self._last: tuple[Pickled, Any] | None = None
 
-    def initialize(self, data: bytes, settings: Settings) -> None:
+    def start(self, settings: Settings, load_globals: Callable[[], None] = lambda: None) -> None:
         """A failure is reported as the outcome of every call, because only an outcome can carry the exception."""
-        try:
-            with self._loading, owned_by(self):
-                self._settings.apply(settings)
-                initializer, arguments = load_bytes(data)
-            self._settings.after_imports()
-            script_state.bind_to_origins()
-            with script_state.initializing():
+        self._state = settings.state
+        set_environment(self._setup.variables, settings.state)
+        if self._setup.top:
+            try:
+                with self._output.discarded():
+                    script.start()
+            except BaseException as error:
+                self._failed_start = Outcome.TOP_RAISED, self._describe(error)
+                return
+            finally:
+                self._folder.discard_writes()
+        self._settings.start(settings)
+        with self._settings.loading():
+            load_globals()
+        if self._initializer:
+            try:
+                with self._settings.loading():
+                    initializer, arguments = load_bytes(self._initializer)
+                self._folder.discard_imports_writes()
                 awaited(initializer(*arguments))
-        except BaseException as error:
-            self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
+                self._folder.keep_files()
+            except BaseException as error:
+                self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
 
     def run(self, shard: Shard, mark: Callable[[int], object]) -> bool:
         """Returns False if a new process must run the rest."""
         begin = last = time.perf_counter()
         for item in range(shard.finished, len(shard.calls)):
             call = shard.calls[item]
-            if self._calls and (self._calls == self._max_calls or call[3].needs_new_worker):
-                # Where a process cannot be replaced, a restart would lose the finished calls.
-                return item > 0 and not shard.is_whole
-            mark(item)
+            try:
+                if self._calls and (self._calls == self._max_calls or call[3].needs_new_worker):
+                    raise script_state.Outdated
+                mark(item)
+                waits = count_waits() if self._calls else None
+                outcome, payload = self._failed_start or self._call(shard, *call)
+            except script_state.Outdated:
+                # Where a process cannot be forked, a restart would lose the finished calls.
+                return item > 0 and not shard.is_whole and sys.platform == "win32"
+            has_waited = waits != count_waits()
             self._calls += 1
-            outcome, payload = self._failed_start or self._call(shard, *call)
+            script_state.is_new = False
             if os.access(_STUB_MARK, os.F_OK):
                 outcome, payload = self._failed_start = Outcome.NEEDS_PACKAGES, b""
-            outputs: dict[str, bytes] = {}
-            bases: dict[str, bytes] = {}
-            updated: list[str] = []
-            if self._folder.patterns:
-                try:
-                    size = shard.last_kept_bytes if outcome == Outcome.KEPT else len(payload)
-                    outputs, bases, updated = self._folder.take_outputs(max(0, self._limit - size))
-                except OversizeError:
-                    outcome, payload = Outcome.TOO_LARGE, b""
-                except OSError as error:
-                    outcome, payload = Outcome.RAISED, self._describe(error)
             now = time.perf_counter()
-            shard.add(outcome, now - last, payload)
-            shard.finished, last = item + 1, now
-            size = len(shard.records) + shard.kept_bytes + (sum(map(len, outputs.values())) if outputs else 0)
+            size = len(shard.records) + shard.kept_bytes + len(payload)
             is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
-            ends_batch = is_last or self._calls == self._max_calls or shard.calls[item + 1][3].needs_new_worker
-            if outputs or ends_batch:
-                searches = self._folder.take_remarks() if ends_batch else ([], [])
-                if any(parts := (outputs, *searches, bases, updated, take_may_differ())):
-                    shard.add(Outcome.FILES, 0, encode(parts, 2 * self._limit + BATCH_BYTES))
-            report_singletons()
-            if remarks := take_remarks(ends_batch):
-                shard.add(Outcome.REMARKS, 0, encode(remarks, sys.maxsize))
-            if is_last:
+            # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
+            scans = is_last or bool(self._folder.written) or (has_waited and self._scan_seconds < max(0.002, now - last))
+            self._finish(shard, outcome, payload, now - last, scans, has_waited)
+            shard.finished, last = item + 1, time.perf_counter()
+            if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
         return True
+
+    def _finish(self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool) -> None:
+        """Records the call, and what it has left."""
+        start = time.perf_counter()
+        searches = self._folder.take_searches(counts=shard.is_whole)
+        printed = self._output.take_held()
+        room = self._limit - (shard.last_kept_bytes if outcome == Outcome.KEPT else len(payload)) - sum(len(data) for _, data in printed)
+        outputs = None
+        try:
+            if printed and room < 0:
+                printed = []
+                raise OversizeError
+            if scans or self._folder.patterns:
+                outputs = self._folder.take_outputs(max(0, room), is_whole=scans)
+                self._scan_seconds = time.perf_counter() - start
+        except OversizeError:
+            outcome, payload = Outcome.TOO_LARGE, b""
+        except OSError as error:
+            outcome, payload = Outcome.RAISED, self._describe(error)
+        shard.add(outcome, seconds, payload)
+        if outputs and outputs[0]:
+            shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
+        if any(report := (searches, *self._folder.take_changes())) or has_waited:
+            shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
+        if printed:
+            shard.add(Outcome.PRINTED, 0, encode(printed, sys.maxsize))
 
     def _call(
         self, shard: Shard, function: Pickled, arguments: Pickled, settings: Pickled, control: Control, inputs: Inputs | None
@@ -134,18 +166,25 @@ class Runner:
         files = shard.files
         try:
             if settings != self._applied:
-                with self._loading, owned_by(self._settings):
-                    self._settings.apply(load(settings, files))
+                given = load(settings, files)
+                if self._state is None:
+                    self.start(given, lambda: load_script(function, files))
+                elif given.state != self._state:
+                    raise script_state.Outdated
+                if self._failed_start:
+                    return self._failed_start
+                self._settings.follow(given)
                 self._applied = settings
             keep_bytes_of(arguments)
             while True:
+                modules, written = len(sys.modules), bool(self._folder.written)
                 # Each try gets its own arguments, because the failed one may have changed them.
-                with self._settings.importing(), self._loading:
+                with self._settings.loading():
                     in_function, in_arguments = ((), ()) if inputs is None else self._results_of(inputs, files)
                     target = self._function(function, files, in_function)
-                    args, kwargs = arguments_to_worker(load(arguments, files, in_arguments))
-                self._settings.after_imports()
-                script_state.bind_to_origins()
+                    args, kwargs = to_worker(load(arguments, files, in_arguments))
+                if modules != len(sys.modules) and not written:
+                    self._folder.discard_imports_writes()
                 try:
                     with deadline(time_limit) if time_limit else contextlib.nullcontext():
                         value = awaited(target(*args, **kwargs))
@@ -157,7 +196,9 @@ class Runner:
             del args, kwargs, in_function, in_arguments
             if type(value) is kept.Unkept:
                 value, keeps = tuple(value), False
-            return self._ending_with(to_client(value), shard if keeps else None)
+            return self._ending_with(value, shard if keeps else None)
+        except script_state.Outdated:
+            raise
         except BaseException as error:
             return Outcome.RAISED, self._describe(error)
 
@@ -188,10 +229,13 @@ class Runner:
         if type(value) in (types.GeneratorType, types.AsyncGeneratorType):
             return Outcome.GENERATOR, b""
         named_classes.clear()
-        outcome, payload = self._pickled(value) if self._pickle_results else self._encoded(value)
+        serialize = self._pickled if self._pickle_results else self._encoded
+        outcome, payload = serialize(value)
         if outcome not in (Outcome.VALUE, Outcome.PICKLE):
             return outcome, payload
-        check_result(payload)
+        if has_worker_path(payload):
+            outcome, payload = serialize(to_client(value))
+            check_result(payload)
         if keeping is None or len(payload) < kept.MIN_KEPT_BYTES:
             return outcome, payload
         name, keeping.kept_files[name] = kept.file_of(outcome, payload)
@@ -209,7 +253,9 @@ class Runner:
 
     def _pickled(self, value: object) -> Ending:
         try:
-            data = cloudpickle.dumps(value)
+            data = script.pickle_result(value)
+        except GridError:
+            raise
         except Exception as error:
             return Outcome.NOT_PICKLABLE, encode(str(error)[:1000], _ERROR_BYTES)
         return (Outcome.PICKLE, data) if len(data) <= self._limit else (Outcome.TOO_LARGE, b"")
@@ -219,11 +265,13 @@ class Runner:
             add_hint(error)
         # The first frame is that of this class.
         text = "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
+        if sys.version_info < (3, 11):  # Its tracebacks leave out notes.
+            text += "".join(f"{note}\n" for note in vars(error).get("__notes__", ()))
         text = text[-_TRACEBACK_CHARACTERS:]
         limit = max(self._limit, _ERROR_BYTES)
         if self._pickle_results:
             with contextlib.suppress(Exception):
-                return encode((error, text, cloudpickle.dumps(error)), limit)
+                return encode((error, text, script.pickle_result(error)), limit)
         try:
             return encode((error, text, None), limit)
         except Exception:

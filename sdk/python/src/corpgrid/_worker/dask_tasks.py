@@ -7,8 +7,8 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from .._errors import NotReproducibleError
 from .kept import Unkept
-from .remarks import remark
 
 Bucket = tuple[str, int]
 """The id of a shuffle, and the number of one of its output partitions."""
@@ -78,6 +78,7 @@ def store_chunk(chunk: Any, out: Any, *args: Any, **kwargs: Any) -> Any:
     import numpy as np
 
     if isinstance(out, np.ndarray) or type(getattr(out, "store", None)).__name__ == "MemoryStore":
-        remark("stored", type(out).__name__)
+        fix = "Use target[...] = array.compute(), or store into files."
+        raise NotReproducibleError("NOT_SENT", f"dask.array.store would write to a copy of your {type(out).__name__}.", fix=fix)
     store: Any = dask.array.core.load_store_chunk
     return store(chunk, out, *args, **kwargs)

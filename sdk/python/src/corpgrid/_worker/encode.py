@@ -30,6 +30,7 @@ from .arrow import arrow_parts, polars_parts
 from .module_values import FrozenDict
 from .objects import CONSTANTS, describes_memory, is_own, is_shared, object_parts, slot_values, tracked_id
 from .scientific import Parts, UnsupportedError, numpy_parts, pandas_parts, scipy_parts, time_zone, type_name
+from .withheld import Withheld, refuse
 
 MAX_DEPTH = 200
 DEFAULT_FACTORIES = {kind.__name__: kind for kind in (list, set, dict, int, float, str)}
@@ -169,6 +170,8 @@ def _parts(value: Any, limit: int) -> Parts:
         if getattr(value, "__dict__", None):
             raise UnsupportedError(f"an object of type {type_name(value)} with attributes of its own")
         return _PARTS[kind](value)
+    if kind is Withheld:
+        refuse(value)
     if isinstance(value, BaseException):
         if id(value) in (outer := _open_errors.get()):
             raise UnsupportedError("an exception that contains itself")
@@ -218,7 +221,7 @@ def _exception(error: BaseException, limit: int) -> Parts:
         nonlocal complete
         try:
             encode(value, limit // 4)
-        except UnsupportedError, OversizeError, RecursionError:
+        except (UnsupportedError, OversizeError, RecursionError):
             complete = False
             return _text(repr, value)
         return value

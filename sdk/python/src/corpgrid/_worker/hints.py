@@ -9,11 +9,13 @@ _ALLOW = 'Executor(job={"network": {"allow": ["HOST"]}})'
 _NO_NETWORK = f"A worker has no network, and its localhost is not the client. Allow a host with {_ALLOW}."
 _PROXY = f"A worker reaches only the hosts of {_ALLOW}, and only through the proxy in its variable https_proxy."
 _NO_PROGRAM = 'The programs of the client are not sent to the workers. Name the package that has this one: Executor(conda=["NAME"]).'
-_NO_FILE = "Files of the client are not sent to the workers, unless Executor(files=[...]) names them."
-_OUTPUTS = "To write into a folder of the client, name it in Executor(outputs=[...])."
+_MAPPED = "A worker has a read-only copy of a memmap or of shared memory. Return the values, and assign them in your program."
+_READ_ONLY = "A worker can write only below the working directory, and to temporary folders."
 
 
 def _hint(error: BaseException) -> str | None:
+    if type(error) is ValueError and "read-only" in str(error):
+        return _MAPPED
     if not isinstance(error, OSError):
         return None
     is_refused = isinstance(error, socket.gaierror | ConnectionRefusedError) or error.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH)
@@ -22,10 +24,8 @@ def _hint(error: BaseException) -> str | None:
     if isinstance(error, FileNotFoundError) and any(
         frame.f_code.co_name == "_execute_child" for frame, _ in traceback.walk_tb(error.__traceback__)
     ):
-        return f"{_NO_FILE} {_NO_PROGRAM}"
-    if isinstance(error, FileNotFoundError) or error.errno == errno.EROFS or "non-existent directory" in str(error.args[:1]):
-        return f"{_NO_FILE} {_OUTPUTS}"
-    return None
+        return _NO_PROGRAM
+    return _READ_ONLY if error.errno == errno.EROFS else None
 
 
 def add_hint(error: BaseException) -> None:

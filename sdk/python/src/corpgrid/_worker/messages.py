@@ -22,40 +22,31 @@ Stream = tuple[int, tuple[Part, ...], tuple[Part, ...]]
 Key = tuple[str, str]
 """A module and one of its globals."""
 
-IMPORTED: Key = ("", "")
-"""Stands for the variables of the user's modules that the worker imports, which `Settings` changes."""
-
-
-class Uses(NamedTuple):
-    """The globals that a pickled value uses."""
-
-    needs: tuple[Key, ...]
-    changes: tuple[Key, ...]
-    """Those in which its code can store something."""
-    assigns: tuple[Key, ...]
-
 
 class Variable(NamedTuple):
     key: Key
     digest: bytes
-    """Of its pickle."""
-    uses: Uses
+    """Of its pickle. Empty if it is as the top of the script has left it."""
     origin: Key | None
     """Where an imported module has the same object."""
+    is_in_place: bool
+    """The top of the script has made this object, and the program has changed its content."""
 
 
 class Script(NamedTuple):
     """The globals that a value needs of the modules whose code travels in pickles, such as `__main__` (script_state.py)."""
 
-    uses: Uses
-    groups: tuple[tuple[tuple[Variable, ...], Stream], ...]
-    """Variables that share objects, with the list of their values. A group refers only to the definitions of earlier ones."""
+    groups: tuple[tuple[tuple[Variable, ...], Stream | None], ...]
+    """Variables that share objects, with the list of their values unless the worker has them from the top of the script.
+
+    A group refers only to the definitions of earlier ones.
+    """
     importable: tuple[str, ...]
     """The user's modules among them, whose own globals the worker uses if it can import them."""
     deleted: tuple[Key, ...] = ()
-    """The globals that the client has sent, and no longer has."""
-    unsent: tuple[Key, ...] = ()
-    """If its code can look up globals by computed names: the others that the client has."""
+    """The globals that a worker may have, and the client no longer has."""
+    unsent: tuple[tuple[Key, str], ...] = ()
+    """The others that its code may find by a computed name, each with the kind of its value (withheld.py)."""
 
 
 Pickled = tuple[Stream, Script | None]
@@ -72,13 +63,15 @@ BATCH_BYTES = 4 * 2**20
 
 INITIALIZER_FILE = ".corpgrid-initializer"
 SETUP_FILE = ".corpgrid-setup"
-"""The pickled `Layout`, and the `Settings` for the initializer."""
+"""The pickled `Setup`."""
 TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
 CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
 RESTART_STATUS = 75
-"""The exit status of a worker that cannot restart itself. Its calls must be sent again."""
+"""The exit status of a worker that asks for a new process. Where none can be forked, its calls must be sent again."""
+RESTART_ITEM = 2**32 - 1
+"""Such a worker marks it last, so that no call is taken for the cause."""
 
 
 class Control(NamedTuple):
@@ -99,20 +92,19 @@ class Change(NamedTuple):
     is_in_place: bool
 
 
-class OutputSetting(NamedTuple):
-    is_stdout: bool
-    level: int
-    format: tuple[Any, ...]
-    """The arguments of a `logging.Formatter`."""
-
-
 class LoggerSetting(NamedTuple):
     name: str
     level: int
     propagates: bool
     is_disabled: bool
-    outputs: list[OutputSetting]
+    handler_level: int | None
+    """The lowest level of its handlers; None if it has none."""
+    is_stdout: bool
+    """Its records must keep their order with printed text."""
 
+
+LOG_RECORD = '\x1e{"logger": '
+"""Starts a log record in the output of a worker. From the brace to the end of the line, it is JSON."""
 
 WarningFilter = tuple[str, Any, tuple[str, str], Any, int]
 """As in `warnings.filters`, with the module and the name of the category."""
@@ -123,17 +115,25 @@ def portable_filter(entry: Any) -> WarningFilter:
     return action, text, (kind.__module__, kind.__qualname__), module, line
 
 
-class Settings(NamedTuple):
-    """What the client's program has changed."""
+class State(NamedTuple):
+    """What the client's program has changed, and results can depend on. A process has one state for its whole life."""
 
+    changes: Sequence[Change] = ()
+    libraries: Sequence[tuple[str, bytes]] = ()
+    """The names of libraries.py, each with its pickled settings."""
+    variables: Sequence[tuple[str, str | bool]] = ()
+    """The changes to `Setup.variables`. False stands for a removed one."""
+    arguments: Sequence[str | None] = ()
+    """`sys.argv`, with None for what looks secret."""
+
+
+class Settings(NamedTuple):
+    state: State = State()
     first: Sequence[str] = ()
     """The modules to import before the changes are made."""
-    changes: Sequence[Change] = ()
     loggers: Sequence[LoggerSetting] = ()
     disabled_level: int = 0
     filters: Sequence[WarningFilter] = ()
-    decimal_context: tuple[object, ...] = ()
-    """The arguments of `decimal.Context`."""
 
 
 class Layout(NamedTuple):
@@ -142,9 +142,32 @@ class Layout(NamedTuple):
     cwd: str = "."
     roots: Sequence[tuple[str, str]] = ()
     """Absolute paths of the client, each with its place."""
-    outputs: Sequence[str] = ()
+    translates: bool = False
+    """Whether such paths in arguments and globals become the worker's."""
+    script: str = ""
+    outputs: Sequence[str] | None = None
+    """None takes all files but caches."""
     folders: Sequence[str] = ()
     """To be created. Like `outputs`, they are relative to `cwd`."""
+
+
+class TopSource(NamedTuple):
+    """The script above its `__main__` guard."""
+
+    text: str
+    file: str
+    package: str | None
+
+
+class Setup(NamedTuple):
+    """What all calls of a job share."""
+
+    layout: Layout = Layout()
+    settings: Settings = Settings()
+    """Those with which a worker starts."""
+    variables: Sequence[tuple[str, str | bool]] = ()
+    """The client's environment variables. True stands for a withheld one."""
+    top: TopSource | None = None
 
 
 STUB_MARK = ".stub-imported"
@@ -169,18 +192,17 @@ class Outcome(enum.IntEnum):
     TOO_LARGE = 6
     GENERATOR = 7
     FILES = 8
-    """It belongs to the preceding call. The payload encodes its outputs by name, other written files, searches that found nothing,
-    the outputs' earlier hashes, the outputs that were appended to or read first, and whether translated paths may have changed a result."""
+    """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, and the names of those that
+    were appended to or read first."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10
-    """It belongs to the preceding call. The payload encodes a list of `Remark`."""
+    """Only in the stored results of 0.5.0. Readers skip it."""
     KEPT = 11
     """The payload encodes the name of the file with the result, and the names of the classes in it."""
-
-
-Remark = tuple[str, str, bytes]
-"""How a call has differed from a local one: a kind of `corpgrid._remarks`, the name of the object, and a digest for generators.
-
-The kind `imported` has the name of a module, and the encoded digests of its values.
-"""
+    TOP_RAISED = 12
+    REPORT = 13
+    """It follows a call that may have used files. The payload encodes the patterns for which it has searched, each with the number of
+    matches or None, its changes that cannot be returned, and the files that imports or the top of the script have written."""
+    PRINTED = 14
+    """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""

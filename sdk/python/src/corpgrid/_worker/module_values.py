@@ -1,4 +1,4 @@
-"""What the client and the workers both do with the user's modules: observe their import, and list and assign their variables."""
+"""What the client and the workers both do with the user's modules: list and assign their variables."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ import functools
 import os
 import sys
 import types
-from collections.abc import Callable, Iterator, Sequence
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from collections.abc import Iterator
 from typing import Any
 
 Key = tuple[str, ...]
@@ -19,13 +18,10 @@ Key = tuple[str, ...]
 Other parts of a function have names of the forms `default 0`, `keyword NAME`, `cell NAME` and `registered TYPE`.
 """
 
-Importer = Callable[[types.ModuleType, Callable[[], None]], None]
-"""Gets a module, and the function that runs its code."""
-
 ABSENT = object()
 _MAX_READ_BYTES = 256 * 2**20
 _DATA_PACKAGES = frozenset(
-    {"collections", "datetime", "decimal", "fractions", "pathlib", "random", "uuid", "argparse", "configparser", "array"}
+    {"collections", "datetime", "decimal", "fractions", "pathlib", "random", "uuid", "argparse", "configparser", "array", "textwrap"}
     | {"numpy", "pandas", "polars", "pyarrow", "scipy", "sklearn", "omegaconf", "ml_collections"}
 )
 _DATA_TYPES = ("SimpleNamespace", "complex", "range", "slice", "partial", "frozendict")
@@ -34,9 +30,6 @@ _CLIENT = os.path.dirname(os.path.dirname(__file__)) + os.sep
 FrozenDict: Any = getattr(builtins, "frozendict", type("frozendict", (), {}))
 """Before Python 3.15, a class without instances."""
 ATOMS = (type(None), bool, int, float, complex, str, bytes)
-_CACHED = functools.cache(abs)
-_VARIADIC = 0x0C
-"""CO_VARARGS and CO_VARKEYWORDS."""
 _DISPATCHER: Any = functools.singledispatch(abs)
 
 
@@ -144,34 +137,17 @@ def variables_of(module: object) -> Iterator[tuple[Key, Any]]:
                 yield from (((*key, each), part) for each, part in parts if type(part) in ATOMS or id(part) not in in_globals)
 
 
-def is_singleton(value: Any) -> bool:
-    """Whether it is a function without parameters behind a cache of `functools`."""
-    code = getattr(value.__wrapped__, "__code__", None) if type(value) is type(_CACHED) else None
-    return code is not None and code.co_argcount + code.co_kwonlyargcount == 0 and not code.co_flags & _VARIADIC
+def can_be_refilled(value: object) -> bool:
+    kind = type(value)
+    is_plain = kind.__base__ is object and kind.__new__ is object.__new__ and not hasattr(kind, "__slots__")
+    return kind in (dict, list, set) or ((is_plain or kind.__name__ == "SimpleNamespace") and hasattr(value, "__dict__"))
 
 
-class ImportingLoader(SourceFileLoader):
-    importer: Importer
-
-    def exec_module(self, module: types.ModuleType) -> None:
-        self.importer(module, functools.partial(super().exec_module, module))
-
-
-class _Finder:
-    def __init__(self, importer: Importer) -> None:
-        self._importer = importer
-
-    def find_spec(self, name: str, path: Sequence[str] | None = None, target: types.ModuleType | None = None) -> ModuleSpec | None:
-        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
-            if hasattr(finder, "find_spec") and (spec := finder.find_spec(name, path, target)) is not None:
-                if type(spec.loader) is SourceFileLoader and is_user_file(spec.origin):
-                    spec.loader = loader = ImportingLoader(spec.loader.name, spec.loader.path)
-                    loader.importer = self._importer
-                return spec
-        return None
-
-
-def import_with(importer: Importer) -> None:
-    """For the user's modules."""
-    finders: list[Any] = sys.meta_path
-    finders.insert(finders.index(PathFinder) if PathFinder in finders else len(finders), _Finder(importer))
+def refill(target: Any, source: Any) -> None:
+    """Keeps the object, to which default arguments and other modules may refer."""
+    if type(source) is list:
+        target[:] = source
+    elif source is not None and source is not target:
+        target, source = (target, source) if type(source) in (dict, set) else (vars(target), vars(source))
+        target.clear()
+        target.update(source)

@@ -38,8 +38,8 @@ def tracked_id(kind: type) -> str | None:
 
 def is_own(kind: type) -> bool:
     """Whether the user's program defines the class, as opposed to Python or an installed package."""
-    if kind.__module__ not in sys.modules:
-        # A worker may lack its module. The class counts if the program has sent it.
+    if kind.__module__ not in sys.modules or (kind.__module__ == "types" and "__dataclass_fields__" in vars(kind)):
+        # A worker may lack its module, and before Python 3.12, `make_dataclass` records none. The class counts if the program has sent it.
         return tracked_id(kind) is not None
     return is_own_module(str(kind.__module__))
 

@@ -1,16 +1,19 @@
-"""Translates absolute paths between the client's folders and their copies on the worker. Without `files` or `outputs`, nothing changes."""
+"""Translates absolute paths between the client's folders and their copies on the worker."""
 
 import os
 import pathlib
 from collections.abc import Callable
 from typing import Any
 
+from .._errors import ResultError
 from .module_values import FrozenDict
+from .scan import scan
 
 roots: list[tuple[str, str]] = []
 """Folders or files of the client, each with its place here."""
+translates = False
+"""Until the worker has files of the client, a path in an argument may be only data, and stays as it is."""
 _is_used = False
-_may_differ = False
 
 
 def _to_worker(text: str) -> str:
@@ -23,16 +26,22 @@ def _to_worker(text: str) -> str:
     return text
 
 
-def _to_client(text: str) -> str:
+def client_path(text: str) -> str:
     for client, worker in roots:
         if text.startswith(worker) and text[len(worker) : len(worker) + 1] in ("", "/", os.sep):
             return client + text[len(worker) :].replace(os.sep, "/").replace("/", "/" if client.startswith("/") else "\\")
     return text
 
 
+def _to_client(text: str) -> str:
+    """A text that the client has sent may also look like a path of the worker."""
+    moved = client_path(text)
+    return moved if moved is text or _is_used or os.path.lexists(text) else text
+
+
 def local_path(text: str) -> pathlib.Path:
     """Unpickles a `Path` of the client."""
-    return pathlib.Path(_to_worker(text))
+    return pathlib.Path(to_worker(text))
 
 
 def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> Any:
@@ -52,46 +61,31 @@ def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> A
     return kind(zip(new[::2], new[1::2], strict=True) if is_mapping else new)
 
 
-def _text_to_worker(text: str) -> str:
-    """A string may be data and not a path. One that already looks like a path of the worker would change on its way back."""
-    global _may_differ
-    moved = _to_worker(text)
-    _may_differ = _may_differ or moved != text or _to_client(text) != text
-    return moved
-
-
 def _result_to_worker(text: str) -> str:
     return _to_worker(text)
 
 
+def has_worker_path(payload: bytes | bytearray) -> bool:
+    return any(os.fsencode(worker) in payload for _, worker in roots)
+
+
 def check_result(payload: bytes | bytearray) -> None:
-    """Notes a path of the worker that `to_client` has not reached, as in an object or in the middle of a text."""
-    global _may_differ
+    """Raises for a path of the worker that `to_client` has not reached, as in an object or in the middle of a text."""
     for client, worker in roots:
-        if (count := payload.count(os.fsencode(worker))) and count > client.count(worker) * payload.count(os.fsencode(client)):
-            _may_differ = True
-
-
-def take_may_differ() -> bool:
-    """Whether the translation may have changed a result since the last time."""
-    global _may_differ
-    answer, _may_differ = _may_differ, False
-    return answer
+        for path, _ in scan(worker) if worker not in client and os.fsencode(worker + os.sep) in payload else ():
+            if not path.endswith(".py") and os.fsencode(path) in payload:
+                message = f"The result contains the worker's path {path} inside an object or a text, where it cannot be translated."
+                raise ResultError("RESULT_NOT_DATA", message, fix="Pass and return relative paths.")
 
 
 def to_worker(value: Any) -> Any:
-    """For `__file__` and the variables of modules, which are expected to name the project's files."""
-    return translated(value, _to_worker) if roots else value
-
-
-def arguments_to_worker(value: Any) -> Any:
-    return translated(value, _text_to_worker) if roots else value
+    return translated(value, _to_worker) if translates else value
 
 
 def result_to_worker(value: Any) -> Any:
     """For a decoded result, whose `Path` objects are still those of the client."""
-    return translated(value, _result_to_worker) if roots else value
+    return translated(value, _result_to_worker) if translates else value
 
 
 def to_client(value: Any) -> Any:
-    return translated(value, _to_client) if _is_used else value
+    return translated(value, _to_client)

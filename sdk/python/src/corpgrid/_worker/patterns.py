@@ -1,8 +1,29 @@
 """The patterns of `outputs`. As in a shell, a wildcard does not match a leading dot. A pattern that matches a folder takes its files."""
 
+import glob
 import itertools
+import os
 import re
+from collections.abc import Iterator
 from fnmatch import fnmatchcase
+
+from .._file_patterns import shared_pattern
+
+_CACHE_MARKS = ("CACHEDIR.TAG", "pyvenv.cfg", "func_code.py")
+"""A folder with one of these is a cache. `joblib.Memory` writes the last, and a .gitignore."""
+_search = glob.iglob  # Before the worker wraps it.
+
+
+def is_cache(folder: str, name: str) -> bool:
+    """Whether a path below the folder holds what a tool makes again if it is missing. `name` has slashes."""
+    parts = name.split("/")
+    folders = (os.path.join(folder, *parts[:length]) for length in range(1, len(parts) + 1) if parts[length - 1] != "..")
+    is_known = parts[-1] == ".gitignore" or "node_modules" in parts or shared_pattern("toolCache").search(name)
+    return bool(is_known) or any(os.access(os.path.join(each, mark), os.F_OK) for each in folders for mark in _CACHE_MARKS)
+
+
+def found_by(pattern: str) -> Iterator[str]:
+    return (os.path.normpath(path) for path in _search(pattern, recursive=True) if "__pycache__" not in path)
 
 
 def literal_start(pattern: str) -> str:

@@ -1,45 +1,68 @@
-"""The worker's `__main__`: the functions and classes of the client's script, where a pool inside a call looks them up by name."""
+"""The worker's `__main__`: the top of the client's script, and its other globals as calls bring them."""
 
 import contextlib
+import functools
+import io
+import linecache
 import os
 import pickle
 import sys
 import tempfile
 import types
+import warnings
 from importlib.machinery import ModuleSpec
-from typing import Any, NoReturn
+from typing import Any
 
 import cloudpickle
 
-from .remarks import remark
+from . import paths
+from .messages import TopSource
 from .rename import replace
 
 FILE_VARIABLE = "CORPGRID_SCRIPT_DEFINITIONS"
 _main = types.ModuleType("__main__")
+namespace = vars(_main)
+_top: tuple[TopSource, str, types.CodeType] | None = None
+from_top: dict[str, Any] = {}
+"""The globals as the top has left them."""
 _definitions: dict[str, Any] = {}
 _is_saved = False
 
 
-class Unsent:
-    """Stands for a global of the client that no code names, so that a lookup by a computed name cannot take it for missing."""
+def run_top(target: dict[str, Any], source: TopSource, file: str, code: types.CodeType) -> None:
+    """`file` is the script's place on the worker. Tracebacks and `inspect` get the text without it."""
+    for name in (source.file, file):
+        linecache.cache[name] = len(source.text), None, io.StringIO(source.text).readlines(), name
+    target.update(__file__=file, __package__=source.package)
+    exec(code, target)
 
-    def __init__(self, name: str) -> None:
-        self.name = name
 
-    def __getattribute__(self, name: str) -> Any:
-        remark("unsent", "globals()")
-        return super().__getattribute__(name)
+def start() -> None:
+    if _top is not None:
+        run_top(namespace, *_top)
+        namespace.update({name: paths.result_to_worker(value) for name, value in namespace.items() if not name.startswith("__")})
+        from_top.update(namespace)
 
-    def __call__(self, *_: object, **__: object) -> NoReturn:
-        raise NameError(f"the global {self.name} was not sent to the worker, because no function names it")
 
-    __getitem__ = __iter__ = __len__ = __bool__ = __call__
+class _ResultPickler(cloudpickle.Pickler):  # type: ignore[misc]
+    def reducer_override(self, value: Any) -> Any:
+        """The client has the definitions of the top under the same names."""
+        if isinstance(value, type | types.FunctionType) and value.__module__ == "__main__":
+            name, *path = value.__qualname__.split(".")
+            if functools.reduce(lambda owner, part: getattr(owner, part, None), path, from_top.get(name)) is value:
+                return NotImplemented
+        return super().reducer_override(value)
+
+
+def pickle_result(value: object) -> bytes:
+    _ResultPickler(file := io.BytesIO()).dump(value)
+    return file.getvalue()
 
 
 def define(value: Any) -> None:
     global _is_saved
     if value.__module__ == "__main__" and value.__qualname__.isidentifier():
-        vars(_main)[value.__qualname__] = _definitions[value.__qualname__] = value
+        _definitions[value.__qualname__] = value
         _is_saved = False
 
 
@@ -58,7 +81,8 @@ class _Spec(ModuleSpec):
         if not _is_saved:
             path = os.environ.setdefault(FILE_VARIABLE, os.path.join(tempfile.gettempdir(), f"corpgrid-script-{os.getpid()}"))
             with open(f"{path}.new", "wb") as file:
-                cloudpickle.dump({name: value for name, value in _definitions.items() if _can_be_pickled(value)}, file)
+                cloudpickle.dump(_top, file)
+                file.write(pickle_result({name: value for name, value in _definitions.items() if _can_be_pickled(value)}))
             replace(f"{path}.new", path)
             _is_saved = True
         return f"{__package__}.spawned"
@@ -68,12 +92,22 @@ class _Spec(ModuleSpec):
         pass
 
 
-def install() -> None:
+def install(top: TopSource | None, file: str) -> None:
+    global _top
+    if top is not None:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # The client has shown them.
+            _top = top, file, compile(top.text, top.file, "exec", dont_inherit=True)
     _main.__spec__ = _Spec("", None)
     # The entry keeps the worker's own module alive.
     sys.modules[f"{__package__}.__main__"], sys.modules["__main__"] = sys.modules["__main__"], _main
 
 
-def saved_definitions() -> Any:
+def load_saved(target: dict[str, Any]) -> None:
+    """Fills the main module of a process that a call has spawned."""
     with open(os.environ[FILE_VARIABLE], "rb") as file:
-        return pickle.load(file)
+        if top := pickle.load(file):
+            with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
+                run_top(target, *top)
+            vars(sys.modules["__main__"]).update(target)
+        target.update(pickle.load(file))

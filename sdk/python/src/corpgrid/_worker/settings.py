@@ -1,24 +1,25 @@
-"""Gives the worker what the client's program has changed: its modules' variables, logging, warning filters and the `decimal` context."""
+"""Gives the worker what the client's program has changed: its modules' variables, its libraries' settings, logging and warning filters."""
 
 import builtins
 import contextlib
-import copy
-import decimal
 import functools
 import importlib
 import logging
+import os
 import sys
+import time
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from . import script_state
-from .caches import clear_caches
-from .messages import IMPORTED, Change, LoggerSetting, OutputSetting, Settings, portable_filter
-from .module_values import ABSENT, assign_part, part_of
-from .objects import is_own_module
-from .remarks import watch_generators_of
+from .libraries import LIBRARIES
+from .messages import Change, LoggerSetting, Settings, State, portable_filter
+from .module_values import ABSENT, assign_part, can_be_refilled, part_of, refill
+from .output import ClientHandlers
+from .paths import to_worker
+from .seeds import ImportsKeepSeeds
 from .unpickling import load_bytes
+from .withheld import SECRET_FIX, Withheld, withhold_variables
 
 _IGNORE = ("ignore", None, Warning, None, 0)
 
@@ -30,79 +31,74 @@ class _ByName(type):
         return any((base.__module__, base.__qualname__) == (cls.__module__, cls.__qualname__) for base in kind.__mro__)
 
 
-class _Output(logging.StreamHandler):  # type: ignore[type-arg]
-    """Stands in for a handler of the client, unless the code that added that one has run here too."""
-
-    def __init__(self, logger: logging.Logger, setting: OutputSetting) -> None:
-        super().__init__(sys.stdout if setting.is_stdout else sys.stderr)
-        self.setLevel(setting.level)
-        self.setFormatter(logging.Formatter(*setting.format))
-        self.addFilter(lambda _: all(isinstance(each, _Output | logging.NullHandler | logging.FileHandler) for each in logger.handlers))
+def set_environment(initial: Sequence[tuple[str, str | bool]], state: State) -> None:
+    """The variables of the job, its environment and its sandbox stay."""
+    variables = dict([*initial, *state.variables])
+    own = os.environ.keys() - {"TZ", "USER", "LOGNAME"}
+    os.environ.update({name: to_worker(value) for name, value in variables.items() if type(value) is str and name not in own})
+    withhold_variables({name for name, value in variables.items() if value is True})
+    if (zone := os.environ.get("TZ")) and sys.platform != "win32":
+        if not os.path.exists(f"/usr/share/zoneinfo/{zone}"):
+            os.environ["TZDIR"] = f"{sys.prefix}/share/zoneinfo"
+        time.tzset()
+    hidden: Any = Withheld("An argument of the script looks secret, so it was not sent to the worker.", SECRET_FIX)
+    sys.argv[:] = [hidden if each is None else to_worker(each) for each in state.arguments] or sys.argv[:1]
 
 
 class AppliedSettings:
-    """Only differences from the previous settings are applied, so a value that a call or the initializer has set stays."""
+    """Logging and filters follow the client. Only differences are applied, so what a call or the initializer has set stays."""
 
     def __init__(self) -> None:
         self._settings = Settings()
-        self._originals: dict[tuple[str, tuple[str, ...]], tuple[object, object]] = {}
-        """The value that the import gave, and a copy if it was then changed in place."""
+        self._seeds = ImportsKeepSeeds()
         self._modules = 0
-        self._examined: set[str] = set()
         self._has_errors = False
         self._filters: list[Any] = list(warnings.filters)
+        self._handled: list[logging.Logger] = []
         self._early_loggers: list[LoggerSetting] = []
         """Those that did not exist yet. The library that creates one may set its level at import, which on the client came first."""
 
-    def apply(self, settings: Settings) -> None:
+    def start(self, settings: Settings) -> None:
+        """Once in a process, after the top of the script."""
+        self.follow(settings)
+        with self.loading():
+            for name in settings.first:
+                # A call that needs the module gets the error itself.
+                with contextlib.suppress(Exception, SystemExit):
+                    importlib.import_module(name)
+            for change in settings.state.changes:
+                _change(change)
+            for name, values in settings.state.libraries:
+                with contextlib.suppress(ImportError):
+                    LIBRARIES[name].write(importlib.import_module(LIBRARIES[name].module), load_bytes(values))
+
+    def follow(self, settings: Settings) -> None:
         before, self._settings = self._settings, settings
-        for name in settings.first:
-            # A call that needs the module gets the error itself.
-            with contextlib.suppress(Exception, SystemExit), self.importing():
-                importlib.import_module(name)
-        current = {change[:2] for change in settings.changes}
-        for change in before.changes:
-            if change[:2] not in current and change[:2] in self._originals:
-                original, content = self._originals.pop(change[:2])
-                assign_part(_owner_of(change), change.key[-1], original)
-                _refill(original, content)
-        for change in settings.changes:
-            if change not in before.changes:
-                script_state.note_change_of((change.module, change.key[0]))
-                self._change(change)
-        if changed := {change.key[-1] for change in {*settings.changes} ^ {*before.changes}}:
-            script_state.outdate({IMPORTED})
-            clear_caches(changed)
         self._set_logging(before, settings)
         if settings.filters != before.filters:
             self._set_filters()
-        if settings.decimal_context != before.decimal_context:
-            decimal.setcontext(decimal.Context(*settings.decimal_context))  # type: ignore[arg-type]
-
-    def importing(self) -> contextlib.AbstractContextManager[object]:
-        """The client has survived these imports, so it has made warnings errors only after them."""
-        return self._without_errors() if self._has_errors else contextlib.nullcontext()
 
     @contextlib.contextmanager
-    def _without_errors(self) -> Iterator[None]:
+    def loading(self) -> Iterator[None]:
+        """For imports that the client has done too. It has their handlers, and has made warnings errors only after them."""
         filters: Any = warnings.filters
-        filters.insert(0, _IGNORE)
+        handlers = [[*logger.handlers] for logger in self._handled]
+        if self._has_errors:
+            filters.insert(0, _IGNORE)
         try:
-            yield
+            with self._seeds:
+                yield
         finally:
-            filters[:] = [each for each in filters if each is not _IGNORE]
-
-    def after_imports(self) -> None:
-        if self._modules != len(sys.modules):
-            self._modules = len(sys.modules)
-            self._set_filters()
-            for name in filter(is_own_module, sys.modules.keys() - self._examined - {"__main__", "__mp_main__"}):
-                script_state.note_import(sys.modules[name])
-                watch_generators_of(sys.modules[name])
-            self._examined = set(sys.modules)
-            for each in [each for each in self._early_loggers if each.name.partition(".")[0] in sys.modules]:
-                self._early_loggers.remove(each)
-                logging.getLogger(each.name).setLevel(each.level)
+            if self._has_errors:
+                filters[:] = [each for each in filters if each is not _IGNORE]
+            if self._modules != len(sys.modules):
+                self._modules = len(sys.modules)
+                self._set_filters()
+                for logger, earlier in zip(self._handled, handlers, strict=True):
+                    logger.handlers = earlier
+                for each in [each for each in self._early_loggers if each.name.partition(".")[0] in sys.modules]:
+                    self._early_loggers.remove(each)
+                    logging.getLogger(each.name).setLevel(each.level)
 
     def _set_filters(self) -> None:
         """In the client's order, after those that only the worker has, such as the initializer's."""
@@ -114,57 +110,40 @@ class AppliedSettings:
         filters: Any = warnings.filters
         filters += added + self._filters
 
-    def _change(self, change: Change) -> None:
-        try:
-            owner = _owner_of(change)
-        except Exception, SystemExit:
-            return
-        try:
-            value = ABSENT if change.value is None else load_bytes(change.value)
-            original = part_of(owner, change.key[-1])
-            is_refilled = change.is_in_place and type(original) is type(value) and _can_be_refilled(value)
-            self._originals.setdefault(change[:2], (original, copy.copy(original) if is_refilled else None))
-            if is_refilled:
-                _refill(original, value)
-            else:
-                assign_part(owner, change.key[-1], value)
-        except Exception as error:
-            print(f"corpgrid: this worker lacks your change of {'.'.join((change.module, *change.key))}: {error!r}", file=sys.stderr)
-
     def _set_logging(self, before: Settings, settings: Settings) -> None:
         if settings.disabled_level != before.disabled_level:
             logging.disable(settings.disabled_level)
-        names = {each.name for each in settings.loggers}
-        reset = [LoggerSetting(name, 0 if name else logging.WARNING, True, False, []) for name, *_ in before.loggers if name not in names]
+        known, names = ({each.name for each in given.loggers} for given in (before, settings))
+        reset = [LoggerSetting(name, 0 if name else logging.WARNING, True, False, None, False) for name in known - names]
         changed = [each for each in [*reset, *settings.loggers] if each not in before.loggers]
         self._early_loggers = [each for each in settings.loggers if each.name and each.name.partition(".")[0] not in sys.modules]
         for each in changed:
             logger = logging.getLogger(each.name)
             logger.setLevel(each.level)
             logger.propagate, logger.disabled = each.propagates, each.is_disabled
-            others = [handler for handler in logger.handlers if not isinstance(handler, _Output)]
-            logger.handlers = [*others, *(_Output(logger, output) for output in each.outputs)]
+            # A logger that is new to the client's settings has the handlers of the top and of imports, which the client has too.
+            is_replaced = each.name not in known and each.handler_level is not None
+            others = [] if is_replaced else [handler for handler in logger.handlers if not isinstance(handler, ClientHandlers)]
+            logger.handlers = others if each.handler_level is None else [*others, ClientHandlers(each)]
+        self._handled = [logging.getLogger(each.name) for each in settings.loggers if each.handler_level is not None]
 
 
 def _category(module: str, name: str) -> Any:
     return getattr(builtins, name) if module == "builtins" else _ByName(name, (Warning,), {"__module__": module})
 
 
-def _owner_of(change: Change) -> Any:
-    return functools.reduce(getattr, change.key[:-1], importlib.import_module(change.module))
-
-
-def _can_be_refilled(value: object) -> bool:
-    kind = type(value)
-    is_plain = kind.__base__ is object and kind.__new__ is object.__new__ and not hasattr(kind, "__slots__")
-    return kind in (dict, list, set) or ((is_plain or kind.__name__ == "SimpleNamespace") and hasattr(value, "__dict__"))
-
-
-def _refill(target: Any, source: Any) -> None:
-    """Keeps the object, to which default arguments and other modules may refer."""
-    if type(source) is list:
-        target[:] = source
-    elif source is not None and source is not target:
-        target, source = (target, source) if type(source) in (dict, set) else (vars(target), vars(source))
-        target.clear()
-        target.update(source)
+def _change(change: Change) -> None:
+    try:
+        owner = functools.reduce(getattr, change.key[:-1], importlib.import_module(change.module))
+    except (Exception, SystemExit):
+        return  # A call that needs the module gets the error itself.
+    try:
+        value = ABSENT if change.value is None else load_bytes(change.value)
+    except Exception as error:
+        name = ".".join((change.module, *change.key))
+        value = Withheld(f"The worker cannot load your change of {name}: {error!r}.", "Set it in an initializer.")
+    original = part_of(owner, change.key[-1])
+    if change.is_in_place and type(original) is type(value) and can_be_refilled(value):
+        refill(original, value)
+    else:
+        assign_part(owner, change.key[-1], value)

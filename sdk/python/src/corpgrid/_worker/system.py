@@ -6,10 +6,20 @@ import math
 import os
 import signal
 import sys
+import time
 from collections.abc import Iterator
 
 TIMEOUT_STATUS = 0x102
 """Windows' STATUS_TIMEOUT, with which a worker ends there when a call exceeds its time limit."""
+
+
+def count_waits() -> float:
+    """It grows when this process waits, as for a subprocess, or for the sandbox, which examines each use of a path."""
+    if sys.platform != "linux":
+        return time.perf_counter()
+    import resource
+
+    return resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw
 
 
 def c_library() -> ctypes.CDLL:

@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from . import script_state
-from .client_process import watch_singleton
 from .messages import Part, Pickled, Stream
 from .paths import to_worker
 
@@ -20,8 +19,7 @@ _results: Sequence[object] = ()
 
 
 def cached(function: Callable[..., object], parameters: dict[str, Any]) -> object:
-    watch_singleton(wrapper := functools.lru_cache(**parameters)(function))
-    return wrapper
+    return functools.lru_cache(**parameters)(function)
 
 
 def dispatching(registry: dict[type, Callable[..., object]]) -> object:
@@ -33,6 +31,12 @@ def dispatching(registry: dict[type, Callable[..., object]]) -> object:
 
 def imported(module: str, name: str) -> object:
     return getattr(importlib.import_module(module), name)
+
+
+def read_only(array: Any) -> Any:
+    """Unpickles an array that the client has mapped, because a write to the copy would be lost."""
+    array.flags.writeable = False
+    return array
 
 
 class _Mapping(mmap.mmap):

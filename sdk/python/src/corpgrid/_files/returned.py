@@ -1,0 +1,43 @@
+"""Remembers which files calls have returned, so that a later run can replace them unless somebody has edited them."""
+
+import contextlib
+import functools
+import hashlib
+import os
+from pathlib import Path
+
+from .._scan_cache import cache_file
+from .._worker.files import digest_of
+
+_ENTRY_BYTES = 32
+"""Half of the hash of a path, and half of that of its content. A later entry replaces an earlier one."""
+
+
+def _key_of(path: Path) -> bytes:
+    return hashlib.sha256(os.fsencode(path)).digest()[:16]
+
+
+class ReturnedFiles:
+    def __init__(self, project: Path) -> None:
+        self._name = f"python-outputs/{_key_of(project).hex()}"
+
+    @functools.cached_property
+    def _digests(self) -> dict[bytes, bytes]:
+        with contextlib.suppress(OSError, RuntimeError):
+            data = cache_file(self._name).read_bytes()
+            return {data[at : at + 16]: data[at + 16 : at + _ENTRY_BYTES] for at in range(0, len(data), _ENTRY_BYTES)}
+        return {}
+
+    def has(self, path: Path) -> bool:
+        with contextlib.suppress(OSError):
+            return (known := self._digests.get(_key_of(path))) is not None and digest_of(path).startswith(known)
+        return False
+
+    def add(self, path: Path, digest: bytes) -> None:
+        if self._digests.get(key := _key_of(path)) != digest[:16]:
+            self._digests[key] = digest[:16]
+            # Without the entry, a later run only refuses to replace the file.
+            with contextlib.suppress(OSError, RuntimeError):
+                cache_file(self._name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                with cache_file(self._name).open("ab") as file:
+                    file.write(key + digest[:16])

@@ -1,0 +1,170 @@
+"""The script above its `__main__` guard, which workers run too, and the program's state when it reaches that guard (decision 0072)."""
+
+import ast
+import contextlib
+import copy
+import importlib.util
+import sys
+import threading
+import types
+import warnings
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from .._worker.language import is_lazy
+from .._worker.libraries import read_libraries
+from .._worker.messages import TopSource
+from .._worker.module_values import ATOMS, is_user_file
+from .fingerprint import Fingerprint
+from .imports import Imported, records
+
+_top: "Top | None" = None
+_take_late: Callable[[], None] | None = None
+"""For a guard that could not be observed."""
+_is_excluded = False
+
+
+class Top:
+    def __init__(self, script: Imported, source: TopSource, code: types.CodeType, later: set[str] | None) -> None:
+        """`later` are the names that the script assigns below the guard, if the program has passed it before it imported the client."""
+        self.source = source
+        self.script = script.take_baseline()
+        self.libraries = read_libraries() if later is None else {}
+        self._is_exact = later is None
+        self._modules = {record: copy.copy(record).take_baseline() for record in list(records.values()) if later is None}
+        for record in (script, *self._modules.values()):
+            record.is_exact = True
+        values = {name: value for name, value in vars(script.module).items() if not name.startswith("__")}
+        if later is not None:
+            own = compile(source.text, source.file, "exec", dont_inherit=True).co_names
+            values = {name: value for name, value in values.items() if name in own and name not in later}
+            script.baseline = {key: each for key, each in script.baseline.items() if key[0] in values}
+        self.ids = {name: 0 if is_lazy(value) else id(value) for name, value in values.items()}
+        """Zero for a lazy import, whose first use assigns the name."""
+        self._numbers = [value for value in values.values() if type(value) in ATOMS and sys.getsizeof(value) < 2**10]
+        """While they exist, no later value has one of their ids."""
+        # Pickling a library's object can be slow, so only those count that a function names.
+        named = {name for each in _functions_in(code) for name in each.co_names} if later is None else ()
+        self._deep = {name: Fingerprint(values[name], is_deep=True) for name in values.keys() & named}
+
+    def at_guard(self, record: Imported) -> Imported:
+        """The record of a module, with the changes that the top has made."""
+        return self._modules.get(record, record)
+
+    def is_unchanged(self, name: str, value: object) -> bool:
+        if name.startswith("__") or (issubclass(type(value), types.ModuleType) and self.ids.get(name) == id(value)):
+            return True
+        if name in self._deep:
+            return self._deep[name].matches(Fingerprint(value, is_deep=True))
+        return (self._is_exact or callable(value)) and self.seems_unchanged(name, value)
+
+    def seems_unchanged(self, name: str, value: object) -> bool:
+        """Apart from the inside of libraries' objects."""
+        return not self.script.is_changed((name,), Fingerprint(value))
+
+
+def _functions_in(code: types.CodeType) -> Iterator[types.CodeType]:
+    for each in code.co_consts:
+        if type(each) is types.CodeType:
+            yield each
+            yield from _functions_in(each)
+
+
+def _is_guard(statement: ast.stmt) -> bool:
+    tests = [] if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) else ast.walk(statement)
+    return any(isinstance(node, ast.Compare) and "__name__" in ast.unparse(node) and "'__main__'" in ast.unparse(node) for node in tests)
+
+
+def _when_reached(frame: types.FrameType, line: int, action: Callable[[], None]) -> bool:
+    """Calls `action` before the frame runs this line or a later one. Returns False if a debugger prevents that."""
+    if sys.version_info >= (3, 12):
+        monitoring = sys.monitoring
+        if (tool := next((each for each in (4, 3) if monitoring.get_tool(each) is None), None)) is None:
+            return False
+
+        def on_line(code: types.CodeType, number: int) -> object:
+            if number >= line:
+                monitoring.set_local_events(tool, code, 0)
+                monitoring.free_tool_id(tool)
+                action()
+            return monitoring.DISABLE
+
+        monitoring.use_tool_id(tool, "corpgrid")
+        monitoring.register_callback(tool, monitoring.events.LINE, on_line)
+        monitoring.set_local_events(tool, frame.f_code, monitoring.events.LINE)
+        return True
+
+    def untraced(*_: object) -> None:
+        return None
+
+    def trace(*_: object) -> Any:
+        if frame.f_lineno < line:
+            return trace
+        frame.f_trace = None
+        if sys.gettrace() is untraced:
+            sys.settrace(None)
+        return action()
+
+    if sys.gettrace() is not None:
+        return False
+    frame.f_trace = trace
+    sys.settrace(untraced)
+    return True
+
+
+def watch() -> None:
+    """Finds the first guard of the running script."""
+    global _take_late
+    main = sys.modules.get("__main__")
+    frame = _frame_of(main)
+    if frame is None or not is_user_file(getattr(main, "__file__", None)):
+        return
+    with contextlib.suppress(OSError, SyntaxError, ValueError), warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        script, code = Imported("__main__", main, is_exact=True), frame.f_code
+        if b"__main__" not in script.source:
+            return
+        text = importlib.util.decode_source(script.source)
+        body = ast.parse(text).body
+        if (guard := next(filter(_is_guard, body), None)) is None or guard.col_offset:
+            return
+        line = guard.lineno
+        source = TopSource("".join(f"{each}\n" for each in text.split("\n")[: line - 1]), code.co_filename, frame.f_globals["__package__"])
+        later = {name for statement in body[body.index(guard) :] for name in _assigned_by(statement)}
+
+        def take(assigned: set[str] | None) -> None:
+            global _top
+            with contextlib.suppress(Exception):  # It runs inside the program, which must not fail because of it.
+                _top = Top(script, source, code, assigned)
+
+        def take_late() -> None:
+            if (running := _frame_of(main)) is None or running.f_lineno >= line:
+                take(later)
+
+        if frame.f_lineno >= line or not _when_reached(frame, line, lambda: take(None)):
+            take_late()
+        _take_late = take_late
+
+
+def _assigned_by(node: ast.AST) -> Iterator[str]:
+    for each in ast.walk(node):
+        if isinstance(each, ast.Name) and not isinstance(each.ctx, ast.Load):
+            yield each.id
+        elif isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef | ast.alias):
+            yield getattr(each, "asname", None) or each.name.partition(".")[0]
+
+
+def _frame_of(module: object) -> types.FrameType | None:
+    frame = sys._current_frames().get(threading.main_thread().ident or 0)
+    while frame is not None and not (frame.f_code.co_name == "<module>" and frame.f_globals is getattr(module, "__dict__", None)):
+        frame = frame.f_back
+    return frame
+
+
+def current_top(for_calls: bool = False) -> Top | None:
+    """None if the script has no guard, or has submitted calls above it, which a worker could not repeat."""
+    global _is_excluded
+    if _top is None and _take_late is not None:
+        _take_late()
+    _is_excluded |= for_calls and _top is None
+    return None if _is_excluded else _top
