@@ -40,7 +40,8 @@ class Worker:
 
     def _upload(self, name: str, data: bytes | memoryview) -> dict[str, Any]:
         self.uploads.append(len(data))
-        (self.folder / name).write_bytes(data)
+        (self.folder / ".cache").mkdir(exist_ok=True)  # Any other new file of the working directory would be an output.
+        (self.folder / ".cache" / name).write_bytes(data)
         return {"name": name}
 
     def call(self, function: Callable[..., object], *args: object) -> Call:
@@ -67,7 +68,9 @@ class Worker:
             self.process = subprocess.Popen(command, cwd=self.folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
             self._exchange(b"")
         data, files = shard_of(list(calls))
-        header = json.dumps({"type": "shard", "files": {file["name"]: str(self.folder / file["name"]) for file in files}}).encode()
+        header = json.dumps(
+            {"type": "shard", "files": {file["name"]: str(self.folder / ".cache" / file["name"]) for file in files}}
+        ).encode()
         _, records = read_records(self._exchange(struct.pack("<II", len(header), len(data)) + header + data), len(calls))
         endings = [ending_of(record, Options(), "desk") for record in records]
         return [error or value for value, error in endings] + (self.run(*calls[len(records) :]) if calls[len(records) :] else [])
