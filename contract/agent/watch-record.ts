@@ -36,6 +36,8 @@ export const OBSERVATION_KINDS = [
   'replaced',
   /** With `checked`: the command tried to use this stand-in. */
   'unsent',
+  /** With `checked`: the command deleted this stand-in. */
+  'deleted',
   /** With `checked`: the command depended on the entries of this folder. The detail is the SHA-256 of the `comparedListing` that it was given. */
   'listing',
   /** With `checked`: the command searched the system folders for this program, library or package, and found it nowhere. The subject is a path that it tried. */

@@ -36,7 +36,7 @@ export const Capture = z.object({
   settingFiles: z.tuple([ObjectRef.shape.sha256, ObjectRef.shape.size]).optional(),
   /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
   hasUnsentInput: z.literal(true).optional(),
-  /** The type of the client's standard input, and so of a shard's. In place of an unsent input, a pipe has one NUL byte. */
+  /** The type of the client's standard input, and so of a shard's. In place of an unsent input, it has NUL bytes. */
   inputType: z.enum(['pipe', 'file']).optional(),
   /** The absolute path of the working directory. */
   workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),

@@ -21,6 +21,9 @@ import type { ShardReport } from '../api/shard-reports.ts';
  *                    downloads in progress
  */
 
+/** The name of the folder, unless the user gives another. agent/sandbox/calls/capture.pl has it too. */
+export const DEFAULT_OUT = 'results';
+
 export const RECORDS = { shards: 'shards.json', receipts: 'receipts.json', partial: 'partial.json' } as const;
 const HIDDEN_PREFIX = '.corpgrid-';
 export const STAGING_PREFIX = `${HIDDEN_PREFIX}download-`;

@@ -144,7 +144,7 @@ it('a plain run that walks its project does not enter a link to another folder',
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: './b.csv\n' });
 });
 
-it.for(['cat da*/../b.csv', 'test -L dat$(echo a) && echo link', 'ls -F', 'python3 -B m.py'])(
+it.for(['cat da*/../b.csv', 'test -L dat$(echo a) && echo link', 'ls -F', 'echo 1 > dat$(echo a)/.new; cat da*/.new', 'python3 -B m.py'])(
   'a plain run gets a link that leaves its project for `%s`',
   async (script) => {
     const files = { 'data/n.py': 'print(3)', 'b.csv': '1', 'project/b.csv': '2', 'project/m.py': 'import data.n', 'project/go.sh': script };

@@ -127,6 +127,33 @@ it.for(['notes', 'results/notes'])('lets a wildcard find earlier downloads, besi
   expect(await shell('corpgrid run -- sh sum.sh')).toMatchObject({ code: 0, stdout: '7\n', warnings: [] });
 });
 
+it('sends a file to a command that first tests the size of its input', async () => {
+  const { shell } = await home();
+  expect((await shell("corpgrid run -- sh -c '[ ! -s /dev/stdin ] || cat' < rate")).stdout).toBe('42\n');
+});
+
+it('ends at SIGTERM while it waits for the end of a pipe', async () => {
+  const { shell } = await home();
+  const run = `corpgrid run -- head -n 1 <&7 2> ~/log & ${until('^repairing')}; kill $!; wait $! || echo $?`;
+  expect((await shell(`mkfifo ~/fifo; exec 7<> ~/fifo; echo line >&7; ${run}`)).stdout).toBe('143\n');
+});
+
+it('gives a cached job the earlier downloads in a folder that it creates, and otherwise reuses its result', async () => {
+  const { shell } = await home({ 'project/new.sh': 'mkdir -p results; date +%N | tee results/time' });
+  const [first, second] = [await shell('corpgrid run --cache -- sh new.sh'), await shell('corpgrid run --cache -- sh new.sh')];
+  expect(second, second.stderr).toMatchObject({ code: 0, stdout: first.stdout, trials: 0 });
+  await shell('corpgrid run -- sh -c "echo 1 > a.csv"');
+  for (const use of ['cat results/*.csv', 'echo 2 >> results/a.cs$(echo v); head -n 1 results/a.cs$(echo v)'])
+    expect((await shell(`corpgrid run --cache --output none -- sh -c 'mkdir -p results; ${use}'`)).stdout).toBe('1\n');
+});
+
+it('does not report success if --apply cannot delete a file that was not sent', async () => {
+  const { shell } = await home({ 'project/go.py': 'import os; os.remove("ra" + "te")' });
+  const run = await shell('corpgrid run --apply -- python3 go.py');
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/rate.*deleted it, but it was not sent/) });
+  expect((await shell('corpgrid run --apply --input rate -- python3 go.py; ls')).stdout).toBe('go.py\nresults\n');
+});
+
 it('does not send its own log to a shard', async () => {
   const { shell } = await home({ 'project/a.log': '1\n' });
   expect((await shell('corpgrid run -- sh -c "cat *.log" 2> err.log')).stdout).toBe('1\n');

@@ -11,6 +11,7 @@ import {
 } from '#contract/agent/watch-record.ts';
 import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
 import { belongsToMachine, comparedListing, isHomeCache, pathIn, surroundingsOf } from '#contract/environments/machine-paths.ts';
+import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -23,7 +24,7 @@ import type { WorkPlan } from './working-directory.ts';
 /** Makes the record of a checked command: each use of a path whose answer does not follow from what the client has sent. */
 
 const LOOKUPS = ['missing', 'replaced', 'created'];
-const PATH_KINDS = [...LOOKUPS, 'unsent', 'listed', 'imported'];
+const PATH_KINDS = [...LOOKUPS, 'unsent', 'deleted', 'listed', 'imported'];
 /** Python compares each of these files with its source. */
 const BYTECODE = /\/__pycache__(\/|$)/;
 /** Programs create these in a home folder before they look for their own settings. Only what is in them counts. */
@@ -181,6 +182,9 @@ export function checkedObservations(
   const observed = everything.flatMap((each): Observed[] => {
     const { kind, subject } = each;
     if (!PATH_KINDS.includes(kind)) return [each];
+    // The user's folder of that name may be hidden, so the paths in it count instead.
+    if (subject === `${places.work}/${DEFAULT_OUT}` && view.scope !== undefined && !given.has(subject))
+      return kind === 'created' ? [] : [kind === 'listed' ? { ...each, kind: 'missing' } : each];
     const isBase = view.scope === 'user' && BASE_FOLDER.test(restIn(places.home, subject) ?? '') && !given.has(subject);
     if (!counts(subject) || (isBase && kind !== 'listed')) return [];
     return [isBase ? { ...each, kind: 'missing' } : each];
@@ -190,9 +194,11 @@ export function checkedObservations(
   ];
   const listingsOf = (folders: readonly string[]): Observation[] =>
     folders.flatMap((folder) => (complete.has(ofUser(folder)) || !given.has(folder) ? [] : [given.listingOf(folder)]));
-  const standIns = subjectsOf('unsent')
-    .slice(0, MAX_STAND_INS)
-    .map((subject): Observation => ['unsent', subject, '']);
+  const standIns = ['unsent', 'deleted'].flatMap((kind) =>
+    subjectsOf(kind)
+      .slice(0, MAX_STAND_INS)
+      .map((subject): Observation => [kind, subject, '']),
+  );
   const listings = listingsOf([...subjectsOf('listed'), ...subjectsOf('imported').filter((folder) => !importable.has(ofUser(folder)))]);
   // A plain job does not have the user's /tmp or home folder, so their listings always differ.
   const isOutside = (location: string): boolean => view.scope !== undefined && restIn(places.work, location) === undefined;

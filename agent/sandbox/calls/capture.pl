@@ -167,8 +167,8 @@ my %CAPTURE_HANDLERS = (
     my ($path) = take_path(@_) or return;
     check_creation($path);
     my (undef, $type, $real) = use_path($_[0], $path, 'created', 0);
-    # The user has these folders, so the paths in them still count.
-    return if $system && $real =~ m{/\.(?:config|local(?:/share)?)\z} && !in_work($real);
+    # The user may have these folders, so the paths in them still count.
+    return if $system && ($real eq "$work/results" || $real =~ m{/\.(?:config|local(?:/share)?)\z} && !in_work($real));
     $made{$real} = 1 if $type eq 'missing' && keys %made < 20_000;
     return;
   },

@@ -84,9 +84,11 @@ sub add_check {
 sub check_file {
   my ($use, $path) = @_;
   my ($size, $time) = (lstat $path)[7, 9];
-  return 1 if !-l _ && ($size || $time != $STAND_IN_TIME || $use eq 'replaced' || $use eq 'removed');
-  tell_use('unsent', $path);
-  return 0;
+  my $is_link = -l _;
+  return 1 if !$is_link && ($size || $time != $STAND_IN_TIME || $use eq 'replaced');
+  my $is_deleted = $use eq 'removed' && !$is_link;
+  tell_use($is_deleted ? 'deleted' : 'unsent', $path);
+  return $is_deleted;
 }
 
 sub set_up_checks {

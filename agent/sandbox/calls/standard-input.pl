@@ -18,6 +18,8 @@ sub start_input {
   my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;
   return $path if $descriptor < 0;
   open $input_file, '<&=', $descriptor or die "cannot open the input: $!\n";
+  # A program may test the size first. wc reads only a file of whole pages, and otherwise prints its size.
+  truncate $input_file, 65536 if $is_unsent && $type;
   fcntl $input_file, $F_ADD_SEALS, 0 + $ALL_SEALS or die "cannot seal the input: $!\n";
   utime 1, 1, $input_file;
   $unsent_input = $input_file if $is_unsent;

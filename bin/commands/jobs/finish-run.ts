@@ -15,6 +15,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { resultPart, type ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
+import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { statusOf } from '#runtime/errors.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import { follow } from '#sdk/client/follow.ts';
@@ -31,8 +32,6 @@ import type { SessionOptions } from './run/run-session.ts';
 import { whileChecking } from './run/with-repairer.ts';
 import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
 import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
-
-export const DEFAULT_OUT = 'results';
 
 export interface RunDelivery extends SessionOptions, Pick<Following, 'upload' | 'repairer'> {
   /** The command that runs a shard of the job on this machine. */

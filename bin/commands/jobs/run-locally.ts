@@ -23,7 +23,7 @@ import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { hasRandomIds, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
-import { RECORDS } from '#contract/jobs/results-layout.ts';
+import { DEFAULT_OUT, RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { recordOfShard, type WatchRecord } from '#contract/agent/watch-record.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
@@ -41,13 +41,13 @@ import { saveResults } from '#sdk/client/results/save-results.ts';
 import type { OpenOutput } from '#sdk/client/results/shard-output.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
-import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
+import type { RunDelivery } from './finish-run.ts';
 import { installForSandbox } from '../agent/install-for-sandbox.ts';
 import { interruptible } from '../interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
 import { rowAt, writeSettingFiles, writeShardFiles } from './run/local-files.ts';
-import { isInputEmpty, isPiped } from './run/standard-input.ts';
+import { emptyInputOf } from './run/standard-input.ts';
 import { type GridOptions, parseWhole } from '../settings.ts';
 import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
 
@@ -241,8 +241,8 @@ async function missedLocally(
 ): Promise<Missed> {
   if (spec.watch === false || origin === undefined || localViewIn(spec.env) === undefined) return { warnings: [], notes: [] };
   const record = recordOfShard(shard, watched, seconds);
-  const isEmpty = record.observations.some(({ kind }) => kind === 'input') && !isPiped() && (await isInputEmpty());
-  return capturedMisses(record, checkMerged(record, isEmpty ? { ...origin, hasEmptyInput: true } : origin), origin);
+  const emptyInput = record.observations.some(({ kind }) => kind === 'input') ? await emptyInputOf() : undefined;
+  return capturedMisses(record, checkMerged(record, { ...origin, emptyInput }), origin);
 }
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {

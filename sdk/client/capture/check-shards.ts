@@ -29,8 +29,9 @@ import { isOrdinary, UserDisk } from './user-disk.ts';
 
 type CheckedReport = Pick<ShardReport, 'shard' | 'seconds' | 'output' | 'device'>;
 
-/** `remote`: the path is on a network drive, and was not compared. */
-type Found = Difference | 'remote' | undefined;
+/** `remote`: the path is on a network drive. `silent`: the standard input has had neither data nor an end. */
+const UNCOMPARED = ['remote', 'silent'] as const;
+type Found = Difference | (typeof UNCOMPARED)[number] | undefined;
 
 const PATH_KINDS = ['missing', 'created', 'replaced', 'unsent', 'listing'];
 
@@ -90,7 +91,7 @@ export class ShardChecker {
     ];
     const isRepairable = ({ kind }: Difference): boolean => REPAIRABLE.some((each) => each === kind);
     const isRecorded = failed || counted.some((record) => record.device === device);
-    const incomplete = observations.find(([kind]) => kind === 'incomplete')?.[1] ?? (found.has('remote') ? 'remote' : undefined);
+    const incomplete = observations.find(([kind]) => kind === 'incomplete')?.[1] ?? UNCOMPARED.find((gap) => found.has(gap));
     return {
       shard,
       seconds,
@@ -141,8 +142,8 @@ export class ShardChecker {
   }
 
   #compare([kind, subject, detail]: Observation): Found {
-    const { scope, needsOwnFile } = this.#origin;
-    if (kind === 'input') return this.#origin.hasEmptyInput ? undefined : differenceAt(kind, '');
+    const { scope, needsOwnFile, emptyInput } = this.#origin;
+    if (kind === 'input') return emptyInput === 'empty' ? undefined : (emptyInput ?? differenceAt(kind, ''));
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
@@ -164,7 +165,8 @@ export class ShardChecker {
     if (locale !== undefined) return findLocale(locale) && differenceAt('software', `${LOCALES}/locale-archive`);
     const program = isProgramPath(location) ? programOnPath(location, this.disk) : undefined;
     // The search of the user's PATH has then reported the program as a missing file.
-    if (program !== undefined && process.platform === 'linux' && counts(program, this.#origin, this.#home)) return undefined;
+    const hasPath = process.platform === 'linux' && this.#origin.software !== 'image';
+    if (program !== undefined && hasPath && counts(program, this.#origin, this.#home)) return undefined;
     // Every search of the PATH tries this folder. A program that looks only elsewhere, as gcc does, would not find the user's either.
     const searched = path.posix.dirname(location) === '/usr/bin' ? program : undefined;
     const found = searched ?? (process.platform === 'linux' && this.disk.find(location) !== undefined ? location : undefined);
@@ -180,7 +182,9 @@ export class ShardChecker {
     if (kind === 'listing') return this.#listsEqually(location, detail) ? undefined : { kind, location, named };
     // Locally too, the command would have replaced the file.
     if (kind === 'replaced' && stats.isFile()) return undefined;
-    if ((kind === 'created' || kind === 'replaced') && this.disk.isWrittenByCli(location)) return undefined;
+    // A capture's trial has seen the earlier downloads, but nothing shows whether a plain job appends to one.
+    const isWritten = this.#origin.scope === undefined ? this.disk.isWrittenByCli(location) : this.disk.written.includes(location);
+    if ((kind === 'created' || kind === 'replaced') && isWritten) return undefined;
     if (kind !== 'unsent' && this.#isNew(stats)) return undefined;
     const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;
     if (this.#secrets.hasAt(location)) return isInHome ? undefined : { kind: 'secret', location, named };

@@ -65,7 +65,7 @@ function hiddenPaths({
   const hidesDownloads = job.cache === true || spec.from !== undefined || options.isScheduled === true || options.captureHost === undefined;
   return [...written].flatMap(([location, { destination, reason }]) => {
     if (reason === REASONS.written) return location;
-    return (isCapturedInAdvance(job) ? location === destination : hidesDownloads && path.dirname(location) === workdir) ? location : [];
+    return hidesDownloads && (isCapturedInAdvance(job) ? location === destination : path.dirname(location) === workdir) ? location : [];
   });
 }
 

@@ -61,8 +61,10 @@ function inputsFor(locations: readonly string[], origin: JobOrigin, disk: LocalD
     if (!known.has(location)) known.set(location, isAllowed());
     return known.get(location) === true;
   }
+  // An `--input` for the folder of a link would leave it out again.
+  const isPlainFile = (entry: ReturnType<LocalDisk['entryAt']>): boolean => typeof entry === 'object' && entry.stats.isFile();
   const candidates = (location: string): string[] =>
-    disk.find(location)?.stats.isDirectory() === true ? [location] : [path.dirname(location), location];
+    isPlainFile(disk.entryAt(location)) ? [path.dirname(location), location] : [location];
   const found = locations.map((location) => candidates(location).find(mayBeSent));
   let chosen = [...new Set(found.filter((each) => each !== undefined))];
   // Each shard may have a folder of its own.

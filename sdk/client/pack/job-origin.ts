@@ -55,8 +55,8 @@ export const JobOrigin = z.object({
   isUnwatched: z.literal(true).optional(),
   /** Whether the job could be submitted with `capture`. */
   mayCapture: z.boolean().optional(),
-  /** The client's standard input has turned out to be empty, like that of the shards. */
-  hasEmptyInput: z.literal(true).optional(),
+  /** The client's standard input has had no data, like that of the shards. A `silent` one was still open. */
+  emptyInput: z.enum(['empty', 'silent']).optional(),
   /** What is needed to pack the job again. The variables are those that were sent. */
   recipe: z
     .object({

@@ -1,5 +1,5 @@
 import { chmodSync, lstatSync, realpathSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -112,6 +112,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         for (const path of deleted) add(path);
       }
     }
+    refused.push(...(await unsentDeletions(client, job.id, origin?.root ?? folder, folder, all)));
     const settled = settleLinks(links, all, folder, refused);
     const { changes, conflicts } = combine(all, modes, new Set([...links.keys(), ...refused.map(({ path }) => path)]));
     const combined = new Set([...settled, ...changes.map(({ path }) => path)]);
@@ -151,6 +152,16 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     await staging.removeLarge();
     await staging.remove();
   }
+}
+
+/** No result has the deletion of a file that was not sent, and a machine's record alone must not delete a file of which the grid has no copy. */
+async function unsentDeletions(client: GridClient, job: string, root: string, folder: string, all: readonly Change[]): Promise<Refusal[]> {
+  const { observations } = await client.watchRecord(job);
+  const names = observations.flatMap(({ kind, subject }) => (kind === 'deleted' ? (pathBelow(root, resolve(root, subject)) ?? []) : []));
+  const written = new Set(all.map(({ path }) => path));
+  const local = await new ProjectFiles(folder).read(names);
+  const reason = 'the command deleted it, but it was not sent. Delete it yourself, or send it with --input';
+  return names.flatMap((path) => (written.has(path) || local.versionAt(path) === ABSENT ? [] : { path, reason }));
 }
 
 /** Two such changes with equal contents may be two appends. */

@@ -22,7 +22,7 @@ import type { Captured, Repair } from '#sdk/client/pack/environment/packed-envir
 import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
 
-import { isInputEmpty, isPiped } from './standard-input.ts';
+import { emptyInputOf, probeInput } from './standard-input.ts';
 
 /** The most repairs of running jobs, and the most of jobs that have ended. The first kind sees only a part of the misses. */
 const MAX_ROUNDS = 3;
@@ -170,10 +170,11 @@ export class Repairer {
     return round.known.shards;
   }
 
-  /** Returns whether shards have read a standard input that turns out to be empty, as theirs was. Their pipe never is. */
+  /** Returns whether shards have read a standard input that turns out to be empty, as theirs was. */
   async #acceptEmptyInput(shards: readonly CheckedShard[], signal?: AbortSignal): Promise<boolean> {
-    if (!this.#given.hasInput || !shards.some(readsInput) || isPiped() || !(await isInputEmpty(signal))) return false;
-    this.#origin = { ...this.#origin, hasEmptyInput: true };
+    const emptyInput = this.#given.hasInput && shards.some(readsInput) ? await emptyInputOf(signal) : undefined;
+    if (emptyInput === undefined) return false;
+    this.#origin = { ...this.#origin, emptyInput };
     rememberOrigin(this.job.id, this.#origin);
     return true;
   }
@@ -203,7 +204,7 @@ export class Repairer {
     if (obstacle !== undefined) return obstacle;
     if (marked.length > MAX_REPAIRED_SHARDS) return `they are more than ${MAX_REPAIRED_SHARDS}`;
     if (marked.some(readsInput) && !this.#given.hasInput) return 'the command that had the input has ended';
-    if (marked.some(readsInput) && shards > 1 && !(await isInputEmpty(signal))) return 'several shards cannot divide one input';
+    if (marked.some(readsInput) && shards > 1 && (await probeInput(signal)) !== 'empty') return 'several shards cannot divide one input';
     try {
       const isUsed = (await client.pipeline(id)).some(({ from = [], needs = [] }) => [...from, ...needs].includes(id));
       const lacks = describeMarks(marked, this.#origin);

@@ -7,6 +7,7 @@ import { note } from '#bin/terminal/print.ts';
 import type { InputView } from '#contract/environments/capture.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { loadKoffi } from '#runtime/os/koffi.ts';
+import type { JobOrigin } from '#sdk/client/pack/job-origin.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 
 /** How long a probe waits for the first data, and how long a socket may then pause. */
@@ -17,6 +18,7 @@ const POLLHUP = 0x10;
 
 let isRead = false;
 let isProbed = false;
+let hasAnswered = false;
 
 /** Opens the standard input of this process for a job. */
 export function standardInput(): AsyncIterable<Uint8Array> {
@@ -35,14 +37,17 @@ export function inputViewOf({ stdin, csv, jsonl, lines }: JobFlags): InputView {
   if (lines === '-' || jsonl !== undefined || input === undefined) return {};
   const rows = [csv, lines].map((name = '') => ifPossible(() => statSync(name)));
   if (rows.some((file) => file?.ino === input.ino && file.dev === input.dev)) return {};
-  if (isPiped()) return { inputType: 'pipe', ...(stdin !== true && !hasPipeEnded() && { hasUnsentInput: true }) };
-  if (stdin === true) return { inputType: 'file' };
-  return input.isFIFO() || input.isSocket() || input.isFile() ? { inputType: 'file', hasUnsentInput: true } : {};
+  const inputType = input.isFIFO() && !isChannel() ? 'pipe' : 'file';
+  if (stdin === true) return { inputType };
+  if (isChannel()) return { hasUnsentInput: true };
+  if (!input.isFIFO() && !input.isFile()) return {};
+  return (input.isFile() ? input.size === 0 : hasPipeEnded()) ? { inputType } : { inputType, hasUnsentInput: true };
 }
 
-/** On Windows, programs give a child a pipe where others give it a socket. */
-export function isPiped(): boolean {
-  return process.platform !== 'win32' && fstatSync(0).isFIFO();
+/** Whether the input is what programs give a child whether or not they have anything to send. Only then is a shard's stand-in empty. */
+function isChannel(): boolean {
+  const input = fstatSync(0);
+  return input.isSocket() || (process.platform === 'win32' && input.isFIFO());
 }
 
 /** Whether the pipe is empty and has no writer, as under cron. Node can find that out only by reading. */
@@ -59,13 +64,9 @@ function hasPipeEnded(): boolean {
   return isMac ? polled[3] === (POLLHUP | POLLIN) && fstatSync(0).size === 0 : polled[3] === POLLHUP;
 }
 
-/**
- * Call it only after a shard has read its input. A silent pipe is not empty, because its writer may be slow. A silent socket is: programs
- * give one to a child whether or not they have anything to send, and may never close it.
- */
-export async function isInputEmpty(signal?: AbortSignal): Promise<boolean> {
+/** Call it only after a shard has read its input. `silent`: the input is open, and has no data yet. */
+export async function probeInput(signal?: AbortSignal): Promise<'data' | 'empty' | 'silent'> {
   const { stdin } = process;
-  const isSocket = fstatSync(0).isSocket();
   if (!isProbed) {
     isProbed = true;
     // Without a listener, an error between two reads would end the process.
@@ -75,8 +76,14 @@ export async function isInputEmpty(signal?: AbortSignal): Promise<boolean> {
   }
   const waiting = new AbortController();
   const timer = setTimeout(() => waiting.abort(), FIRST_DATA_MS);
-  const isAnswered = stdin.readableLength > 0 || stdin.readableEnded || (await once(stdin, 'readable', waiting).catch(() => null)) !== null;
+  hasAnswered ||= stdin.readableLength > 0 || stdin.readableEnded || (await once(stdin, 'readable', waiting).catch(() => null)) !== null;
   clearTimeout(timer);
   signal?.throwIfAborted();
-  return stdin.readableLength === 0 && (isAnswered || isSocket);
+  return stdin.readableLength > 0 ? 'data' : hasAnswered ? 'empty' : 'silent';
+}
+
+/** How shards that have read their stand-in compare with this input. Undefined if they differ. */
+export async function emptyInputOf(signal?: AbortSignal): Promise<JobOrigin['emptyInput']> {
+  const state = await probeInput(signal);
+  return isChannel() && state !== 'data' ? state : undefined;
 }
