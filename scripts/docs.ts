@@ -8,6 +8,7 @@ import { databasePage } from './docs/database.ts';
 import { errorsPage } from './docs/errors.ts';
 import { metricsPage } from './docs/metrics.ts';
 import { routesPage } from './docs/routes.ts';
+import { serverKindsPage } from './docs/server-kinds.ts';
 import { speedUpChart } from './docs/speed-up-chart.ts';
 import { versionCopies } from './package/version-copies.ts';
 
@@ -28,6 +29,7 @@ const PAGES: Readonly<Record<string, () => readonly string[] | Promise<readonly 
   'docs/reference/database.md': databasePage,
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/routes.md': routesPage,
+  'docs/reference/server-kinds.md': serverKindsPage,
 };
 
 const isCheck = process.argv.includes('--check');

@@ -252,6 +252,8 @@ export interface Store
   modelsFirstSeen(models: readonly Pick<ModelRow, 'name' | 'sha256'>[]): Promise<readonly number[]>;
   /** For each name of an upstream's model, the hash that was recorded first. The lowest wins a tie. */
   firstUpstreamModels(): Promise<ReadonlyMap<string, string>>;
+  /** Forgets the other upstream models of this name, so that this one has had it first. */
+  forgetNamesakes(model: Pick<ModelRow, 'name' | 'sha256'>): Promise<void>;
   setKeyLimits(key: string, limits: KeyLimits): Promise<void>;
   /** A key without stored limits has none. */
   keyLimits(key: string): Promise<KeyLimits>;

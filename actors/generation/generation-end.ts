@@ -54,6 +54,13 @@ export class GenerationEnd {
     this.failWith(new GridError(code ?? fallback, `model ${args.model}: ${reason}`, { fix: 'try again' }), promptTokens);
   }
 
+  timedOut(): void {
+    const { args, limits } = this.#generation;
+    const reason = `model ${args.model}: the request has not finished within the limit of ${limits.totalMs / 3_600_000} hours`;
+    this.#generation.releaseAttempt('cancel');
+    this.failWith(new GridError('MODEL_FAILED', reason, { fix: 'ask for fewer tokens, or use a faster machine' }));
+  }
+
   failWith(error: GridError, promptTokens?: number): void {
     if (!this.#settle('failed', this.#generation.completionTokens, promptTokens)) return;
     this.#generation.args.sink.failed(error);

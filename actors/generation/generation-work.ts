@@ -25,6 +25,8 @@ export interface GenerationLimits {
   readonly waitMs: number;
   /** The timeout for the verdict of a quorum. */
   readonly judgeMs: number;
+  /** The limit for all waits and attempts together, which a slow trickle of tokens or signs of life does not extend. */
+  readonly totalMs: number;
 }
 
 export const LIMITS: GenerationLimits = {
@@ -35,6 +37,7 @@ export const LIMITS: GenerationLimits = {
   moves: 3,
   waitMs: 30_000,
   judgeMs: 600_000,
+  totalMs: 6 * 3_600_000,
 };
 
 export interface WorkFailure {

@@ -19,6 +19,7 @@ export const generationActor = defineActor({
     const end = new GenerationEnd(generation);
     const attempts = new Attempts(generation, end);
     const reports = new AttemptReports(generation, attempts, end);
+    context.after(generation.limits.totalMs, () => end.timedOut());
     attempts.start();
 
     return {

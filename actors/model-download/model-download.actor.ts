@@ -118,6 +118,7 @@ export const modelDownloadActor = defineActor({
       await registry.checkLimits(wanted);
       if (wanted.asProjector === true) await registry.modelOfProjector(wanted);
       const known = wanted.asProjector === true ? undefined : await registry.find(name);
+      if (known === undefined && wanted.asProjector !== true) await registry.checkName(name);
       if (known !== undefined && !isWanted(known, wanted, base)) throw nameTaken(name);
       if (known !== undefined) await registry.limit(wanted);
       if (known !== undefined && wanted.contextSize !== undefined && wanted.contextSize !== known.contextSize)

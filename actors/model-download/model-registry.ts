@@ -27,6 +27,7 @@ export type RegistryServices = Services<
   | 'poolRules'
   | 'storeModel'
   | 'changeModelSettings'
+  | 'listModelSettings'
   | 'updateStoredModel'
   | 'removeStoredModel'
   | 'recordObjects'
@@ -81,7 +82,7 @@ export class ModelRegistry {
     const files = base === null ? await this.#partsOfModel(file) : await this.#partsWithAdapter(base, file, scale ?? 1);
     const known = await this.find(name);
     // A known name may belong to another file, whose limits must stay.
-    if (known === undefined) await this.limit(wanted);
+    if (known === undefined) await this.checkName(name).then(() => this.limit(wanted));
     const projector = known?.projector ?? base?.projector;
     const row = {
       name,
@@ -97,6 +98,11 @@ export class ModelRegistry {
     else await this.limit(wanted);
     this.#services.log.info({ model: name, bytes: file.size, source, base: of }, 'model stored');
     return row;
+  }
+
+  /** @throws GridError CONFLICT if the name of a new model is another's alias */
+  async checkName(name: string): Promise<void> {
+    checkNoAlias(name, await refuseWhileUnavailable(() => this.#services.store.listModelSettings()));
   }
 
   /** @throws GridError NOT_FOUND */
@@ -306,6 +312,14 @@ export function checkContext({ contextLength }: GgufHeader, contextSize: number 
     path: 'contextSize',
     fix: `ask for a context of at most ${contextLength} tokens`,
   });
+}
+
+/** @throws GridError CONFLICT */
+export function checkNoAlias(name: string, all: readonly ModelSettingsRow[]): void {
+  const owner = all.find(({ settings }) => settings.aliases.includes(name))?.name;
+  if (owner === undefined) return;
+  const fix = `choose another name, or first remove the alias with \`corpgrid models set ${owner} --alias ...\``;
+  throw new GridError('CONFLICT', `${name} is an alias of ${owner}`, { path: 'name', fix });
 }
 
 export function nameTaken(name: string): GridError {

@@ -5,7 +5,7 @@ import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import type { ServerTraits } from '#contract/inference/model-server.ts';
-import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
 import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
@@ -75,8 +75,8 @@ interface Entry {
  * The pool and the settings of each model name.
  *
  * A name refers to one file: the one that the grid stores, or else the one that a connected device offered first. Another file offered
- * under the same name gets a hash prefix appended, and takes the name once no device has the first file. The name with
- * the hash prefix never refers to another file.
+ * under the same name gets a hash prefix appended, and takes the name once no device has the first file. So does a file whose name is
+ * another model's alias. The name with the hash prefix never refers to another file.
  */
 export class ModelCatalog {
   readonly #context: Context<typeof ModelsProtocol>;
@@ -200,7 +200,13 @@ export class ModelCatalog {
   }
 
   /** Makes the stored models, the settings and the servers equal to these rows. */
-  replaceStored(models: readonly StoredModelRow[], rows: readonly ModelSettingsRow[], servers: readonly ModelServerRow[]): void {
+  replaceStored(
+    models: readonly StoredModelRow[],
+    rows: readonly ModelSettingsRow[],
+    servers: readonly ModelServerRow[],
+    firsts: ReadonlyMap<string, string>,
+  ): void {
+    this.firstUpstreams(firsts);
     const kept = new Set([...models.map(({ name }) => name), ...servers.map(({ order }) => order.model)]);
     for (const [name, entry] of this.#pools) if ((entry.server ?? entry.stored) !== null && !kept.has(name)) this.removed(name);
     for (const name of this.#settings.keys())
@@ -265,8 +271,9 @@ export class ModelCatalog {
     const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
     if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
     const second = hashedName(name, sha256);
-    if (first !== undefined && stored === null && this.#isStoredOrOffered(first))
-      return this.#pools.get(second) ?? this.#open({ ...wanted, name: second }, null);
+    const isTaken =
+      first === undefined ? this.#settings.values().some(({ aliases }) => aliases.includes(name)) : this.#isStoredOrOffered(first);
+    if (stored === null && isTaken) return this.#pools.get(second) ?? this.#open({ ...wanted, name: second }, null);
     const former = [this.#pools.get(name), this.#pools.get(second)];
     this.#pools.delete(second);
     const entry = this.#open(wanted, stored);
@@ -324,11 +331,11 @@ export class ModelCatalog {
 
   /** The replica of a removed or replaced server is no model. */
   #forwardReplica(offer: Offer, offered: OfferedModel): void {
-    const { name, sha256, contextSize, isContextAssumed, kind, images = false, readsImages, replica } = offered;
+    const { name, sha256, contextSize, isContextAssumed, kind, images = false, readsImages } = offered;
     const entry = this.#pools.get(name);
     if (entry?.server?.order.sha256 !== sha256) return;
     entry.ref.offered(offerOf(offer, offered));
-    const traits = { contextSize, images, areImagesAssumed: readsImages !== true, isContextAssumed, kind, choices: replica?.choices };
+    const traits = { contextSize, images, areImagesAssumed: readsImages !== true, isContextAssumed, kind };
     this.#setTraits(entry, traits);
     // After a failure, the next start stores them.
     this.#context.pipe(this.#args.services.store.saveServerTraits(sha256, traits), () => {});
@@ -361,14 +368,22 @@ export class ModelCatalog {
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
-      variants: variantsOf(offered),
+      variants: variantsOf(this.#permittedOffers(model.name).filter((one) => isServedBy(one, model))),
       hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
   }
 
+  /** A device that may not run the model must not make its name ambiguous. */
+  #permittedOffers(name: string): OfferedModel[] {
+    const limits = this.settingsOf(name);
+    return [...this.#offers.values()].flatMap(({ device, models }) => (permits(limits, this.#serving.get(device) ?? {}) ? models : []));
+  }
+
   #fixedNameOf({ model: { name, sha256, size }, server }: Entry): string | undefined {
+    if (size !== UPSTREAM_SIZE || server !== undefined) return undefined;
+    const isNamesake = (offered: OfferedModel): boolean => offered.name === name && offered.sha256 !== sha256 && !offered.replica;
     const isFirst = (this.#firstUpstreams.get(name) ?? sha256) === sha256;
-    return size !== UPSTREAM_SIZE || server !== undefined || isFirst ? undefined : hashedName(name, sha256);
+    return isFirst && !this.#permittedOffers(name).some(isNamesake) ? undefined : hashedName(name, sha256);
   }
 
   #foundOf(entry: Entry): FoundModel {

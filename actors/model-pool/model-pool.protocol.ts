@@ -366,7 +366,7 @@ export interface FoundModel extends ServerAbilities<boolean> {
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   readonly variants?: ServerVariants | undefined;
-  /** The name was first that of another upstream model, which may take it again. This name with a hash always means the present one. */
+  /** Set if the name is, or first was, also that of another upstream model. Requests must then use this name with a hash. */
   readonly fixedName?: string | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;

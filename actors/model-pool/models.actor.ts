@@ -39,7 +39,8 @@ export const modelsActor = defineActor({
     }
 
     async function readStore(): Promise<Parameters<ModelCatalog['replaceStored']>> {
-      return Promise.all([services.store.listStoredModels(), services.store.listModelSettings(), services.store.listModelServers()]);
+      const { store } = services;
+      return Promise.all([store.listStoredModels(), store.listModelSettings(), store.listModelServers(), store.firstUpstreamModels()]);
     }
 
     /** Cancels the jobs of removed or replaced servers whose coordinator ended before them. They get one check's time for their replies. */
@@ -52,7 +53,6 @@ export const modelsActor = defineActor({
     }
 
     catalog.replaceStored(...(await services.retrying(readStore)));
-    catalog.firstUpstreams(await services.retrying(() => services.store.firstUpstreamModels()));
     context.every(CATALOG_CHECK_MS, () => {
       reload();
       catalog.review();

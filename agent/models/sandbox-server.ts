@@ -8,7 +8,6 @@ import { sharesContext } from '#agent/inference/upstream/shared-context.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
-import { MAX_NAMED_MODELS } from '#contract/agent/upstream-report.ts';
 import type { ServerOrder } from '#contract/inference/model-server.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
@@ -107,13 +106,11 @@ export class SandboxServer {
       const startMs = host.clock.now() - startedAt;
       if (this.#state !== 'starting') return;
       if (Array.isArray(listed)) {
-        const { model, choices } = chooseModel(listed, order);
+        const model = chooseModel(listed, order);
         const traits = model === undefined ? UNKNOWN_TRAITS : { ...model, sharesContext: sharesContext(model, command) };
         const engine = this.#engineOf(root, http, model?.id ?? order.serverModel, traits);
         this.#state = 'offered';
-        return offers?.set(this, [
-          { name: order.model, ...termsOf(order.sha256, traits), replica: { job, startMs, ...(choices && { choices }) }, engine },
-        ]);
+        return offers?.set(this, [{ name: order.model, ...termsOf(order.sha256, traits), replica: { job, startMs }, engine }]);
       }
       if (listed.status === 401)
         throw new Error('the server asks for an API key: start it without one, because only the grid can reach it');
@@ -171,14 +168,14 @@ export class SandboxServer {
   }
 }
 
-/** `choices` are the ids of a server whose first model answers only because nobody has chosen. @throws Error if it lacks the chosen one */
-function chooseModel(listed: readonly ListedModel[], order: ServerOrder): { model: ListedModel | undefined; choices?: string[] } {
+/** @throws Error if the server lacks the chosen model, or lists several and none is chosen */
+function chooseModel(listed: readonly ListedModel[], order: ServerOrder): ListedModel | undefined {
   const named = listed.find(({ id }) => id === (order.serverModel ?? order.model));
-  if (named !== undefined || listed.length === 0) return { model: named };
-  const ids = listed.slice(0, MAX_NAMED_MODELS).map(({ id }) => id);
-  if (order.serverModel !== undefined)
-    throw new Error(`the server does not list the model ${order.serverModel}: give --model one of ${ids.join(', ').slice(0, 1_000)}`);
-  return { model: listed[0], ...(ids.length > 1 && { choices: ids }) };
+  if (named !== undefined || listed.length === 0) return named;
+  if (order.serverModel === undefined && listed.length === 1) return listed[0];
+  const problem = order.serverModel === undefined ? 'lists several models' : `does not list the model ${order.serverModel}`;
+  const ids = listed.map(({ id }) => id).join(', ');
+  throw new Error(`the server ${problem}: give --model one of ${ids.slice(0, 1_000)}`);
 }
 
 /** Returns whether the server has a health route. @throws ServedError if it does not answer, or is unhealthy */

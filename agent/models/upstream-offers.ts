@@ -1,10 +1,10 @@
 import type { StartEngine } from '#agent/inference/engine.ts';
-import { hasTokenizer, isLikeVllm } from '#agent/inference/upstream/upstream-request.ts';
+import { KINDS } from '#agent/inference/upstream/server-kinds.ts';
 import type { UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { MAX_OFFERED_MODELS, type UpstreamReport } from '#contract/agent/upstream-report.ts';
 import { UPSTREAM_CONTEXT, UPSTREAM_SEQUENCES, UPSTREAM_SIZE } from '#contract/inference/models.ts';
-import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
+import { abilitiesFrom, type ServerAbilities } from '#contract/inference/server-abilities.ts';
 
 import type { CrashRecords } from './crash-guard.ts';
 import type { OfferedUpstream } from './offered-model.ts';
@@ -14,27 +14,15 @@ function writesJsonArguments(template: UpstreamTraits['template']): boolean {
   return template.calls === undefined ? !template.showsTools : template.calls.arguments === undefined;
 }
 
-function abilitiesOf({ kind, template, ...traits }: UpstreamTraits): Record<ServerAbility, boolean> {
+function observedAbilities({ template, ...traits }: UpstreamTraits): ServerAbilities<boolean> {
   return {
-    // The template of an Ollama model decides whether it continues a message.
-    takesPrefill: kind === 'llama-server' ? traits.continuesMessages === true : isLikeVllm(kind),
-    takesTools: template !== undefined || traits.listsTools === true,
+    takesPrefill: traits.continuesMessages,
+    takesTools: template !== undefined || traits.listsTools,
     keepsArgumentWhitespace: writesJsonArguments(template),
-    enforcesContext: kind !== 'other',
-    takesSampling: kind !== 'other',
-    takesLogitBias: isLikeVllm(kind) || traits.vocabularySize !== undefined,
-    takesPenalties: isLikeVllm(kind),
-    takesPenaltyWindow: kind === 'llama-server' || kind === 'ollama',
-    takesTemplateVariables: kind !== 'other',
-    stopsReasoning:
-      !traits.canReason || (template !== undefined && (template.reasoning === undefined || template.hasThinkingSwitch === true)),
-    readsImages: traits.takesImages === true,
-    placesImages: hasTokenizer(kind),
+    takesLogitBias: traits.vocabularySize !== undefined,
+    stopsReasoning: !traits.canReason || (template !== undefined && (template.reasoning === undefined || template.hasThinkingSwitch)),
+    readsImages: traits.takesImages,
     takesTokenTypes: traits.mayLoseTokenTypes !== true,
-    showsControlTokens: kind === 'llama-server',
-    showsEnclosingTokens: hasTokenizer(kind),
-    // SGLang is asked too, but its older versions ignore that.
-    countsEachEvent: kind === 'llama-server' || kind === 'vllm',
   };
 }
 
@@ -46,8 +34,8 @@ export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUps
     ...(kind && { kind }),
     ...(weights !== undefined && { weights }),
   };
-  const known = abilitiesOf(traits);
-  const abilities = abilitiesFrom((ability) => known[ability] || undefined);
+  const shown = observedAbilities(traits);
+  const abilities = abilitiesFrom((ability) => KINDS[traits.kind].abilities.includes(ability) || shown[ability] || undefined);
   const context = traits.inputLimit === undefined ? { contextSize } : { contextSize: traits.inputLimit, chatContextSize: contextSize };
   return { file: { sha256, size: UPSTREAM_SIZE }, ...context, sequences, takesImages, ...observed, ...abilities };
 }

@@ -5,7 +5,6 @@ import { abilitiesFrom } from '../inference/server-abilities.ts';
 import { JobId, Label, Sha256 } from '../primitives.ts';
 
 export const MAX_OFFERED_MODELS = 256;
-export const MAX_NAMED_MODELS = 20;
 
 /** A model that an agent reaches over HTTP. Such models come and go while the agent runs, so its vitals list them. */
 export const UpstreamReport = z.object({
@@ -23,13 +22,6 @@ export const UpstreamReport = z.object({
   sequences: z.int().min(1).max(4096),
   images: z.boolean(),
   /** For a server that the grid has started: its job, and how long its command took until it answered. */
-  replica: z
-    .object({
-      job: JobId,
-      startMs: z.number().nonnegative(),
-      /** The server lists these models, and nobody has chosen one. The first answers. */
-      choices: z.array(z.string().max(200)).max(MAX_NAMED_MODELS).optional(),
-    })
-    .optional(),
+  replica: z.object({ job: JobId, startMs: z.number().nonnegative() }).optional(),
 });
 export type UpstreamReport = z.infer<typeof UpstreamReport>;

@@ -53,3 +53,15 @@ export function hasImages({ messages = [] }: WithMessages): boolean {
 export function noteFor(what: string): string {
   return `[${what} is left out here, because you cannot read it.]`;
 }
+
+/**
+ * The index of the message whose attachments the user can still correct, or -1. It is the user's last, unless it has been answered, or follows
+ * a tool's result: agents put the attachments of a result there. System messages and the beginning of the reply may follow it.
+ */
+export function newestUserMessage(messages: readonly { readonly role: string; readonly toolCalls?: unknown }[]): number {
+  const isPrefill = (at: number): boolean => at === messages.length - 1 && messages[at]?.role === 'assistant' && !messages[at].toolCalls;
+  const last = messages.findLastIndex(({ role }, at) => role !== 'system' && !isPrefill(at));
+  return messages[last]?.role === 'user' && messages[last - 1]?.role !== 'tool' ? last : -1;
+}
+
+export const IMAGES_FIX = 'choose a model that reads images, or leave the image out';

@@ -93,7 +93,7 @@ export const Resume = z.strictObject({
 /** In characters of JSON. */
 export const MAX_TEMPLATE_ARGUMENTS = 100_000;
 
-/** The fields for which an upstream has defaults of its own. */
+/** The fields that an upstream may refuse or drop, so that it matters whether someone has asked for them. */
 export const GivenField = z.enum([...SamplingDefaults.keyof().options, 'seed', 'repetitionWindow', 'parallelCalls']);
 export type GivenField = z.infer<typeof GivenField>;
 
@@ -117,6 +117,8 @@ const requestFields = {
   grammar: Grammar.optional(),
   /** The JSON Schema that `grammar` was built from, for engines that accept only schemas. */
   jsonSchema: Schema.optional(),
+  /** The client's schema, if `jsonSchema` is only a part of it. The coordinator checks the reply against it. */
+  wholeSchema: Schema.optional(),
   /**
    * If set, reasoning is marked as in reasoning-text.ts, and stop strings and the grammar apply only to the text after it. If absent, the
    * text is the model's raw output, and they apply to all of it.
@@ -128,12 +130,8 @@ const requestFields = {
   reasoningBudget: Count.min(1).optional(),
   /** The template variable `documents` must reach the model, even if the template ignores it. */
   needsDocuments: z.literal(true).optional(),
-  /**
-   * For an upstream: the fields that the client or an admin has set, even to a neutral value. The server does not get the others.
-   */
+  /** For an upstream: the fields that the client or an admin has set, even to a neutral value. */
   givenFields: z.array(GivenField).optional(),
-  /** With `givenFields`: a text completion that names no `max_tokens`, so that the server's default applies. */
-  hasServerLimit: z.literal(true).optional(),
   /** Replaces the chat template in the model's file. */
   template: Text.optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */

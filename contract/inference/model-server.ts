@@ -52,7 +52,6 @@ export interface ServerTraits {
   readonly areImagesAssumed?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
   readonly kind?: ModelKind | undefined;
-  readonly choices?: readonly string[] | undefined;
 }
 
 export interface ServerJob {
@@ -82,8 +81,6 @@ export interface ServerReport {
   readonly command?: string;
   readonly port?: number;
   readonly jobs?: readonly ServerJob[];
-  /** The server lists these models, and nobody has chosen one. The first answers. */
-  readonly choices?: readonly string[] | undefined;
   /** The last failure, until a replica becomes ready. */
   readonly failure?: ServerFailure | undefined;
 }
@@ -94,8 +91,7 @@ export function mergeServerReports(reports: readonly ServerReport[]): ServerRepo
   const jobs = [...new Map(all.map((job) => [job.id, job])).values()];
   const failure = reports.find((report) => report.failure)?.failure;
   const isNew = reports.every((report) => report.isNew) || undefined;
-  const choices = reports.find((report) => report.choices)?.choices;
-  return reports[0] && { ...reports[0], state: serverStateOf(reports, failure), isNew, jobs, choices, failure };
+  return reports[0] && { ...reports[0], state: serverStateOf(reports, failure), isNew, jobs, failure };
 }
 
 export function serverStateOf(jobs: readonly Pick<ServerReport, 'state'>[], failure: ServerFailure | undefined): ServerReport['state'] {

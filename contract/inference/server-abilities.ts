@@ -4,24 +4,20 @@ export const SERVER_ABILITIES = [
   'takesPrefill',
   // Its model sees the tools of a request, through the template or in the messages.
   'takesTools',
+  // Its model can call tools although the request has a schema, or the agent refuses that request.
+  'keepsToolsBesideSchema',
   // It refuses a prompt that exceeds the listed context.
   'enforcesContext',
-  // It applies the temperature, the seed, `top_p`, `top_k` and `min_p`.
+  // It applies the temperature, the seed, `top_p`, `top_k`, `min_p` and the penalties.
   'takesSampling',
   // It applies a logit bias, and a bias for a token that the model lacks is refused.
   'takesLogitBias',
-  // Its frequency and presence penalties count only the completion.
-  'takesPenalties',
-  // Its penalties count the last tokens of prompt and completion.
-  'takesPenaltyWindow',
   // Its template gets the request's variables, its effort, and the reasoning of earlier replies.
   'takesTemplateVariables',
   // Its model does not reason, or has a switch for that.
   'stopsReasoning',
   // It has shown that its model reads images.
   'readsImages',
-  // It keeps an image at its position in a text.
-  'placesImages',
   // Its model writes arguments as JSON. The parsers of llama-server and vLLM trim the raw strings of other formats.
   'keepsArgumentWhitespace',
   // It gives the two texts of a reranker's pair different token types.

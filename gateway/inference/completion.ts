@@ -89,7 +89,6 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
       created: nowInSeconds(context),
       newSeed,
       isFallback,
-      isUpstream: givenFields !== false,
       sampling,
       modelHash: found?.model.sha256,
       kind: found?.kind,

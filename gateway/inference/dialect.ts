@@ -30,7 +30,6 @@ export interface RequestDefaults {
   readonly kind?: ModelKind | undefined;
   /** The model answers in place of the one that the client named. */
   readonly isFallback?: boolean;
-  readonly isUpstream?: boolean;
   /** Whether that model can read images. */
   readonly images?: ImageInput | undefined;
   /** The model's values for sampling fields that the request leaves out. The core applies them; a dialect only reports them. */
@@ -65,7 +64,7 @@ export interface Completion {
   readonly prompt?: unknown;
   /** The request fields that have no effect, as paths such as `messages[].id`. The core lists them in `x-corpgrid-ignored`. */
   readonly ignored?: readonly string[];
-  /** The schema keywords that the grammar does not enforce exactly, as `narrowed=KEYWORD` or `unenforced=KEYWORD`. */
+  /** The schema keywords that the grammar does not enforce exactly, as `narrowed=KEYWORD`, or for tools `unenforced=KEYWORD`. */
   readonly schemaNotes?: readonly string[] | undefined;
   /** If set, the first text of each choice is its prompt, with the log-probabilities of its tokens (see scored-reply.ts). */
   readonly scoring?: PromptScoring | undefined;

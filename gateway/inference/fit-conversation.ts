@@ -40,7 +40,7 @@ export async function fitConversation(
     const imageTokens = imagesOf(fitted).length * USUAL_IMAGE_TOKENS;
     // A token has at least one byte, so a short conversation needs no count.
     if (bytes + imageTokens <= limit || exchangeStarts(messages).length === 0) break;
-    const tokens = await countTokens(context, call, found.model.name, fitted);
+    const tokens = await countTokens(context, call, found, fitted);
     if (tokens === undefined || tokens + imageTokens <= limit) break;
     const tokensOf = (message: ChatMessage): number =>
       (bytesOf(message) * tokens) / bytes + (message.images?.length ?? 0) * USUAL_IMAGE_TOKENS;
@@ -124,7 +124,7 @@ function firstFitting(messages: readonly ChatMessage[], from: number, excess: nu
 async function countTokens(
   context: InferenceContext,
   call: EndpointCall,
-  model: string,
+  model: FoundModel,
   request: GenerationRequest,
 ): Promise<number | undefined> {
   let count: number | undefined;

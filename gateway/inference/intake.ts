@@ -13,7 +13,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { AdmissionControl, Admitted } from './admission.ts';
 import { ModelRefused, modelNotFound } from './errors.ts';
-import { isSameName, mayCall, otherSpelling, withAliases } from './model-names.ts';
+import { checkOneModel, isSameName, mayCall, otherSpelling, withAliases } from './model-names.ts';
 
 /** Rate limits assume at most this many output tokens until the real count is known. */
 const MAX_ESTIMATED_OUTPUT_TOKENS = 1_024;
@@ -84,7 +84,7 @@ export const NamedBody = z.looseObject({ model: z.string().max(200) });
  * Finds the model of a parsed request and reserves its estimated tokens.
  *
  * @param outputTokens the most that the request allows, over all choices
- * @throws GridError NOT_FOUND for the model, BAD_REQUEST for one that reads no text; RateLimited
+ * @throws GridError NOT_FOUND for the model, BAD_REQUEST for an ambiguous one, or one that reads no text; RateLimited
  */
 export async function admitToModel(
   context: InferenceContext,
@@ -93,6 +93,7 @@ export async function admitToModel(
   outputTokens: number,
 ): Promise<AdmittedRequest> {
   const found = typeof model === 'string' ? await requireModel(context, by, model) : model;
+  checkOneModel(found);
   if (found.kind === 'transcription') {
     const fix = 'Send a recording to /v1/audio/transcriptions, or choose another model.';
     throw new GridError('BAD_REQUEST', `The model '${found.model.name}' only transcribes audio.`, { path: 'model', fix });

@@ -1,6 +1,7 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
+import { GridError } from '#runtime/errors.ts';
 
 const LATEST = ':latest';
 
@@ -30,4 +31,16 @@ export function withAliases(models: readonly FoundModel[], by: Pick<Principal, '
   const names = new Map(models.map((found) => [found.model.name, found]));
   for (const found of models) for (const alias of found.settings?.aliases ?? []) if (!names.has(alias)) names.set(alias, found);
   return [...names].filter(([name, found]) => mayCall(by, name, found));
+}
+
+/** @throws GridError BAD_REQUEST if the name by which the model was found also means another */
+export function checkOneModel({ model: { name }, fixedName, variants }: FoundModel): void {
+  const rename = 'Give the models different names on their servers';
+  if ((variants?.weights.length ?? 0) > 1)
+    throw new GridError('BAD_REQUEST', `The servers of '${name}' have different weights.`, { path: 'model', fix: `${rename}.` });
+  if (fixedName === undefined) return;
+  throw new GridError('BAD_REQUEST', `The name '${name}' means more than one model.`, {
+    path: 'model',
+    fix: `${rename}, or use a name with a hash, such as '${fixedName}'. If one has replaced the other, run \`corpgrid models rm ${name}\`.`,
+  });
 }

@@ -8,6 +8,7 @@ import { withChatSettings } from './chat-settings.ts';
 import type { HttpReply } from './dialect.ts';
 import type { Whole } from './http-reply.ts';
 import { admitAndParse, type EndpointCall, findModel, type InferenceContext, NamedBody } from './intake.ts';
+import { refuse } from './request/bad-request.ts';
 import { promptTask, startTask } from './task.ts';
 
 /** The endpoints that run a model's chat template or tokenizer, and generate nothing. */
@@ -21,7 +22,7 @@ export interface TokenizerWork {
   readonly formatError: (error: unknown) => HttpReply;
 }
 
-/** As `admitAndParse`, but also tells `parse` whether the model reads images. If it does not, a placeholder text replaces each. */
+/** As `admitAndParse`, but also tells `parse` whether the model reads images. If it does not, a note replaces each earlier one. */
 export function admitConversation<T>(
   context: InferenceContext,
   call: EndpointCall,
@@ -33,12 +34,13 @@ export function admitConversation<T>(
   });
 }
 
-/** The task for the tokens of a request's prompt. @param imageField the name under which its images, which have no tokens, are reported */
+/** The task for the tokens of a request's prompt. @throws BadChatRequest for images, whose tokens only a completion counts */
 export function promptWork(
   { model, request, ignored }: Pick<TokenizerWork, 'model' | 'ignored'> & { readonly request: GenerationRequest },
-  imageField: string,
+  field = 'messages',
 ): Pick<TokenizerWork, 'model' | 'task' | 'ignored'> {
-  return { model, task: promptTask(request), ignored: hasImages(request) ? [...ignored, imageField] : ignored };
+  if (hasImages(request)) refuse(field, 'images cannot be tokenized; leave them out, or read the usage of a completion with one token');
+  return { model, task: promptTask(request), ignored };
 }
 
 /** @throws as `startTask` */

@@ -14,6 +14,7 @@ import { withRevisionMarks } from '#contract/receipts/revision-marks.ts';
 import type { GatewayArgs } from '../context.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
 import { ReasoningTokens } from './reasoning-tokens.ts';
+import { hasSchemas, replyViolation } from './schema-check.ts';
 import { computedAs, type Tier, waitingAs } from './tier.ts';
 
 /** Tokens of a whole reply, all its choices together. A prompt that several choices share counts once. */
@@ -62,8 +63,8 @@ export interface OpenReplyOptions {
   /** The number of choices per prompt. Their prompt tokens count once. */
   readonly n: number;
   readonly sink: ReplySink;
-  /** The texts mark their reasoning. A choice that ends inside it has no answer, and is reported as incomplete. */
-  readonly marksReasoning?: boolean;
+  /** One of the reply's requests, which differ only in their prompts. */
+  readonly request?: GenerationRequest | undefined;
   /** Creates the error for a request that the model refuses. */
   readonly refused: (why: WorkFailure) => Error;
 }
@@ -87,7 +88,7 @@ export interface ReplyOptions {
   readonly resumeState?: ((index: number) => string) | undefined;
 }
 
-export function openReply({ choices, n, sink, marksReasoning = false, refused }: OpenReplyOptions): OpenReply {
+export function openReply({ choices, n, sink, request, refused }: OpenReplyOptions): OpenReply {
   const { promise, resolve } = Promise.withResolvers<ReplyEnd>();
   const refs: GenerationRef[] = [];
   const prompts: ReplyUsage[] = [];
@@ -98,6 +99,7 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
   let failure: { readonly error: unknown } | null = null;
   let isRefused = false;
   let isUnanswered = false;
+  const checked = request !== undefined && hasSchemas(request) && request;
 
   function usage(): ReplyUsage {
     const sum = (pick: (prompt: ReplyUsage) => number): number => prompts.reduce((total, prompt) => total + pick(prompt), 0);
@@ -126,7 +128,7 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
     else ref.cancel();
   }
 
-  function ended(index: number, result: GenerationResult, reasoning: ReasoningTokens): void {
+  function ended(index: number, result: GenerationResult, reasoning: ReasoningTokens, whole: string): void {
     completionTokens += result.completionTokens;
     reasoningTokens += reasoning.of(result.completionTokens);
     drafts.proposed += result.drafts?.proposed ?? 0;
@@ -137,7 +139,10 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
     if (promptTokens > 0 && cachedTokens < (prompts[prompt]?.cachedTokens ?? Infinity))
       prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
     if (result.finish === 'cancelled') return fail(requestCancelled());
-    const isCut = result.finish === 'stop' && marksReasoning && reasoning.isOpen;
+    // A choice that ends inside its reasoning has no answer, and is reported as incomplete.
+    const isCut = result.finish === 'stop' && request?.thinking !== undefined && reasoning.isOpen;
+    const reason = checked && failure === null && result.finish === 'stop' && !isCut ? replyViolation(checked, whole) : undefined;
+    if (reason !== undefined) return fail(refused({ code: 'GRAMMAR', reason, promptTokens }));
     isUnanswered ||= isCut;
     if (failure === null) sink.finished(index, isCut ? 'length' : result.finish);
     onChoiceEnded();
@@ -154,14 +159,16 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
     },
     sinkOf(index) {
       const reasoning = new ReasoningTokens();
+      let whole = '';
       return {
         started: (device) => sink.started(device),
         prompt: (tokens) => sink.prompt?.(index, tokens),
         text(text, tokens, logprobs) {
           reasoning.add(text, tokens);
+          if (checked) whole += text;
           if (failure === null) sink.text(index, text, logprobs);
         },
-        ended: (result) => ended(index, result, reasoning),
+        ended: (result) => ended(index, result, reasoning, whole),
         failed: (error) => fail(error),
         refused: (why) => fail(refused(why), true),
       };
@@ -173,8 +180,7 @@ export function openReply({ choices, n, sink, marksReasoning = false, refused }:
 export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options: ReplyOptions): Reply {
   const { by, found, requests, n, sink, answers, resumeState } = options;
   const refused = (why: WorkFailure): Error => new ModelRefused(why, knownContext(found));
-  const marksReasoning = requests.some(({ thinking }) => thinking !== undefined);
-  const reply = openReply({ choices: requests.length * n, n, sink, marksReasoning, refused });
+  const reply = openReply({ choices: requests.length * n, n, sink, request: requests[0], refused });
   requests.forEach((asked, prompt) => {
     const request = withRevisionMarks({ ...asked, ...computedAs(options.tier) });
     for (let choice = 0; choice < n; choice++) {

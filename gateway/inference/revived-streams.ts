@@ -1,6 +1,7 @@
 import { type GenerationNote, openNote } from '#actors/generation/generation-note.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { EventRenderer, ResumedChoice, StreamResumer } from './dialect.ts';
@@ -34,14 +35,18 @@ interface Revived {
 export function reviver({ revive, lives, models, services, host }: Generations, streams: KeptStreams, resume: StreamResumer): Revive {
   const incomplete = new Map<string, Revived>();
 
-  function open({ id, keepMs, choice }: ResumedChoice, { apiKey, coordinator }: GenerationNote, marksReasoning: boolean): Revived | null {
+  function open(
+    { id, keepMs, choice }: ResumedChoice,
+    { apiKey, coordinator }: GenerationNote,
+    request: GenerationRequest,
+  ): Revived | null {
     const kept = streams.keep(id, apiKey, { keepMs, choices: choice.of });
     if (kept === null) return null;
     const choices: Revived['choices'] = new Map();
     const reply = openReply({
       choices: choice.of,
       n: choice.n,
-      marksReasoning,
+      request,
       sink: {
         started() {},
         text: (index, text, logprobs) => void kept.append(choices.get(index)?.text(text, logprobs) ?? '', index),
@@ -82,7 +87,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
     const resumed = note && resume(note.shown, note.model);
     if (note === null || resumed === null || !allows(note)) return null;
     const { id, tier, choice, events } = resumed;
-    const known = incomplete.get(id) ?? open(resumed, note, message.request.thinking !== undefined);
+    const known = incomplete.get(id) ?? open(resumed, note, message.request);
     if (known === null || known.choices.has(choice.index)) return null;
     const { reply, kept, choices, complete } = known;
     const { tenant, pools, apiKey, generation, model } = note;

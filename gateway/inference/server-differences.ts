@@ -1,6 +1,6 @@
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest, GivenField } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
@@ -8,7 +8,7 @@ import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import type { ServerAbility } from '#contract/inference/server-abilities.ts';
 import { possibleControlNames, quotedText, usualControlNames } from '#contract/inference/usual-control-names.ts';
 
-import { mayCallTools } from './request/chat-request.ts';
+import { hasLooseTools, mayCallTools } from './request/chat-request.ts';
 
 /**
  * Each part of a request is reported as unverified, unless all servers of the model are known to treat it as the built-in engine does. The
@@ -39,11 +39,8 @@ const isGiven = ({ givenFields }: Asked, field: GivenField): boolean => givenFie
 const ofDraws = (field: GivenField, name: string): Doubt =>
   unless('takesSampling', name, (request) => isGiven(request, field) && request.sampling.temperature > 0);
 
-/** A repetition penalty makes the built-in engine count these penalties in its window. */
-const ofPenalty = (field: 'frequencyPenalty' | 'presencePenalty', name: string): Doubt[] => [
-  unless('takesPenalties', name, ({ sampling }) => sampling[field] !== undefined && sampling.repetition === undefined),
-  unless('takesPenaltyWindow', name, ({ sampling }) => sampling[field] !== undefined && sampling.repetition !== undefined),
-];
+const ofPenalty = (field: 'frequencyPenalty' | 'presencePenalty' | 'repetition', name: string): Doubt =>
+  unless('takesSampling', name, ({ sampling }) => sampling[field] !== undefined);
 
 /** Servers join two last messages of the assistant, continue one with calls, or resume its reasoning. */
 function hasUnusualEnd({ messages = [] }: Asked): boolean {
@@ -79,7 +76,7 @@ const SAMPLING: Record<keyof SamplingOptions, Row> = {
   includeStop: 'enforced',
   frequencyPenalty: ofPenalty('frequencyPenalty', 'frequency_penalty'),
   presencePenalty: ofPenalty('presencePenalty', 'presence_penalty'),
-  repetition: unless('takesPenaltyWindow', 'repetition_penalty', ({ sampling }) => sampling.repetition !== undefined),
+  repetition: ofPenalty('repetition', 'repetition_penalty'),
   logitBias: unless('takesLogitBias', 'logit_bias', ({ sampling }) => sampling.logitBias !== undefined),
   // A server may leave out tokens that add no text to its stream, such as the first bytes of a character.
   logprobs: unless(null, 'logprobs', ({ sampling }) => sampling.logprobs !== undefined),
@@ -97,10 +94,7 @@ const MESSAGE: Record<keyof ChatMessage, Row> = {
   toolCalls: unless('takesTools', 'tools', ({ messages }) => messages?.some(({ role, toolCalls }) => role === 'tool' || toolCalls)),
   toolCallId: 'internal',
   thoughts: unless('takesTemplateVariables', 'earlier_reasoning', ({ messages }) => messages?.some(({ thoughts }) => thoughts)),
-  images: [
-    unless('readsImages', 'images', hasImages),
-    unless('placesImages', 'image_position', (request) => imagesOf(request).some(({ at }) => at > 0)),
-  ],
+  images: unless('readsImages', 'images', hasImages),
 };
 
 const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
@@ -111,11 +105,15 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   toolUse: [
     unless('takesTools', 'tools', mayCallTools),
     unless('keepsArgumentWhitespace', 'argument_whitespace', mayCallTools),
-    // A server's grammar has only the schema, so that its model cannot call a tool.
-    unless(null, 'tools_with_schema', ({ toolUse, jsonSchema }) => toolUse?.choice === 'auto' && jsonSchema !== undefined),
+    unless(
+      'keepsToolsBesideSchema',
+      'tools_with_schema',
+      ({ toolUse, jsonSchema }) => toolUse?.choice === 'auto' && jsonSchema !== undefined,
+    ),
   ],
   grammar: 'enforced',
   jsonSchema: 'enforced',
+  wholeSchema: 'internal',
   thinking: [
     unless('stopsReasoning', 'reasoning_effort', ({ thinking, setsReasoning }) => setsReasoning && thinking === 'none'),
     unless('takesTemplateVariables', 'reasoning_effort', ({ thinking = 'auto' }) => thinking !== 'auto' && thinking !== 'none'),
@@ -134,7 +132,6 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   chatRevision: 'internal',
   replyRevision: 'internal',
   givenFields: 'internal',
-  hasServerLimit: unless(null, 'max_tokens', ({ hasServerLimit }) => hasServerLimit),
   priority: 'internal',
 };
 
@@ -143,10 +140,9 @@ const DOUBTS = [...Object.values(REQUEST), mayExceedContext].flat(2).filter((row
 /** The names of `thinking` in the requests of all dialects. */
 const REASONING_FIELDS = ['reasoning_effort', 'reasoning', 'thinking', 'think', 'chat_template_kwargs'];
 
-function entriesOf({ variants, fixedName }: FoundModel, names: readonly (string | false)[]): string[] {
+function entriesOf({ variants }: FoundModel, names: readonly (string | false)[]): string[] {
   // No server reveals its weights or its pooling, so two that list one id may run different models.
-  const mayMix = variants !== undefined && (variants.upstreams > 1 || variants.weights.length > 1);
-  const all = new Set([...names, (mayMix || fixedName !== undefined) && 'weights']);
+  const all = new Set([...names, (variants?.upstreams ?? 0) > 1 && 'weights']);
   return [...all].flatMap((name) => (name === false ? [] : `unverified=${name}`));
 }
 
@@ -164,9 +160,7 @@ export function serverDifferences(
   const setsReasoning =
     found.settings?.effort !== undefined || REASONING_FIELDS.some((field) => Reflect.get(Object(body) as object, field) != null);
   const names = requests.map((request) => ({ ...request, setsReasoning })).flatMap((asked) => DOUBTS.map((doubt) => doubt(asked, found)));
-  // A coding agent answers invalid arguments with an error that the model can correct, so only those of strict tools end the request.
-  const hasLooseTools = requests.some((request) => mayCallTools(request) && request.toolUse?.tools.some(({ strict }) => !strict));
-  return { ignored: entriesOf(found, names), schemaNotes: hasLooseTools ? ['unenforced=parameters'] : [] };
+  return { ignored: entriesOf(found, names), schemaNotes: requests.some(hasLooseTools) ? ['unenforced=parameters'] : [] };
 }
 
 /** How a server's values may differ from the built-in engine's, as entries of `x-corpgrid-ignored`. */

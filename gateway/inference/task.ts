@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
@@ -14,7 +15,7 @@ import { type Tier, tierFor, waitingAs } from './tier.ts';
 
 /** Work on a model whose result is numbers, such as embeddings and rerank scores, with the dialect's renderers. */
 export interface Task extends TaskWork {
-  readonly model: string;
+  readonly model: string | FoundModel;
   readonly tier: Tier;
   /** As `Completion.ignored`. */
   readonly ignored?: readonly string[];
@@ -34,7 +35,7 @@ const Undecided = z.object({ truncate: z.null().optional(), truncation: z.null()
 
 /** @throws as `admitToModel` */
 export async function startTask(context: InferenceContext, call: EndpointCall, asked: Task): Promise<Whole> {
-  const named = await requireModel(context, call.by, asked.model);
+  const named = typeof asked.model === 'string' ? await requireModel(context, call.by, asked.model) : asked.model;
   const truncates = named.settings?.truncate === true && Undecided.safeParse(call.body).success;
   const task: Task =
     truncates && (asked.task.kind === 'embedding' || asked.task.kind === 'rerank')

@@ -1,3 +1,4 @@
+import { checkNoAlias } from '#actors/model-download/model-registry.ts';
 import { isDeepStrictEqual } from 'node:util';
 
 import { checkPools } from '#actors/job/job-pools.ts';
@@ -38,9 +39,7 @@ export async function saveServer(
   await checkLocalSandbox(services, { ...spec, server: { order, purpose: { claimant: 'job', limits: {} } } });
   await admitSpec(services, spec, { tenant, uploader: by.tenant, owner: by.name }, createdAt);
 
-  const aliased = (await store.listModelSettings()).find(({ settings }) => settings.aliases.includes(name));
-  if (aliased !== undefined)
-    throw new GridError('CONFLICT', `${name} is an alias of ${aliased.name}`, { path: 'name', fix: 'choose another name' });
+  checkNoAlias(name, await store.listModelSettings());
   const definition: unknown = JSON.parse(JSON.stringify([spec, tenant, by.keyId, port, startSeconds, idleSeconds]));
   const same = (await store.listModelServers()).find(
     (row) =>

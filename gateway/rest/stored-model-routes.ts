@@ -42,10 +42,19 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads, servic
     return pull;
   });
 
+  /** Forgets the upstream model that has had this name before the present one. Returns whether there was one. */
+  async function forgetReplaced(name: string): Promise<boolean> {
+    const found = await models.find(name, SLOW_ASK);
+    if (found?.fixedName === undefined || (await services.store.firstUpstreamModels()).get(name) === found.model.sha256) return false;
+    await services.store.forgetNamesakes(found.model);
+    models.reload();
+    return true;
+  }
+
   serve('DELETE /api/models/:name', async ({ params: { name } }) => {
     const wasServer = await services.store.removeModelServer(name);
     if (wasServer) models.removed(name);
-    const removed = wasServer || (await modelDownloads.remove(name, SLOW_ASK));
+    const removed = wasServer || (await forgetReplaced(name)) || (await modelDownloads.remove(name, SLOW_ASK));
     const left = (await models.list(undefined, SLOW_ASK)).find(({ model }) => model.name === name);
     const offeredBy = left?.replicas.map(({ device }) => device) ?? [];
     if (removed) return { name, removed, offeredBy };

@@ -1,3 +1,4 @@
+import { LIMITS } from '#actors/generation/generation-work.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import {
@@ -10,6 +11,8 @@ import {
 } from '#contract/speech/speech-shards.ts';
 import type { TranscriptionProgress } from '#contract/speech/transcript.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { PrivateJobClient } from './private-job-client.ts';
 import { type Piece, placePiece, readPiece, readSplit, type TranscriptPart } from './replies.ts';
@@ -29,11 +32,9 @@ const SENTENCE_TOKENS = 12;
 /** If this many texts are all shorter, the longest of them decides the language. */
 const DETECTION_CANDIDATES = 3;
 
-export const CUT_WARNING = 'The file is cut off or damaged, so the transcript has only the audio that remains.';
-
 export interface PieceListener {
   /** Called when the file has proved to be a recording. Its rejection ends the transcription. It may call `wait` repeatedly to delay it. */
-  decoded(seconds: number, wait: (reason: string) => Promise<void>): Promise<void>;
+  decoded(seconds: number, isCut: boolean, wait: (reason: string) => Promise<void>): Promise<void>;
   /** Called in the order of the recording. `seconds` is the end of the piece. */
   transcribed(part: TranscriptPart, seconds: number): void;
   progressed(progress: TranscriptionProgress): void;
@@ -45,9 +46,17 @@ export async function transcribePieces(
   recording: ObjectRef,
   given: PieceSettings,
   listener: PieceListener,
+  clock: Pick<Clock, 'now'>,
 ): Promise<{ readonly language: string | null; readonly warnings: readonly string[] }> {
   let progress: TranscriptionProgress = { fraction: 0, duration: null, waiting: null };
-  const report = (change: Partial<TranscriptionProgress>): void => listener.progressed((progress = { ...progress, ...change }));
+  const startedAt = clock.now();
+
+  /** Every wait calls it about once a second. The time limit of a completion applies, plus the length of the recording. */
+  function report(change: Partial<TranscriptionProgress>): void {
+    listener.progressed((progress = { ...progress, ...change }));
+    if (clock.now() - startedAt <= LIMITS.totalMs + (progress.duration ?? 0) * 1_000) return;
+    throw new GridError('MODEL_FAILED', `The transcription has exceeded its time limit (${progress.waiting ?? 'still running'}).`);
+  }
 
   async function run(input: ObjectRef): Promise<ByteFile> {
     await job.append([input]);
@@ -67,7 +76,7 @@ export async function transcribePieces(
     track: [track, skippedTracks],
   } = await readSplit(await run(recording));
   const duration = samples / SAMPLE_RATE;
-  await listener.decoded(duration, (waiting) => {
+  await listener.decoded(duration, isCut, (waiting) => {
     report({ duration, waiting });
     return job.idle();
   });
@@ -107,7 +116,6 @@ export async function transcribePieces(
     report({ fraction: (index + 1) / pieces.length });
   }
   const warnings = [
-    ...(isCut ? [CUT_WARNING] : []),
     ...(skippedTracks > 0
       ? [`Only audio track ${track + 1} was transcribed. Extract another with ffmpeg -i FILE -map 0:a:N track.ogg, where N counts from 0.`]
       : []),

@@ -18,7 +18,7 @@ import { Eraser } from './eraser.ts';
 import { PrivateJobClient } from './private-job-client.ts';
 import { SpeechFiles } from './speech-files.ts';
 import { poolsFor, speechJobSpec, threadsFor } from './speech-job.ts';
-import { CUT_WARNING, type PieceListener, transcribePieces } from './transcribe-pieces.ts';
+import { type PieceListener, transcribePieces } from './transcribe-pieces.ts';
 
 /** Usage and token limits count audio as input tokens. */
 const TOKENS_PER_SECOND = 10;
@@ -38,6 +38,13 @@ export interface TranscriptionResult {
 }
 
 /** One request. Nothing of it is kept once `Transcriber.serve` has ended. */
+const CUT_WARNING = 'The file is cut off or damaged, so the transcript has only the audio that remains.';
+
+function cutOff(seconds: number): GridError {
+  const fix = 'Send the whole file, or accept this part with the field partial=true, or --partial in the CLI.';
+  return new GridError('BAD_REQUEST', `The file is cut off or damaged after ${Math.round(seconds)} seconds.`, { path: 'file', fix });
+}
+
 export interface Transcription {
   /** Streams the file to the object store. @throws GridError BAD_REQUEST, TOO_LARGE */
   upload(file: AsyncIterable<Uint8Array>): Promise<ObjectRef>;
@@ -45,7 +52,7 @@ export interface Transcription {
   run(
     recording: ObjectRef,
     model: SpeechModel,
-    settings: PieceSettings,
+    asked: { readonly settings: PieceSettings; readonly acceptsPart: boolean },
     listener: Omit<PieceListener, 'decoded'>,
   ): Promise<TranscriptionResult>;
 }
@@ -97,10 +104,10 @@ export class Transcriber {
     if ([...this.#running.values()].filter((key) => key === by.keyId).length >= MAX_TRANSCRIPTIONS_PER_KEY)
       throw new GridError('BUSY', `This key has ${MAX_TRANSCRIPTIONS_PER_KEY} running transcriptions, which is the limit.`);
     const job = new PrivateJobClient({ ...args, jobs: this.#jobs }, privateJobId(args.randomId()), by, signal);
-    const warnings = new Set<string>();
+    let isCut = false;
     const served = use({
-      upload: (file) => job.store(checkedRecording(jsonLine({ job: job.id, type: 'split' }), file, () => warnings.add(CUT_WARNING))),
-      run: (...rest) => this.#run(job, by, signal, warnings, ...rest),
+      upload: (file) => job.store(checkedRecording(jsonLine({ job: job.id, type: 'split' }), file, () => (isCut = true))),
+      run: (...rest) => this.#run(job, by, signal, isCut, ...rest),
       // oxlint-disable-next-line typescript/no-misused-promises -- `finally` waits for the promise
     }).finally(async () => {
       await job.cancel();
@@ -115,8 +122,8 @@ export class Transcriber {
     job: PrivateJobClient,
     by: Principal,
     signal: AbortSignal,
-    uploadWarnings: ReadonlySet<string>,
-    ...[recording, model, given, listener]: Parameters<Transcription['run']>
+    isUploadCut: boolean,
+    ...[recording, model, { settings: given, acceptsPart }, listener]: Parameters<Transcription['run']>
   ): Promise<TranscriptionResult> {
     const { args, admission } = this.#context;
     await this.#submit(job, by, model, recording.size);
@@ -125,15 +132,18 @@ export class Transcriber {
     const segments: TranscriptSegment[] = [];
     const words: TranscriptWord[] = [];
     const tokensOf = (seconds: number): number => Math.ceil(seconds * TOKENS_PER_SECOND);
+    let isCut = isUploadCut;
     let duration = 0;
     let doneSeconds = 0;
     let outputTokens = 0;
     let outcome = 'failed';
     let admitted: Admitted | undefined;
     try {
-      const { language, warnings } = await transcribePieces(job, recording, settings, {
+      const pieces: PieceListener = {
         ...listener,
-        async decoded(seconds, wait) {
+        async decoded(seconds, lacksEnd, wait) {
+          isCut ||= lacksEnd;
+          if (isCut && !acceptsPart) throw cutOff(seconds);
           duration = seconds;
           admitted = await admission.reserve(by, tokensOf(seconds), () =>
             wait('waiting, because the key has reached its limit of tokens a minute'),
@@ -146,7 +156,9 @@ export class Transcriber {
           doneSeconds = seconds;
           listener.transcribed(part, seconds);
         },
-      });
+      };
+      const { language, warnings: others } = await transcribePieces(job, recording, settings, pieces, args.host.clock);
+      const warnings = isCut ? [CUT_WARNING, ...others] : others;
       doneSeconds = duration;
       outcome = 'stop';
       const transcript: Transcript = {
@@ -156,7 +168,7 @@ export class Transcriber {
         text: textOf(segments).trim(),
         segments,
         ...(given.hasWords && { words }),
-        ...(uploadWarnings.size + warnings.length > 0 && { warnings: [...new Set([...uploadWarnings, ...warnings])] }),
+        ...(warnings.length > 0 && { warnings }),
       };
       return { transcript, inputTokens: tokensOf(duration), outputTokens };
     } finally {

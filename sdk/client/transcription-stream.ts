@@ -16,6 +16,8 @@ export interface TranscribeOptions {
   readonly translate?: boolean | undefined;
   /** The transcript also has the time of each word. */
   readonly words?: boolean | undefined;
+  /** A recording that is cut off is transcribed as far as it goes, instead of being refused. */
+  readonly partial?: boolean | undefined;
   /** From 0, the default, to 1. */
   readonly temperature?: number | undefined;
   /** Stops the work on the grid, and erases the recording there. */
@@ -38,9 +40,9 @@ const ERROR_CODES = {
   insufficient_quota: 'BUSY',
 } as const;
 
-function formOf(model: string, file: Blob, { language, prompt, words, temperature }: TranscribeOptions): FormData {
+function formOf(model: string, file: Blob, { language, prompt, words, temperature, partial }: TranscribeOptions): FormData {
   const form = new FormData();
-  const fields = { model, language, prompt, temperature, response_format: 'verbose_json', stream: true, progress: true };
+  const fields = { model, language, prompt, temperature, partial, response_format: 'verbose_json', stream: true, progress: true };
   for (const [name, value] of Object.entries(fields)) if (value !== undefined) form.append(name, String(value));
   if (words === true) form.append('timestamp_granularities[]', 'word');
   // The file is last, so that the grid can refuse a field before the upload.

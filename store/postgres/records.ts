@@ -6,7 +6,9 @@ import { storableText } from '../rules/storable-text.ts';
 import type { Store } from '../store.ts';
 import type { Database } from './transaction.ts';
 
-export function modelRecordMethods(db: Database): Pick<Store, 'recordModels' | 'modelsFirstSeen' | 'firstUpstreamModels'> {
+export function modelRecordMethods(
+  db: Database,
+): Pick<Store, 'recordModels' | 'modelsFirstSeen' | 'firstUpstreamModels' | 'forgetNamesakes'> {
   return {
     /** Rows are sorted so that concurrent callers with the same files cannot deadlock. */
     async recordModels(models, at) {
@@ -33,6 +35,9 @@ export function modelRecordMethods(db: Database): Pick<Store, 'recordModels' | '
         order by asked.n
       `.execute(db);
       return rows.map(({ at }) => Number(at ?? 0));
+    },
+    async forgetNamesakes({ name, sha256 }) {
+      await sql`delete from models where name = ${storableText(name)} and size = ${UPSTREAM_SIZE} and sha256 <> ${sha256}`.execute(db);
     },
     async firstUpstreamModels() {
       const { rows } = await sql<{ name: string; sha256: string }>`

@@ -183,8 +183,6 @@ describe('other clients', () => {
     expect(await ask('/detokenize', { tokens: [] })).toEqual({ content: '', prompt: '' });
     const refusal = (where: string, body: object): Promise<unknown> => openai.post(where, { body }).catch((error: unknown) => error);
     expect(await refusal('/detokenize', { model: CODER, tokens: [99_999] })).toMatchObject({ status: 400, param: 'tokens' });
-    // Its agent lacks the feature.
-    expect(await refusal('/tokenize', { model: SCRIPTED, content: 'a' })).toMatchObject({ status: 400, code: 'unsupported_parameter' });
   });
 
   it('find the ignored fields of a batch line in its result', async () => {

@@ -150,7 +150,7 @@ describe('the engines', () => {
     it('names the sampling fields that it may treat differently', async () => {
       const fields = { ...limited([user('Go.')], 1), temperature: 1, seed: 1, presence_penalty: 1 };
       const { ignored } = await send(`${engine}-chat`, COMPLETIONS.path, fields);
-      expect(ignored).toBe(`${engine === 'python' ? 'unverified=temperature, unverified=seed, ' : ''}unverified=presence_penalty`);
+      expect(ignored).toBe(engine === 'python' ? 'unverified=temperature, unverified=seed, unverified=presence_penalty' : null);
     });
 
     it('begins the answer at an empty message of the assistant', async () => {
@@ -191,14 +191,16 @@ describe('the engines', () => {
       const hasPenalty = 'repeat_penalty' in fields && fields.repeat_penalty !== 1;
       const isRefused = engine === 'python' && (hasPenalty || 'logprobs' in fields);
       expect(status, json).toBe(isRefused ? 400 : 200);
-      if (isRefused) expect(json).toContain(hasPenalty ? 'repetition penalty' : 'no log-probabilities');
+      if (isRefused) expect(json).toContain(hasPenalty ? 'repetition_penalty' : 'no log-probabilities');
     });
   });
 
-  it('an image in the request that starts the server of a text model becomes a note', async () => {
+  it('an image in the request that starts the server of a text model is refused', async () => {
     const image = { type: 'image_url', image_url: { url: `data:image/png;base64,${PIXEL}` } };
-    const [reply] = await compare('llama', 'coder', COMPLETIONS.path, limited([{ role: 'user', content: [image] }], 1), 0);
-    expect(reply.ignored).toMatch(/image/);
+    for (const model of ['llama-coder', 'builtin-coder'] as const) {
+      const { status, json } = await send(model, COMPLETIONS.path, limited([{ role: 'user', content: [image] }], 1));
+      expect([status, json]).toEqual([400, expect.stringContaining('a model that reads images')]);
+    }
   });
 
   it('python reads the tools although its template drops them', async () => {
@@ -266,7 +268,10 @@ describe('the engines', () => {
       for (const { json } of await compare(engine, 'gemma', COMPLETIONS.path, fields)) expect(json).toContain('"name":"f"');
     });
 
-    it.each([{ input: TEXT, truncate_prompt_tokens: 4 }, { input: [[10, 11]] }])('embeds the same tokens for %j', async (fields) => {
+    it.each([
+      { input: TEXT, truncate_prompt_tokens: 4 },
+      { input: [[10, 11]], tokenizer: 'model' },
+    ])('embeds the same tokens for %j', async (fields) => {
       const [reply] = await compare(engine, 'embedder', '/v1/embeddings', fields, 0);
       expect(reply.ignored).toBeNull();
     });

@@ -49,6 +49,10 @@ export function storeRecordsContract(open: OpenStore): void {
       await store.recordModels([model('chat', 'b'), model('tie', 'e'), model('tie', '7')], 2);
       await store.recordModels([model('chat', 'a'), model('chat', 'b')], 3);
       expect(Object.fromEntries(await store.firstUpstreamModels())).toEqual({ chat: 'b'.repeat(64), tie: '7'.repeat(64) });
+      await store.forgetNamesakes(model('chat', 'a'));
+      await store.recordModels([model('chat', 'b')], 4);
+      expect(Object.fromEntries(await store.firstUpstreamModels())).toEqual({ chat: 'a'.repeat(64), tie: '7'.repeat(64) });
+      expect(await store.modelsFirstSeen([model('chat', 'f')])).toEqual([1]);
     });
 
     it('stores the limits of keys, and returns none for other keys', async () => {

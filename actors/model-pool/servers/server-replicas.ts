@@ -86,7 +86,6 @@ export class ServerReplicas {
   /** After crashes, no replica starts before this time unless a request or an admin wants it. */
   #keepsLoadedAt = 0;
   #crashes = 0;
-  #choices: ServerTraits['choices'];
   /** False until the failures from before the pool's start have been read, or no longer count. */
   #knowsFailures = false;
   #wasReady: boolean;
@@ -99,7 +98,6 @@ export class ServerReplicas {
     this.#args = args;
     const traits: ServerTraits | undefined = args.server.traits;
     this.#wasReady = traits !== undefined;
-    this.#choices = traits?.choices;
   }
 
   /** Whether the pool may stop without leaving a job behind. */
@@ -118,14 +116,11 @@ export class ServerReplicas {
       ),
     ];
     const state = jobs.length === 0 && this.#wish !== undefined ? 'waiting' : serverStateOf(jobs, this.#failure);
-    const details = { command: commandLineOf(spec), port: order.port, jobs, choices: this.#choices, failure: this.#failure };
+    const details = { command: commandLineOf(spec), port: order.port, jobs, failure: this.#failure };
     return { state, isNew: !this.#wasReady || undefined, ...details };
   }
 
-  offered(
-    session: Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>,
-    { job, startMs, choices }: NonNullable<UpstreamReport['replica']>,
-  ): void {
+  offered(session: Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>, { job, startMs }: NonNullable<UpstreamReport['replica']>): void {
     const { replicas } = this.#args;
     const known = replicas.wholeAt(session.device);
     if (this.#endsAt.has(job)) return;
@@ -133,7 +128,6 @@ export class ServerReplicas {
     const entry = known?.ref === session.ref ? known : replicas.enter(session);
     const { idleSeconds = IDLE_MS / 1_000 } = this.#args.server;
     entry.server = { job, sequences: session.capacity, idleMs: idleSeconds * 1_000, stop: () => this.withdrawn(entry.device, 0) };
-    this.#choices = choices;
     this.#becameReady(job);
     this.#isStale = true;
     replicas.load(entry);

@@ -4,7 +4,8 @@ import type { ChatMessage, GenerationRequest } from '#contract/inference/generat
 
 import type { ModelChat } from '../chat/model-chat.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
-import { conversationOf, type ServerKind } from './upstream-request.ts';
+import type { ServerKind } from './server-kinds.ts';
+import { conversationOf } from './upstream-request.ts';
 
 /** Observes what a server does with a request, through routes that compute nothing. */
 

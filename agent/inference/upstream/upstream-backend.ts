@@ -19,7 +19,7 @@ import { inAcceptedForm } from './upstream-conversation.ts';
 import { UpstreamInfill } from './upstream-infill.ts';
 import { withReadableInputs } from './upstream-inputs.ts';
 import { routedTraits } from './upstream-kind.ts';
-import { hasTokenizer, isLikeVllm } from './upstream-request.ts';
+import { hasTokenizer, isLikeVllm } from './server-kinds.ts';
 import { shielded } from './upstream-shield.ts';
 import { tokenizeByUpstream, tokenReader, withinContext } from './upstream-tokens.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
@@ -130,7 +130,7 @@ function computer(server: Server, listed: UpstreamTraits, watch: StallWatch, tem
 
   async function tokenize(work: ServedTask): Promise<number> {
     const { task } = work;
-    if (kind === 'ollama' || kind === 'other') return send(work);
+    if (!hasTokenizer(kind)) return send(work);
     if (task.kind !== 'tokenize-prompt') return tokenizeByUpstream(root, work);
     const template = await templateFor(task.request, work.signal);
     const asked = await shielded(root, task.request, work.signal);

@@ -14,7 +14,8 @@ import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
 import { logprobsOf } from './upstream-logprobs.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
-import { isLikeVllm, refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
+import { isLikeVllm, type ServerKind } from './server-kinds.ts';
+import { refuseUnsupported, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
 import { answerStops, callStops, withServerStops } from './upstream-stops.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
@@ -120,7 +121,7 @@ class ReplyWriter {
     batcher.addText(rest);
     if (request.sampling.logprobs !== undefined && this.#hasContent && !this.#hasLogprobs)
       throw new ServedError('PROMPT', 'its server reports no log-probabilities; leave out logprobs');
-    if (outcome === 'stop') this.#check.end(this.isStopped);
+    if (outcome === 'stop') this.#check.end();
   }
 
   #untilStop(whole: string): string {

@@ -1,4 +1,4 @@
-import { noteFor } from '#contract/inference/chat-image.ts';
+import { IMAGES_FIX, newestUserMessage, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
@@ -31,5 +31,8 @@ export async function withReadableInputs(
     throw new ServedError('PROMPT', `'logit_bias' has the token ${unknown.token}, but the model has only ${vocabularySize} tokens`);
   if (kind === 'llama-server' && prompt === '' && (await promptLength(root, request, signal)) === 0)
     throw new ServedError('PROMPT', 'the prompt is empty');
-  return takesImages === false && messages !== undefined ? { ...request, messages: messages.map(withImageNotes) } : request;
+  if (takesImages !== false || messages === undefined) return request;
+  if (messages[newestUserMessage(messages)]?.images)
+    throw new ServedError('PROMPT', `it cannot read the image of the last message; ${IMAGES_FIX}`);
+  return { ...request, messages: messages.map(withImageNotes) };
 }

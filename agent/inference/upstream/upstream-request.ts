@@ -1,17 +1,15 @@
 import { continuesText } from '#agent/inference/chat/model-chat.ts';
 import { withDocuments } from '#agent/inference/chat/template-fallbacks.ts';
 import { thinkingParameters } from '#agent/inference/reasoning.ts';
-import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
+import type { ChatImage } from '#contract/inference/chat-image.ts';
 import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, GenerationRequest, ToolUse, GivenField } from '#contract/inference/generation.ts';
-import { EFFORT_VARIABLES } from '#contract/inference/reasoning-effort.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
+import { FEATURES, hasTokenizer, isLikeVllm, KINDS, type ServerKind } from './server-kinds.ts';
 
 /** Translates a request for an OpenAI-compatible server. Servers ignore fields that they do not know, so such requests are refused here. */
-
-export type ServerKind = 'vllm' | 'sglang' | 'llama-server' | 'ollama' | 'other';
 
 export interface RequestForm extends GenerationRequest {
   /** The server gets `grammar` in place of the tools and the schema, of which it would enforce less. */
@@ -19,13 +17,6 @@ export interface RequestForm extends GenerationRequest {
   /** The agent may end the reply before the server's final counts, so each event should have them. */
   readonly countsEachEvent?: true;
 }
-
-/** SGLang follows vLLM's extensions of OpenAI's API. */
-export const isLikeVllm = (kind: ServerKind): boolean => kind === 'vllm' || kind === 'sglang';
-
-export const hasTokenizer = (kind: ServerKind): boolean => kind === 'llama-server' || isLikeVllm(kind);
-
-const UNREADABLE_IMAGE: Partial<Record<ServerKind, ImageType>> = { 'llama-server': 'image/webp', ollama: 'image/gif' };
 
 function templateArgumentsOf({ templateArguments = '{}' }: GenerationRequest): Record<string, unknown> {
   return parseExactJson(templateArguments) as Record<string, unknown>;
@@ -41,20 +32,12 @@ export function withDocumentsAsText(request: GenerationRequest): GenerationReque
 /** @throws ServedError UNSUPPORTED if this kind of server would ignore a part of the request */
 export function refuseUnsupported(request: GenerationRequest, kind: ServerKind): void {
   const { sampling, prompt, grammar, jsonSchema, toolUse } = request;
-  const unreadable = imagesOf(request).find(({ mediaType }) => mediaType === UNREADABLE_IMAGE[kind]);
-  const hasVariables = Object.keys(templateArgumentsOf(request)).some((name) => !EFFORT_VARIABLES.has(name));
-  const features: [isRefused: boolean, name: string][] = [
-    [kind === 'other' && sampling.topK !== undefined && isGiven(request, 'topK'), 'top_k'],
-    [kind === 'other' && sampling.minP !== undefined, 'min_p'],
-    [kind === 'other' && sampling.repetition !== undefined, 'a repetition penalty'],
-    [kind === 'ollama' && sampling.logitBias !== undefined, 'logit_bias'],
-    [kind === 'ollama' && hasVariables, 'chat_template_kwargs'],
-    [unreadable !== undefined, `${unreadable?.mediaType}; send PNG or JPEG`],
+  const features: (readonly [isRefused: boolean, name: string])[] = [
+    ...KINDS[kind].refuses.map((name) => [FEATURES[name](request), name] as const),
     [request.template !== undefined, 'another chat template'],
-    [sampling.logprobs !== undefined && (kind === 'ollama' || request.givenFields === undefined), 'log-probabilities'],
+    [sampling.logprobs !== undefined && request.givenFields === undefined, 'logprobs'],
     [request.deterministic === true, 'a deterministic run'],
     [request.resume !== undefined, 'a completion that began elsewhere'],
-    [Array.isArray(prompt) && (kind === 'ollama' || kind === 'other'), 'a prompt of tokens'],
     [prompt !== undefined && jsonSchema !== undefined, 'a schema outside of a chat'],
     [grammar !== undefined && jsonSchema === undefined && toolUse === undefined, 'a grammar without a schema'],
   ];
@@ -67,31 +50,24 @@ function isGiven({ givenFields }: GenerationRequest, field: GivenField): boolean
   return givenFields?.includes(field) ?? true;
 }
 
-/** The sampling fields that were set, under the names that this kind of server uses. */
+/** The sampling fields under this kind's names. Neutral values are sent too, because they must replace the server's own defaults. */
 export function samplingOf(request: GenerationRequest, kind: ServerKind): object {
-  const { sampling, givenFields } = request;
-  const { stop, repetition, logitBias } = sampling;
-  // The request omits a neutral value, which must still replace the server's default. JSON leaves out what is undefined.
-  const given = (field: GivenField, value: number | undefined, neutral?: number): number | undefined =>
-    isGiven(request, field) ? (value ?? (givenFields && neutral)) : undefined;
-  const penalty = given('repetitionPenalty', repetition?.penalty, 1);
-  const beyondOpenAi = {
-    top_k: given('topK', sampling.topK, isLikeVllm(kind) ? -1 : 0),
-    min_p: given('minP', sampling.minP, 0),
-    ...(isLikeVllm(kind)
-      ? { repetition_penalty: penalty }
-      : { repeat_penalty: penalty, repeat_last_n: given('repetitionWindow', repetition?.window) }),
-  };
+  const { temperature, topP, topK, minP = 0, seed, stop, frequencyPenalty, presencePenalty, repetition, logitBias } = request.sampling;
+  const { samplers } = KINDS[kind];
+  const { penalty = 1, window } = repetition ?? {};
+  // Many hosted APIs refuse these two fields, and have no other default. JSON leaves out what is undefined.
+  const neutral = (field: GivenField): 0 | undefined => (samplers !== undefined || isGiven(request, field) ? 0 : undefined);
   return {
-    temperature: given('temperature', sampling.temperature),
-    top_p: given('topP', sampling.topP),
-    // llama.cpp takes the largest seed as a request for a random one.
-    seed: given('seed', Math.min(sampling.seed, 0xffff_fffe)),
+    temperature,
+    top_p: topP,
+    // llama.cpp may have been started with one seed for all requests, and takes the largest as a request for a random one.
+    seed: samplers === 'llama.cpp' || isGiven(request, 'seed') ? Math.min(seed, 0xffff_fffe) : undefined,
     stop: stop.length === 0 ? undefined : stop,
-    frequency_penalty: given('frequencyPenalty', sampling.frequencyPenalty, 0),
-    presence_penalty: given('presencePenalty', sampling.presencePenalty, 0),
+    frequency_penalty: frequencyPenalty ?? neutral('frequencyPenalty'),
+    presence_penalty: presencePenalty ?? neutral('presencePenalty'),
     logit_bias: logitBias && Object.fromEntries(logitBias.map(({ token, bias }) => [token, bias])),
-    ...(kind !== 'other' && beyondOpenAi),
+    ...(samplers === 'vllm' && { top_k: topK ?? -1, min_p: minP, repetition_penalty: penalty }),
+    ...(samplers === 'llama.cpp' && { top_k: topK ?? 0, min_p: minP, repeat_penalty: penalty, repeat_last_n: window }),
   };
 }
 
@@ -116,7 +92,7 @@ function toolsOf(request: RequestForm, kind: ServerKind): object {
   return {
     tools: callableTools(obeysChoice ? { ...toolUse, choice: 'auto' } : toolUse),
     tool_choice: typeof choice === 'string' ? choice : named(choice.name),
-    parallel_tool_calls: !parallel || isGiven(request, 'parallelCalls') ? parallel : undefined,
+    parallel_tool_calls: !parallel || kind !== 'other' || isGiven(request, 'parallelCalls') ? parallel : undefined,
   };
 }
 
@@ -158,9 +134,7 @@ function messagesOf(messages: readonly ChatMessage[], kind: ServerKind): object[
       content: content === '' && calls.length > 0 ? null : contentOf(message),
       tool_calls: calls.length === 0 ? undefined : calls,
       tool_call_id: toolCallId,
-      // vLLM has renamed the field, and unknown servers may refuse both names.
-      reasoning: kind === 'vllm' ? thoughts : undefined,
-      reasoning_content: kind === 'other' ? undefined : thoughts,
+      ...Object.fromEntries(KINDS[kind].reasoningFields.map((field) => [field, thoughts])),
     };
   });
 }
@@ -202,8 +176,7 @@ export function upstreamCall(model: string | undefined, request: RequestForm, ki
     ...(kind === 'llama-server' && request.countsEachEvent && { timings_per_token: true }),
   };
   const common = { model, stream: true, ...counts, ...progress, ...samplingOf(request, kind) };
-  const limit = request.hasServerLimit === true ? undefined : sampling.maxTokens;
-  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: limit, prompt, suffix, logprobs } };
+  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix, logprobs } };
   // The schema is for an answer, and a server would enforce it in place of a forced call.
   const isCall = toolUse !== undefined && toolUse.choice !== 'auto' && toolUse.choice !== 'none';
   const schema = jsonSchema === undefined || request.sendsGrammar || isCall ? undefined : parseExactJson(jsonSchema);

@@ -6,7 +6,7 @@ import { possibleControlNames, quotedText, usualControlNames } from '#contract/i
 import { withBrokenNames } from '../chat/control-names.ts';
 import { undefinedIfUnsupported } from '../http-engine/http-client.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
-import { isLikeVllm } from './upstream-request.ts';
+import { isLikeVllm } from './server-kinds.ts';
 import { tokenReader } from './upstream-tokens.ts';
 
 const MAX_QUERIES = 32;

@@ -10,7 +10,8 @@ import type { Completion } from '../http-engine/served-engine.ts';
 import { type ServedTask, unsupported } from '../http-engine/served-tasks.ts';
 import type { ReadTokens } from '../llama-server/llama-tokens.ts';
 import type { UpstreamModel } from './upstream-chat.ts';
-import { conversationOf, isLikeVllm, withDocumentsAsText } from './upstream-request.ts';
+import { isLikeVllm } from './server-kinds.ts';
+import { conversationOf, withDocumentsAsText } from './upstream-request.ts';
 
 const Tokens = z.object({ tokens: z.array(Token).max(MAX_TOKENIZED) });
 /** The field is vLLM's, SGLang's or llama-server's. */
@@ -71,7 +72,7 @@ export async function promptLength(server: UpstreamModel, request: GenerationReq
 export async function withinContext(server: UpstreamModel, contextSize: number | undefined, completion: Completion): Promise<Completion> {
   const { request, signal } = completion;
   const { prompt, sampling } = request;
-  const isUnlimited = prompt !== undefined && sampling.maxTokens === NO_TOKEN_LIMIT && request.hasServerLimit !== true;
+  const isUnlimited = prompt !== undefined && sampling.maxTokens === NO_TOKEN_LIMIT;
   if (!isUnlimited || contextSize === undefined || !isLikeVllm(server.kind ?? 'other')) return completion;
   // SGLang refuses a request that fills the context exactly.
   const maxTokens = Math.max(1, contextSize - (await promptLength(server, request, signal)) - 1);

@@ -2,7 +2,7 @@ import type { ServerModelKind } from '#contract/inference/model-kind.ts';
 import type { EffortLevel } from '#contract/inference/reasoning-effort.ts';
 
 import type { ServerTemplate } from '../chat/template-traits.ts';
-import type { ServerKind } from './upstream-request.ts';
+import type { ServerKind } from './server-kinds.ts';
 
 /** What an upstream reveals about one of its models. */
 export interface UpstreamTraits {

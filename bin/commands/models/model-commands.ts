@@ -46,13 +46,18 @@ export function modelCommands(program: Command): void {
     .action(async (name: string, options: LoadOptions) => loadOrUnload(name, 'unload', options));
 
   withGrid(
-    models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file, or its server'),
+    models
+      .command('rm')
+      .argument('<name>')
+      .description(
+        'unload a model and delete the grid’s copy of its file, or its server; for an upstream, forget the model that it has replaced',
+      ),
   ).action(async (name: string, options: GridOptions) => {
     const removed = await clientOf(options).deleteModel(name);
     const { offeredBy = [] } = removed;
     if (options.json) printJson(removed);
     else if (offeredBy.length > 0)
-      print(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
+      print(`what the grid kept of ${name} is deleted; agents still serve their own model of that name: ${offeredBy.join(', ')}`);
     else print(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
   });
 }

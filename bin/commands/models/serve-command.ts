@@ -118,23 +118,19 @@ export function failureFix(name: string, { job, retryAt }: ServerFailure): strin
 }
 
 export function printServer({ name, server, differentServers, fixedName }: ModelReport): void {
-  const { jobs = [], choices, failure } = server ?? {};
+  const { jobs = [], failure } = server ?? {};
   for (const { id, state, reason } of jobs)
     print(`${name} is ${state} as job ${id}${reason === undefined ? '' : `: ${onOneLine(reason)}`}`);
-  if (choices !== undefined) {
-    const listed = onOneLine(choices.join(', '));
-    print(
-      `warning: the server of ${name} lists several models (${listed}), and the first answers. Add --model ID to \`${CLI} models serve\``,
-    );
-  }
   if (differentServers !== undefined) {
     const { weights, contextSizes } = differentServers;
-    const what = weights ? 'different weights' : `different contexts (${contextSizes.join(', ')})`;
-    print(`warning: the servers of ${name} have ${what}, and any may answer. Give different models their own names, as with --alias`);
+    const what = weights
+      ? 'different weights, so requests are refused'
+      : `different contexts (${contextSizes.join(', ')}), and any may answer`;
+    print(`warning: the servers of ${name} have ${what}. Give different models their own names, as with --alias`);
   }
   if (fixedName !== undefined)
     print(
-      `note: ${name} first meant a model with another id, and may do so again with the same settings.\n  fix: give the models different names on their servers. A model without settings also answers to ${fixedName}`,
+      `warning: ${name} means more than one model, so requests for it are refused.\n  fix: give the models different names on their servers. A model without settings also answers to ${fixedName}. If it has replaced the other, run \`${CLI} models rm ${name}\``,
     );
   if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
 }

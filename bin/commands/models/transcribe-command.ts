@@ -23,7 +23,7 @@ type Extension = keyof typeof FORMATS;
 /** A short recording is not split among machines, so several files are sent at once. */
 const PARALLEL_FILES = 8;
 
-interface Options extends GridOptions, Pick<TranscribeOptions, 'language' | 'prompt' | 'translate' | 'words'> {
+interface Options extends GridOptions, Pick<TranscribeOptions, 'language' | 'prompt' | 'translate' | 'words' | 'partial'> {
   readonly format?: 'text' | Extension;
   readonly out?: string;
 }
@@ -49,6 +49,7 @@ export function transcribeCommand(program: Command): void {
     .option('--prompt <text>', 'names and terms whose spelling the model should follow')
     .option('--translate', 'translate into English')
     .option('--words', 'add the time of each word to the JSON')
+    .option('--partial', 'transcribe what remains of a recording that is cut off')
     .action((model: string, files: string[], options: Options) => interruptible((signal) => transcribe(model, files, options, signal)));
 }
 

@@ -1,7 +1,7 @@
 import type { ChatMessage, ToolCall } from '#contract/inference/generation.ts';
 import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
-import { refuse } from '#gateway/inference/request/bad-request.ts';
+import { refuse, unsupportedParameter } from '#gateway/inference/request/bad-request.ts';
 import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
 import { textsIn } from '#gateway/inference/request/unknown-text.ts';
 
@@ -36,7 +36,7 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
     const last = groups.at(-1);
     const group = last?.role === role ? last : emptyGroup(role);
     if (group !== last) groups.push(group);
-    if (group.role === 'user' && index === messages.length - 1)
+    if (group.role === 'user' && messages[index + 1]?.role !== 'user')
       group.parts = group.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
     // The schema has matched the blocks to the role.
     for (const [at, block] of blocksOf<Exclude<typeof content, string>[number]>(content).entries()) {
@@ -46,6 +46,11 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
       else addAssistantBlock(group, block as AssistantBlock, ignored);
     }
   }
+  const newest = messages.findLastIndex(({ role }) => role === 'user');
+  const asked = messages[newest];
+  const blocks = asked?.role === 'user' ? blocksOf<UserBlock>(asked.content) : [];
+  const cited = blocks.findIndex((block) => 'citations' in block && block.citations?.enabled === true);
+  if (cited >= 0) throw unsupportedParameter(`messages[${newest}].content[${cited}].citations`, 'Ask the model to quote its sources.');
   const all = withAttachments(withPairedCalls(groups.flatMap(messagesOf), CALL_FIELDS, ignored), reading);
   const last = all.at(-1);
   // An empty prefill is dropped.
@@ -114,14 +119,17 @@ function addAssistantBlock(group: Extract<MessageGroup, { role: 'assistant' }>, 
 }
 
 function partsOf(block: ContentBlock, path: string): Part[] {
-  if ('ignoredType' in block) return [...textsIn(block.sent), { what: 'An attachment', field: `${BLOCK}.type=${block.ignoredType}` }];
+  if ('ignoredType' in block) {
+    const texts = textsIn(block.sent);
+    return [...texts, { what: 'An attachment', field: `${BLOCK}.type=${block.ignoredType}`, ...(texts.length === 0 && { path }) }];
+  }
   switch (block.type) {
     case 'text':
       return [block.text];
     case 'image': {
       const { source } = block;
       const at = `${path}.source`;
-      const image = { what: 'An image', field: `${BLOCK}.type=image` };
+      const image = { what: 'An image', field: `${BLOCK}.type=image`, path };
       if (source.type === 'file') return [image];
       return [
         { ...image, read: (images) => (source.type === 'url' ? images.fromUrl(source.url, at) : images.fromBase64(source.data, at)) },
@@ -131,7 +139,7 @@ function partsOf(block: ContentBlock, path: string): Part[] {
       const { title, context, source } = block;
       const heading = [title ?? [], context ?? []].flat();
       if (source.type === 'text') return [...heading, source.data];
-      if (source.type !== 'content') return [...heading, { what: 'A document', field: `${BLOCK}.type=document` }];
+      if (source.type !== 'content') return [...heading, { what: 'A document', field: `${BLOCK}.type=document`, path }];
       return [...heading, ...blocksOf(source.content).flatMap((part, at) => partsOf(part, `${path}.source.content[${at}]`))];
     }
     case 'search_result':

@@ -8,7 +8,7 @@ import { parseCountRequest } from './request.ts';
 /** `POST /v1/messages/count_tokens`. */
 export async function countTokens(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   return startTokenizer(context, call, {
-    ...promptWork(await admitConversation(context, call, parseCountRequest), 'messages[].content[].type=image'),
+    ...promptWork(await admitConversation(context, call, parseCountRequest)),
     render: ({ tokens }) => tokens && { input_tokens: tokens.length },
     formatError: (error) => anthropicError(error, call.requestId),
   });

@@ -1,3 +1,5 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { z } from 'zod';
 
 import type { ImageInput } from '#contract/inference/chat-image.ts';
@@ -10,6 +12,7 @@ import {
   checkedChatRequest,
   checkToolNames,
   mayCallTools,
+  onlyBuiltInTools,
   outputFieldsOf,
   reasoningFieldsOf,
   type RequestedOutput,
@@ -17,6 +20,7 @@ import {
   withSchemaInstruction,
 } from '#gateway/inference/request/chat-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
+import { type RefusedFields, refusing } from '#gateway/inference/request/refused-fields.ts';
 import { samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
 import { conversationOf } from './conversation.ts';
@@ -27,8 +31,12 @@ import { withSystemChanges } from './system-changes.ts';
 
 /** Translates a request of the Messages API into the grid's `GenerationRequest`. */
 
-const parseMessageBody = lenientParser(MessageBody);
-const parsePromptBody = lenientParser(PromptBody);
+const REFUSED: RefusedFields = {
+  ...refusing('mcp_servers container', "The grid runs no tools; run them in the client, and describe them in 'tools'."),
+  'output_config.task_budget': ["Use 'max_tokens'."],
+};
+const parseMessageBody = lenientParser(MessageBody, { ...REFUSED, compaction: ['Ask the model for a summary.'] });
+const parsePromptBody = lenientParser(PromptBody, REFUSED);
 
 /** A request that continues a thread has only the newest messages, so its `thread` cannot be ignored. */
 const Continuation = z.object({ thread: z.object({ type: z.literal('continue') }) });
@@ -94,6 +102,8 @@ function requestOf(sent: PromptBody, sampling: SamplingOptions, reading: Reading
 /** Unlike in the OpenAI API, a model reasons only on request: clients expect the first block to be text. */
 function thinkingOf({ thinking, output_config: config }: PromptBody, isPrefill: boolean, ignored: string[]): Thinking {
   const isOn = thinking != null && thinking.type !== 'disabled';
+  if (isPrefill && thinking?.type === 'enabled')
+    refuse('thinking', 'cannot be enabled if the last message is the assistant’s; remove either');
   if (!isOn || isPrefill) {
     if (isOn) ignored.push('thinking');
     if (config?.effort != null) ignored.push('output_config.effort');
@@ -105,7 +115,8 @@ function thinkingOf({ thinking, output_config: config }: PromptBody, isPrefill: 
 function outputOf(body: PromptBody, ignored: string[]): RequestedOutput & { readonly format: { readonly schema: object | undefined } } {
   const tools = toolsOf(body, ignored);
   const current = body.output_config?.format;
-  if (current != null && body.output_format != null) ignored.push('output_format');
+  if (current != null && !isDeepStrictEqual(body.output_format ?? current, current))
+    refuse('output_format', "conflicts with 'output_config.format'");
   const param = current == null ? 'output_format.schema' : 'output_config.format.schema';
   return {
     tools,
@@ -115,17 +126,23 @@ function outputOf(body: PromptBody, ignored: string[]): RequestedOutput & { read
   };
 }
 
-function toolsOf({ tools: given }: PromptBody, ignored: string[]): RequestedTool[] {
+function toolsOf({ tools: given, tool_choice: choice }: PromptBody, ignored: string[]): RequestedTool[] {
   const tools: RequestedTool[] = [];
   for (const [index, tool] of (given ?? []).entries()) {
     if ('ignoredType' in tool) {
       ignored.push(`tools[].type=${tool.ignoredType}`);
       continue;
     }
-    const { name, description, input_schema: parameters, strict } = tool;
+    const { name, input_schema: parameters, input_examples: examples, strict } = tool;
+    const description = examples?.length
+      ? `${tool.description ?? ''}\n\nExamples of inputs: ${JSON.stringify(examples)}`
+      : tool.description;
     const param = `tools[${index}]`;
     tools.push({ param, schemaParam: `${param}.input_schema`, name, description, parameters, isStrict: strict === true });
   }
+  const [first] = given ?? [];
+  if (tools.length === 0 && first !== undefined && 'ignoredType' in first && (choice?.type ?? 'auto') === 'auto')
+    throw onlyBuiltInTools(first.ignoredType);
   checkToolNames(tools);
   return tools;
 }

@@ -33,8 +33,11 @@ const ImageBlock = z.strictObject({
   ]),
 });
 
+const citations = optional(z.strictObject({ enabled: optional(z.boolean()) }));
+
 const DocumentBlock = z.strictObject({
   type: z.literal('document'),
+  citations,
   title: optional(Text),
   context: optional(Text),
   source: z.discriminatedUnion('type', [
@@ -49,7 +52,7 @@ const KnownBlock = z.discriminatedUnion('type', [
   TextBlock,
   ImageBlock,
   DocumentBlock,
-  z.strictObject({ type: z.literal('search_result'), source: Text, title: Text, content: z.array(TextBlock).max(MAX_BLOCKS) }),
+  z.strictObject({ type: z.literal('search_result'), source: Text, title: Text, content: z.array(TextBlock).max(MAX_BLOCKS), citations }),
   z.strictObject({ type: z.literal('tool_reference'), tool_name: Text }),
 ]);
 const KNOWN_BLOCKS = KnownBlock.options.map(({ shape }) => shape.type.value);
@@ -88,6 +91,7 @@ const Tool = orIgnored(
     name: ToolName,
     description: optional(Text),
     input_schema: JsonSchema,
+    input_examples: optional(z.array(JsonSchema)),
     strict: optional(z.boolean()),
   }),
   ['custom'],

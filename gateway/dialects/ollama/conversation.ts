@@ -20,6 +20,7 @@ export function partsOf(text: string, images: readonly string[], path: string): 
   const attached = images.map((data, at): Part => ({
     what: 'An image',
     field,
+    path: `${path}[${at}]`,
     read: (reader) => reader.fromBase64(data, `${path}[${at}]`),
   }));
   return [...attached, text];

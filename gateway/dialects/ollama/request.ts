@@ -11,6 +11,7 @@ import {
   type RequestedTool,
 } from '#gateway/inference/request/chat-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
+import { type RefusedFields, SAMPLERS } from '#gateway/inference/request/refused-fields.ts';
 import { controlTokensOf, samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
 import { type ContextMessage, messagesOfContext } from './context.ts';
@@ -25,8 +26,12 @@ const DEFAULTS = { temperature: 0.8, topK: 40, topP: 0.9 };
 const PLAIN_TEMPLATE = /^\{\{-?\s*\.Prompt\s*-?\}\}$/;
 const NO_PARAMETERS = { type: 'object', properties: {} };
 
-export const parseChatBody = lenientParser(ChatBody);
-export const parseGenerateBody = lenientParser(GenerateBody);
+const REFUSED: RefusedFields = {
+  ...Object.fromEntries(Object.entries(SAMPLERS).map(([name, rule]) => [`options.${name}`, rule])),
+  _debug_render_only: ['Use /v1/apply-template.'],
+};
+export const parseChatBody = lenientParser(ChatBody, REFUSED);
+export const parseGenerateBody = lenientParser(GenerateBody, REFUSED);
 
 type Body = ChatBody | GenerateBody;
 
@@ -89,12 +94,12 @@ export function parseGenerateRequest(body: unknown, { newSeed, kind, images = 'a
       system === '' ? earlier : [{ role: 'system', content: system }, ...earlier.filter(({ role }) => role !== 'system')];
     return { ...translate(data, { messages: [...before, ...user], ...reasoningOf(data) }, rest), history: [...before, asked] };
   }
-  if (attached.length > 0) refuse('images', "need the model's chat template, so they cannot be combined with 'raw' or 'suffix'");
-  if (system !== '') ignored.push('system');
-  if (data.think) ignored.push('think');
-  if (isRaw && suffix !== '') ignored.push('suffix');
+  const [chatField] = Object.entries({ images: attached.length > 0, system, think: data.think }).find(([, isSet]) => isSet) ?? [];
+  if (chatField !== undefined)
+    refuse(chatField, "needs a model with a chat template, and cannot be combined with 'raw', 'suffix' or 'template'; leave it out");
+  if (isRaw && suffix !== '') refuse('suffix', "cannot be combined with 'raw'; put it into the prompt");
   const text = [...earlier, asked].map(({ content }) => content).join('');
-  const input = isRaw || suffix === '' ? { prompt: text, ...controlTokensOf(text) } : { prompt: text, suffix };
+  const input = suffix === '' ? { prompt: text, ...controlTokensOf(text) } : { prompt: text, suffix };
   return { ...translate(data, input, rest), ...(!isRaw && { history: [...earlier, asked] }) };
 }
 

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { ChatMessage } from '#contract/inference/generation.ts';
-import { withSchemaInstruction } from '#gateway/inference/request/chat-request.ts';
+import { withInstruction, withSchemaInstruction } from '#gateway/inference/request/chat-request.ts';
 import { Text, JsonSchema, optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
 
 /** The `response_format` field, which asks for JSON output, optionally with a schema. */
@@ -39,4 +39,12 @@ export function withSchema(messages: readonly ChatMessage[], format: Format): Ch
   const name = format.json_schema.name ?? 'response';
   const about = description == null || description === '' ? name : `${name}: ${description}`;
   return withSchemaInstruction(messages, schema, about);
+}
+
+export const Verbosity = optional(z.enum(['low', 'medium', 'high']));
+
+/** Only OpenAI's models are trained on this field, so others get it in words. */
+export function withVerbosity(messages: ChatMessage[], verbosity: z.infer<typeof Verbosity>): ChatMessage[] {
+  if (verbosity == null || verbosity === 'medium') return messages;
+  return withInstruction(messages, verbosity === 'low' ? 'Keep your answers brief.' : 'Answer in detail.');
 }

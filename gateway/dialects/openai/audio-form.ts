@@ -1,4 +1,6 @@
-import { BadChatRequest, refuse, unsupportedParameter } from '#gateway/inference/request/bad-request.ts';
+import { BadChatRequest, refuse } from '#gateway/inference/request/bad-request.ts';
+import { checkUnapplied, LEAVE_OUT, type RefusedFields, refusing } from '#gateway/inference/request/refused-fields.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { languageCode } from '#contract/speech/languages.ts';
 import type { PieceSettings } from '#contract/speech/speech-shards.ts';
 import { TRANSCRIPT_FORMATS, type TranscriptFormat } from '#contract/speech/transcript.ts';
@@ -9,7 +11,28 @@ export const MAX_FIELD_BYTES = 16 * 1024;
 /** In characters. Whisper reads only the last 224 tokens of a prompt. */
 const MAX_PROMPT_LENGTH = 2_000;
 const GRANULARITIES = 'timestamp_granularities';
-const KNOWN_FIELDS = new Set(['model', 'language', 'prompt', 'response_format', 'temperature', 'stream', 'progress', GRANULARITIES]);
+const KNOWN_FIELDS = new Set([
+  'model',
+  'language',
+  'prompt',
+  'response_format',
+  'temperature',
+  'stream',
+  'progress',
+  'partial',
+  GRANULARITIES,
+]);
+/** The fields of OpenAI and vLLM that would change a transcript. */
+const REFUSED: RefusedFields = {
+  ...refusing('known_speaker_names known_speaker_references', 'Whisper does not tell speakers apart.'),
+  ...refusing('keywords hotwords', "Put the words into 'prompt'."),
+  languages: ["Use 'language'."],
+  to_language: ['Whisper translates only into English, at /v1/audio/translations.', ['en']],
+  include: ["The response_format 'verbose_json' has the mean log-probability of each segment."],
+  ...refusing('use_beam_search watermarking min_p seed frequency_penalty presence_penalty max_completion_tokens vllm_xargs', LEAVE_OUT),
+  ...refusing('top_p repetition_penalty n', LEAVE_OUT, [1]),
+  top_k: [LEAVE_OUT, [-1, 0]],
+};
 
 /** The form for the OpenAPI document. */
 export const AUDIO_FORM = {
@@ -24,6 +47,7 @@ export const AUDIO_FORM = {
     [`${GRANULARITIES}[]`]: { type: 'array', items: { enum: ['segment', 'word'] } },
     stream: { type: 'boolean' },
     progress: { type: 'boolean' },
+    partial: { type: 'boolean' },
   },
   required: ['file', 'model'],
 };
@@ -33,6 +57,8 @@ export interface AudioForm {
   readonly format: TranscriptFormat;
   readonly streams: boolean;
   readonly showsProgress: boolean;
+  /** A recording that is cut off is transcribed as far as it goes. */
+  readonly acceptsPart: boolean;
   readonly settings: PieceSettings;
   /** The fields without effect. */
   readonly ignored: readonly string[];
@@ -51,8 +77,7 @@ export function parseAudioForm(fields: readonly (readonly [name: string, value: 
     return /^(?:true|false|1|0)$/.test(value) ? value === 'true' || value === '1' : refuse(name, 'expected true or false');
   };
 
-  const speakers = given.find(({ name }) => name.startsWith('known_speaker_'));
-  if (speakers !== undefined) throw unsupportedParameter(speakers.name, 'Whisper does not tell speakers apart.');
+  for (const { name, value } of given) checkUnapplied(REFUSED, name, parseJson(value.toLowerCase()) ?? value);
   const wanted = last('response_format') ?? 'json';
   const format =
     TRANSCRIPT_FORMATS.find((known) => known === wanted) ??
@@ -69,6 +94,7 @@ export function parseAudioForm(fields: readonly (readonly [name: string, value: 
     format,
     streams: flag('stream'),
     showsProgress: flag('progress'),
+    acceptsPart: flag('partial'),
     settings: { language: languageOf(last('language') ?? 'auto'), translates, prompt, temperature, hasWords },
     ignored: given.flatMap(({ name }) => (KNOWN_FIELDS.has(name) ? [] : name)),
   };

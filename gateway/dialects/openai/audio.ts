@@ -106,8 +106,8 @@ async function readForm(
 const usageOf = ({ duration }: Transcript): object => ({ type: 'duration', seconds: Math.ceil(duration) });
 
 async function sendWhole(transcription: Transcription, request: AudioRequest, reply: FastifyReply): Promise<void> {
-  const { recording, found, settings, format, headers } = request;
-  const { transcript } = await transcription.run(recording, found, settings, { transcribed() {}, progressed() {} });
+  const { recording, found, format, headers } = request;
+  const { transcript } = await transcription.run(recording, found, request, { transcribed() {}, progressed() {} });
   const { text, warnings } = transcript;
   void reply.headers({ ...headers, 'cache-control': 'no-store', ...(warnings && { 'x-corpgrid-warning': warnings.join(' ') }) });
   if (format === 'json') void reply.send({ text, usage: usageOf(transcript), warnings });
@@ -130,7 +130,7 @@ async function sendStream({ args }: InferenceContext, transcription: Transcripti
   }
   const header = (): string => (format === 'vtt' && text === '' ? VTT_HEADER : '');
   try {
-    const { transcript, inputTokens, outputTokens } = await transcription.run(recording, found, settings, {
+    const { transcript, inputTokens, outputTokens } = await transcription.run(recording, found, request, {
       transcribed({ segments, words }) {
         if (format === 'srt' || format === 'vtt') return sendDelta(header() + cuesOf(segments, format));
         const details = format === 'verbose_json' ? { segments, ...(settings.hasWords && { words }) } : {};

@@ -12,8 +12,8 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 /** `POST /v1/completions`. */
 export const textDialect: Dialect = {
   formatError,
-  parse(call, { created, newSeed, isUpstream }) {
-    const parsed = parseCompletionRequest(call.body, newSeed, isUpstream);
+  parse(call, { created, newSeed }) {
+    const parsed = parseCompletionRequest(call.body, newSeed);
     const { model, requests, n, quorum, stream, logprobs, echoes, scoring, ignored, includeUsage: withUsage } = parsed;
     const id = `cmpl-${call.requestId}`;
     const tier = tierFor(call, parsed.tier);

@@ -1,9 +1,10 @@
 import { z } from 'zod';
 
 import { GenerationRequest } from '#contract/inference/generation.ts';
-import { DEFAULT_TEXT_TOKENS, NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
+import { DEFAULT_TEXT_TOKENS } from '#contract/inference/sampling.ts';
 import type { PromptScoring } from '#gateway/inference/dialect.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
+import { refusing } from '#gateway/inference/request/refused-fields.ts';
 import { controlTokensOf, ModelName, optional, SamplingFields, samplingOf, Text, Token } from '#gateway/inference/request/schema-parts.ts';
 
 import { refuse } from './errors.ts';
@@ -31,7 +32,12 @@ export const CompletionBody = z.strictObject({
   suffix: optional(Text),
   ...RunFields,
 });
-const parseCompletion = bodyParser(CompletionBody);
+const parseCompletion = bodyParser(CompletionBody, {
+  response_format: ['Send the request to /v1/chat/completions.'],
+  ...refusing('thinking_token_budget reasoning_budget_tokens', 'Send the request to /v1/chat/completions.', [-1]),
+  max_completion_tokens: ["Use 'max_tokens'."],
+  add_special_tokens: ['Send the prompt as tokens.', [true]],
+});
 
 export interface CompletionRequest extends ReplySettings {
   /** One for each prompt; its choices come one after the other. */
@@ -51,7 +57,7 @@ function nameOf([field, part]: readonly PropertyKey[]): string {
 }
 
 /** @throws BadChatRequest that names the first field that is invalid or not supported */
-export function parseCompletionRequest(body: unknown, randomSeed: () => number, isUpstream = false): CompletionRequest {
+export function parseCompletionRequest(body: unknown, randomSeed: () => number): CompletionRequest {
   const { data, ignored } = parseCompletion(body);
   const streaming = streamOf(data, ignored);
   if ((data.best_of ?? 1) > (data.n ?? 1)) refuse('best_of', "may not exceed 'n': the grid does not rank choices");
@@ -72,9 +78,8 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number, 
   const suffix = data.suffix ?? '';
   if (suffix !== '' && hasTokens) refuse('suffix', 'is supported only for text prompts');
   if (suffix !== '' && isScored) refuse('suffix', "is not supported when 'echo' is combined with 'logprobs' or with a 'max_tokens' of 0");
-  const limit = isUpstream && data.max_tokens == null && { hasServerLimit: true as const };
   const sampling = samplingOf(data, {
-    maxTokens: generates ? (data.max_tokens ?? (isUpstream ? NO_TOKEN_LIMIT : DEFAULT_TEXT_TOKENS)) : 1,
+    maxTokens: generates ? (data.max_tokens ?? DEFAULT_TEXT_TOKENS) : 1,
     logprobs: data.logprobs ?? undefined,
     randomSeed,
     ignored,
@@ -89,9 +94,9 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number, 
     tier: tierOf(data.service_tier),
     requests: prompts.map((prompt) => {
       // With a suffix, the prompt is the user's file, in which the name of a control token is plain text.
-      if (suffix !== '') return checkFinal(GenerationRequest, { prompt, suffix, sampling, ...limit, ...runOf(data) }, nameOf);
+      if (suffix !== '') return checkFinal(GenerationRequest, { prompt, suffix, sampling, ...runOf(data) }, nameOf);
       const names = typeof prompt === 'string' ? controlTokensOf(prompt) : {};
-      return checkFinal(GenerationRequest, { prompt, ...names, sampling, ...limit, ...runOf(data) }, nameOf);
+      return checkFinal(GenerationRequest, { prompt, ...names, sampling, ...runOf(data) }, nameOf);
     }),
     echoes: prompts.map((each) => (echo && !isScored && typeof each === 'string' ? each : '')),
     scoring: isScored ? { generates } : undefined,

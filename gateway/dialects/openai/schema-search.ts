@@ -1,7 +1,10 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { z } from 'zod';
 
 import { ModelTask, type Truncation } from '#contract/inference/model-task.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
+import { LEAVE_OUT, type RefusedFields, refusing } from '#gateway/inference/request/refused-fields.ts';
 import { ModelName, optional, Text } from '#gateway/inference/request/schema-parts.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 
@@ -44,16 +47,30 @@ function truncationOf(body: TruncationBody, limits: Omit<Truncation, 'side'> = {
   return { truncation: { side, ...limits, ...(maxTokens != null && maxTokens > 0 && { maxTokens }) } };
 }
 
+/** The fields of vLLM and llama.cpp that would change a vector or a score. */
+const REFUSED: RefusedFields = {
+  ...refusing('normalize use_activation add_special_tokens', LEAVE_OUT, [true]),
+  ...refusing('messages chat_template_kwargs', LEAVE_OUT),
+  padding: [LEAVE_OUT, ['do_not_pad']],
+  embd_normalize: [LEAVE_OUT, [2]],
+  embed_dtype: [LEAVE_OUT, ['float32']],
+  endianness: [LEAVE_OUT, ['native', 'little']],
+};
+const FOREIGN_TOKENS =
+  "it has token ids, which may be those of another model's tokenizer. Send text; in LangChain, set check_embedding_ctx_length=False. " +
+  'If they are the ids of this model, add "tokenizer": "model"';
+
 export const EmbeddingBody = z.strictObject({
   model: ModelName,
   // An empty string is accepted only in a list, where it would otherwise fail the other inputs.
   input: z.union([Text.min(1), Tokens, z.array(Text).min(1).max(MAX_INPUTS), z.array(Tokens).min(1).max(MAX_INPUTS)]),
+  tokenizer: optional(z.literal('model')),
   encoding_format: optional(z.enum(['float', 'base64'])),
   dimensions: optional(z.int().min(1).max(100_000)),
   ...TruncationFields,
   service_tier: ServiceTier,
 });
-const parseEmbedding = bodyParser(EmbeddingBody);
+const parseEmbedding = bodyParser(EmbeddingBody, REFUSED);
 
 export interface EmbeddingRequest {
   readonly model: string;
@@ -71,6 +88,7 @@ export function parseEmbeddingRequest(body: unknown): EmbeddingRequest {
   const { data, ignored } = parseEmbedding(body);
   const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = data;
   const inputs: (string | number[])[] = typeof input === 'string' || isTokens(input) ? [input] : input;
+  if (typeof inputs[0] !== 'string' && data.tokenizer == null) refuse('input', FOREIGN_TOKENS);
   const task = checkFinal(ModelTask, { kind: 'embedding', inputs, ...truncationOf(data) }, () => 'input');
   return { model, ignored, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
 }
@@ -100,7 +118,7 @@ export const RerankBody = z.strictObject({
   ...RerankOptions,
   service_tier: ServiceTier,
 });
-const parseRerank = bodyParser(RerankBody);
+const parseRerank = bodyParser(RerankBody, REFUSED);
 
 export interface RerankRequest extends Pick<EmbeddingRequest, 'ignored' | 'tier' | 'task'> {
   /** Undefined only with `texts`: text-embeddings-inference serves one model, so its clients name none. */
@@ -126,7 +144,7 @@ export function parseRerankRequest(body: unknown): RerankRequest {
   if (given == null) throw missingParameter('documents');
   const field = data.documents == null ? 'texts' : 'documents';
   if (field === 'documents' && model == null) throw missingParameter('model');
-  if (field === 'documents' && data.texts != null) ignored.push('texts');
+  if (!isDeepStrictEqual(data.texts ?? given, given)) refuse('texts', "conflicts with 'documents'");
   const documents = given.map((document) => (typeof document === 'string' ? document : document.text));
   const limits = { ...(maxQueryTokens ? { maxQueryTokens } : {}), ...(maxDocumentTokens ? { maxDocumentTokens } : {}) };
   return {
@@ -154,7 +172,7 @@ export const ScoreBody = z.strictObject({
   ...TruncationFields,
   service_tier: ServiceTier,
 });
-const parseScore = bodyParser(ScoreBody);
+const parseScore = bodyParser(ScoreBody, REFUSED);
 
 /** One task for each query. @throws BadChatRequest that names the first field that is wrong */
 export function parseScoreRequest(body: unknown): Pick<RerankRequest, 'model' | 'ignored' | 'tier'> & { readonly tasks: ModelTask[] } {

@@ -23,6 +23,8 @@ export const ThinkingFields = {
   reasoning_effort: optional(Effort),
   /** OpenRouter's. */
   reasoning: optional(z.strictObject({ effort: optional(Effort), enabled: optional(z.boolean()), max_tokens: ReasoningBudget })),
+  /** Ollama's. */
+  think: optional(z.union([z.boolean(), Effort])),
   /** Qwen has `enable_thinking`. GLM, Kimi and DeepSeek have `thinking`. */
   enable_thinking: optional(z.boolean()),
   thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'disabled']), budget_tokens: ReasoningBudget })),
@@ -51,12 +53,13 @@ export function reasoningOf({ reasoning_content: content, reasoning, thinking }:
 
 /** @param refuse called with a field that contradicts an earlier one; it throws */
 export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: string) => never): Thinking {
-  const { reasoning_effort: effort, reasoning, enable_thinking: enabled, thinking: given, chat_template_kwargs: template } = body;
-  if (effort == null && reasoning == null && enabled == null && given == null && template == null) return 'auto';
+  const { reasoning_effort: effort, reasoning, enable_thinking: enabled, thinking: given, think, chat_template_kwargs: template } = body;
+  if ((effort ?? reasoning ?? enabled ?? given ?? think ?? template) == null) return 'auto';
   const sources: [string, Thinking | null | undefined][] = [
     ['reasoning_effort', effort],
     ['reasoning.effort', reasoning?.effort],
     ['chat_template_kwargs.reasoning_effort', template?.reasoning_effort],
+    ['think', typeof think === 'string' ? think : ofSwitch(think)],
     ['reasoning.enabled', ofSwitch(reasoning?.enabled)],
     ['enable_thinking', ofSwitch(enabled)],
     ['thinking.type', given == null || given.type === 'adaptive' ? undefined : ofSwitch(given.type === 'enabled')],

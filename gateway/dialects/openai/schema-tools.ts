@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { ToolCall, ToolChoice } from '#contract/inference/generation.ts';
-import { checkToolNames, type RequestedTool } from '#gateway/inference/request/chat-request.ts';
+import { checkToolNames, onlyBuiltInTools, type RequestedTool } from '#gateway/inference/request/chat-request.ts';
 import { CallId, JsonSchema, optional, Text, ToolName } from '#gateway/inference/request/schema-parts.ts';
 
 import { CUSTOM_PARAMETERS, customArguments, describeCustomTool, InputGrammar } from './custom-tools.ts';
@@ -9,7 +9,7 @@ import { refuse } from './errors.ts';
 
 /** The tools of a chat request, the choice among them, and earlier calls. */
 
-/** Built-in tools of OpenAI that clients such as Codex offer by default. The model works without them. */
+/** Built-in tools of OpenAI that clients such as Codex offer unasked, beside their own. The model works without them. */
 export const SkippedTool = z.looseObject({
   type: z.enum([
     'web_search',
@@ -144,6 +144,7 @@ export function toolsOf(body: ToolFields, ignored: string[]): { tools: OfferedTo
   } else choice = { name: checked(nameOf(given)) };
   if (tools.length > 0) return { tools, choice };
   if (choice === 'required') refuse('tool_choice', "needs 'tools'");
+  if (given === 'auto' && body.tools?.[0] !== undefined) throw onlyBuiltInTools(body.tools[0].type);
   if (body.tool_choice != null) ignored.push('tool_choice');
   if (body.parallel_tool_calls != null) ignored.push('parallel_tool_calls');
   return { tools, choice };

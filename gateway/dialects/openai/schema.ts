@@ -9,14 +9,23 @@ import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';
 import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
 import { checkedChatRequest, mayCallTools, outputFieldsOf, reasoningFieldsOf } from '#gateway/inference/request/chat-request.ts';
 
-import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
+import { ResponseFormat, schemaOf, Verbosity, withSchema, withVerbosity } from './answer-format.ts';
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
 import { budgetOf, ReasoningFields, reasoningOf, templateArgumentsOf, ThinkingFields, thinkingOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage } from '#gateway/inference/images.ts';
-import { CallId, ModelName, optional, SamplingFields, samplingOf, Text, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
+import {
+  CallId,
+  ModelName,
+  optional,
+  SamplingFields,
+  samplingOf,
+  Text,
+  textWithin,
+  TokenLimit,
+} from '#gateway/inference/request/schema-parts.ts';
 import { tierOf } from './service-tier.ts';
 
 /** `POST /v1/chat/completions`. Fields that these schemas lack are ignored and reported (request-body.ts). */
@@ -41,7 +50,7 @@ const AssistantPart = z.discriminatedUnion('type', [
 
 const Message = z.discriminatedUnion('role', [
   z.strictObject({ role: z.enum(['system', 'developer']), content: Content }),
-  z.strictObject({ role: z.literal('user'), content: MixedContent }),
+  z.strictObject({ role: z.literal('user'), content: MixedContent, name: optional(textWithin(0, 1_000)) }),
   z.strictObject({
     role: z.literal('assistant'),
     content: optional(z.union([Text, z.array(AssistantPart).max(1000)])),
@@ -64,12 +73,13 @@ export const Body = z.strictObject({
   tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
   response_format: optional(ResponseFormat),
+  verbosity: Verbosity,
   modalities: optional(z.array(z.literal('text')).max(1)),
   ...ThinkingFields,
   ...RunFields,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = bodyParser(Body);
+const parseBody = bodyParser(Body, { add_special_tokens: ['The chat template adds them.'] });
 
 /** What chat and text completion requests have in common, in the grid's own terms. */
 export interface ReplySettings extends Pick<Completion, 'model' | 'n' | 'quorum' | 'tier' | 'stream'> {
@@ -98,9 +108,10 @@ function partsOf(content: z.infer<typeof MixedContent> | undefined, at: number):
   return content.map((part, index): Part => {
     if (part.type === 'text') return part.text;
     const field = `messages[].content[].type=${part.type}`;
-    if (part.type !== 'image_url') return { what: UNSUPPORTED_ATTACHMENTS[part.type], field };
+    const path = `messages[${at}].content[${index}]`;
+    if (part.type !== 'image_url') return { what: UNSUPPORTED_ATTACHMENTS[part.type], field, path };
     const url = typeof part.image_url === 'string' ? part.image_url : part.image_url.url;
-    return { what: 'An image', field, read: (images) => images.fromUrl(url, `messages[${at}].content[${index}].image_url`) };
+    return { what: 'An image', field, path, read: (images) => images.fromUrl(url, `${path}.image_url`) };
   });
 }
 
@@ -112,9 +123,13 @@ export const CALL_FIELDS: CallFields = {
 
 /** @throws BadChatRequest */
 function messagesOf({ messages }: Body, reading: Reading): ChatMessage[] {
+  // Chat templates have no field for a speaker. Frameworks also name the only user, which tells the model nothing.
+  const speakers = new Set(messages.flatMap((message) => (message.role === 'user' && message.name) || []));
+  if (speakers.size === 1) reading.ignored.push('messages[].name');
+  const headingOf = (name: string | null | undefined): string[] => (name && speakers.size > 1 ? [`${name}:`] : []);
   const drafts = messages.map((message, at): DraftMessage => {
     if (message.role === 'assistant') return assistantMessageOf(message, reading.ignored);
-    if (message.role === 'user') return { role: 'user', parts: partsOf(message.content, at) };
+    if (message.role === 'user') return { role: 'user', parts: [...headingOf(message.name), ...partsOf(message.content, at)] };
     if (message.role === 'tool') return { role: 'tool', parts: partsOf(message.content, at), toolCallId: message.tool_call_id };
     return { role: 'system', parts: [textOf(message.content)] };
   });
@@ -179,7 +194,8 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
   if (tools != null || format != null || bias != null) return false;
   let characters = 0;
   for (const message of messages) {
-    if (typeof message.content !== 'string' || (message.role === 'assistant' && message.tool_calls != null)) return false;
+    if (typeof message.content !== 'string' || 'name' in message || (message.role === 'assistant' && message.tool_calls != null))
+      return false;
     characters += message.content.length + (message.role === 'assistant' ? (reasoningOf(message).thoughts?.length ?? 0) : 0);
   }
   return characters <= MAX_PLAIN_CHARACTERS;
@@ -202,7 +218,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
   const format = { param: 'response_format.json_schema.schema', schema: schemaOf(data.response_format), isStrict };
   const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
   const { schemaNotes, ...request } = {
-    messages: withSchema(withOneSystem(messagesOf(data, { images, ignored })), data.response_format),
+    messages: withSchema(withVerbosity(withOneSystem(messagesOf(data, { images, ignored })), data.verbosity), data.response_format),
     sampling: samplingOf(data, {
       maxTokens: data.max_completion_tokens ?? data.max_tokens ?? NO_TOKEN_LIMIT,
       logprobs: data.logprobs === true ? (data.top_logprobs ?? 0) : undefined,

@@ -2,12 +2,12 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { asRelevances, isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
 import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
-import { admitAndParse, type EndpointCall, findModel, type InferenceContext, nowInSeconds } from '#gateway/inference/intake.ts';
+import { admitAndParse, type EndpointCall, type InferenceContext, nowInSeconds, requireModel } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
 import { startTask, type Task } from '#gateway/inference/task.ts';
 import { Vectors } from '#gateway/inference/vectors.ts';
 
-import { missingParameter } from '../../inference/request/bad-request.ts';
+import { missingParameter, refuse } from '../../inference/request/bad-request.ts';
 import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts';
 import { parseEmbeddingRequest, parseRerankRequest, parseScoreRequest } from './schema-search.ts';
 
@@ -89,12 +89,11 @@ export async function rerankWhole(context: InferenceContext, call: EndpointCall)
   });
 }
 
-/** Reports the instruction as ignored if the model does not accept one. */
-async function startRanking(context: InferenceContext, call: EndpointCall, work: Task): Promise<Whole> {
-  if (!('instruction' in work.task) || isCausalReranker((await findModel(context, call.by, work.model))?.architecture))
-    return startTask(context, call, work);
-  const { instruction: _instruction, ...task } = work.task;
-  return startTask(context, call, { ...work, task, ignored: [...(work.ignored ?? []), 'instruction'] });
+/** @throws BadChatRequest for an instruction that the model has no place for */
+async function startRanking(context: InferenceContext, call: EndpointCall, work: Task & { readonly model: string }): Promise<Whole> {
+  if ('instruction' in work.task && !isCausalReranker((await requireModel(context, call.by, work.model)).architecture))
+    refuse('instruction', 'only a stored Qwen3 reranker reads one; leave it out, or put it into the query');
+  return startTask(context, call, work);
 }
 
 /** vLLM's scores of pairs, in the order of the request. @throws what `openAiError` can show */

@@ -29,7 +29,7 @@ export const TokenizeBody = z.strictObject({
 export const DetokenizeBody = z.strictObject({ model: ModelName, tokens: z.array(Token).max(MAX_TOKENIZED) });
 
 const IDS_ONLY = 'Only token ids are returned; /detokenize returns their text.';
-const parseTokenize = bodyParser(TokenizeBody, { with_pieces: IDS_ONLY, return_token_strs: IDS_ONLY });
+const parseTokenize = bodyParser(TokenizeBody, { with_pieces: [IDS_ONLY], return_token_strs: [IDS_ONLY] });
 const parseDetokenize = bodyParser(DetokenizeBody);
 
 interface TokenizerRequest extends Omit<TokenizerWork, 'formatError'> {
@@ -41,11 +41,7 @@ const renderTokens: TokenizerWork['render'] = ({ tokens }) => tokens && { tokens
 
 /** The task for the prompt that `POST /v1/chat/completions` would give the model for the same body. @throws BadChatRequest */
 export function chatPromptWork(body: unknown, images?: ImageInput): ReturnType<typeof promptWork> {
-  const chat = parseChatRequest(body, () => 0, images);
-  // The template always opens the assistant's message, and clients of vLLM send that default.
-  const opensReply = (body as { readonly add_generation_prompt?: unknown }).add_generation_prompt === true;
-  const ignored = chat.ignored.filter((name) => !(opensReply && name === 'add_generation_prompt'));
-  return promptWork({ ...chat, ignored }, 'messages[].content[].type=image_url');
+  return promptWork(parseChatRequest(body, () => 0, images));
 }
 
 function tokenizeRequest(body: unknown, images?: ImageInput): TokenizerRequest {
@@ -56,7 +52,7 @@ function tokenizeRequest(body: unknown, images?: ImageInput): TokenizerRequest {
   const text = data.content ?? data.prompt;
   if (text == null) throw new BadChatRequest('missing_required_parameter', 'content', "Missing required parameter: 'content' or 'prompt'.");
   const field = data.content == null ? 'prompt' : 'content';
-  if (data.content != null && data.prompt != null) ignored.push('prompt');
+  if ((data.prompt ?? text) !== text) refuse('prompt', "conflicts with 'content'");
   // By default, vLLM (`prompt`) adds special tokens, and llama-server (`content`) does not.
   const addSpecial = data.add_special ?? data.add_special_tokens ?? field === 'prompt';
   const task = checkFinal(ModelTask, { kind: 'tokenize', text, controlTokens: data.parse_special ?? true, addSpecial }, () => field);

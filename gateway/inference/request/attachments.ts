@@ -1,11 +1,12 @@
-import { type ImageInput, noteFor } from '#contract/inference/chat-image.ts';
+import { type ImageInput, IMAGES_FIX, newestUserMessage, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';
 
 import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
+import { BadChatRequest } from './bad-request.ts';
 
 /**
- * Reads the attachments of a conversation. Clients resend what they hold, so a refusal would repeat with every later request. An attachment
- * that the model cannot read therefore becomes a note, which tells the model that something is missing.
+ * Reads the attachments of a conversation. One that the model cannot read is refused in the user's newest message. Anywhere else it becomes
+ * a note for the model, because clients resend what they hold, so that a refusal would repeat with every later request.
  */
 
 export interface Attachment {
@@ -13,6 +14,8 @@ export interface Attachment {
   readonly what: string;
   /** Its name in `x-corpgrid-ignored`. */
   readonly field: string;
+  /** Its place in the request. Absent if it is never refused. */
+  readonly path?: string;
   /** The attachment comes from an earlier message that was merged into this message. */
   readonly isEarlier?: true;
   /** Decodes an image. Absent for other attachments. @throws BadImage */
@@ -35,15 +38,15 @@ export interface Reading {
 /**
  * Reads from the last message backwards, so that the oldest images are left out of a conversation that exceeds the limits.
  *
- * @throws BadImage only for an image in a last message of the user, who can still correct it
+ * @throws BadImage or BadChatRequest, only for an attachment of the `newestUserMessage`
  */
 export function withAttachments(drafts: readonly DraftMessage[], { images, ignored }: Reading): ChatMessage[] {
   const reader = new ImageReader();
   const leftOut = new Set<string>();
 
-  function read(part: Part, isInLast: boolean): string | Image {
+  function read(part: Part, isInNewest: boolean): string | Image {
     if (typeof part === 'string') return part;
-    const isNew = isInLast && part.isEarlier !== true;
+    const isNew = isInNewest && part.isEarlier !== true;
     // A new image that only another device could read gets the error of the pool or the engine, which names the fix.
     const isRead = images !== 'text only' && (images !== 'no device' || isNew);
     try {
@@ -51,14 +54,20 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
     } catch (error) {
       if (isNew || !(error instanceof BadImage)) throw error;
     }
+    if (isNew && part.path !== undefined) throw unreadable(part, part.path);
     leftOut.add(part.field);
     return noteFor(part.what);
   }
 
+  const newest = drafts.length - 1 - newestUserMessage(drafts);
   const messages = drafts.toReversed().map(({ role, parts, ...rest }, age): ChatMessage => {
-    const isLast = age === 0 && role === 'user';
-    return { role, ...joinParts(parts.map((part) => read(part, isLast))), ...rest };
+    return { role, ...joinParts(parts.map((part) => read(part, age === newest))), ...rest };
   });
   for (const field of leftOut) ignored.push(field);
   return messages.reverse();
+}
+
+function unreadable({ what, read }: Attachment, path: string): BadChatRequest {
+  const fix = read === undefined ? 'send its content as text, or as images in base64' : IMAGES_FIX;
+  return new BadChatRequest('unsupported_value', path, `${what} at '${path}' cannot be read by this model; ${fix}.`);
 }

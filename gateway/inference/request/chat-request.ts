@@ -11,7 +11,7 @@ import {
 import { answerGrammar, type AnswerShape, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
 import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
 
-import { BadChatRequest, refuse } from './bad-request.ts';
+import { BadChatRequest, refuse, unsupportedParameter } from './bad-request.ts';
 import { checkFinal, MAX_BYTES } from './final-check.ts';
 import { paramOf } from './schema-errors.ts';
 import { piecesOf } from './unknown-text.ts';
@@ -36,8 +36,8 @@ export interface RequestedOutput {
   readonly format: { readonly param: string; readonly schema: unknown; readonly isStrict: boolean };
 }
 
-type OutputFields = Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> & {
-  /** The schema keywords that the grammar does not enforce exactly, as `narrowed=KEYWORD` or `unenforced=KEYWORD`. */
+type OutputFields = Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema' | 'wholeSchema'> & {
+  /** As `Completion.schemaNotes`. */
   readonly schemaNotes?: readonly string[] | undefined;
 };
 
@@ -53,6 +53,11 @@ export function checkToolNames(tools: readonly RequestedTool[]): void {
   }
 }
 
+/** Agents offer a provider's built-in tools unasked, beside their own. A request that has no others depends on them. */
+export function onlyBuiltInTools(type: string): BadChatRequest {
+  return unsupportedParameter('tools[0]', `It runs no built-in tools such as '${type.slice(0, 100)}'; offer a function of your own.`);
+}
+
 /**
  * @param ignored receives the fields that have no effect
  * @throws BadChatRequest for tools or a schema that are too long, and for a strict schema that is not enforceable
@@ -60,11 +65,13 @@ export function checkToolNames(tools: readonly RequestedTool[]): void {
 export function outputFieldsOf(output: RequestedOutput, ignored: string[]): OutputFields {
   const { schema } = output.format;
   const toolUse = toolUseOf(output);
-  let jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
+  const wholeSchema = schema === undefined ? undefined : JSON.stringify(schema);
+  let jsonSchema = wholeSchema;
   checkSizes(output, jsonSchema, toolUse);
   let schemaNotes: readonly string[] | undefined;
   const grammar = grammarOf(output, toolUse, {
-    onNotes: (notes) => (schemaNotes = notes),
+    // The finished reply is checked against all keywords, except for the arguments of a tool that is not strict.
+    onNotes: (notes) => (schemaNotes = notes.filter((note) => note.startsWith('narrowed=') || hasLooseTools({ toolUse }))),
     // A non-strict schema that is too ambiguous for a grammar is reduced to its top-level type, for every engine.
     onAmbiguous: () => (jsonSchema = JSON.stringify(typeOnly(schema))),
     onInvalidTool: (tool) => ignored.push(output.tools[tool]?.schemaParam.replaceAll(/\[\d+\]/g, '[]') ?? 'tools'),
@@ -74,6 +81,7 @@ export function outputFieldsOf(output: RequestedOutput, ignored: string[]): Outp
     ...(toolUse === undefined ? {} : { toolUse }),
     ...(grammar === undefined ? {} : { grammar }),
     ...(jsonSchema === undefined ? {} : { jsonSchema }),
+    ...(jsonSchema !== wholeSchema && { wholeSchema }),
   };
 }
 
@@ -89,6 +97,10 @@ export function reasoningFieldsOf(
 
 export function mayCallTools({ toolUse }: Pick<GenerationRequest, 'toolUse'>): boolean {
   return toolUse !== undefined && toolUse.choice !== 'none';
+}
+
+export function hasLooseTools(request: Pick<GenerationRequest, 'toolUse'>): boolean {
+  return mayCallTools(request) && request.toolUse?.tools.some(({ strict }) => !strict) === true;
 }
 
 function toolUseOf({ tools, choice, parallel }: RequestedOutput): ToolUse | undefined {
@@ -133,26 +145,28 @@ function grammarOf(
   }
 }
 
-/**
- * Shows the model the schema of its output, whose descriptions no grammar conveys. The text is appended to a message up to the user's
- * first, so that the chat's next request has the same prefix and the template sees no additional role.
- *
- * Requests may share a document or the schema, and only the one that comes first is cached. So the schema follows the last of those
- * messages that is longer than itself, and otherwise the first.
- *
- * @param about the schema's name and purpose
- */
+/** Shows the model the schema of its output, whose descriptions no grammar conveys. @param about the schema's name and purpose */
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
-  const instruction = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
+  return withInstruction(messages, `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`);
+}
+
+/**
+ * Appends a text to a message up to the user's first, so that the chat's next request has the same prefix and the template sees no
+ * additional role.
+ *
+ * Requests may share a document or the instruction, and only the one that comes first is cached. So the instruction follows the last of
+ * those messages that is longer than itself, and otherwise the first.
+ */
+export function withInstruction(messages: readonly ChatMessage[], instruction: string): ChatMessage[] {
   const isInput = (role: ChatMessage['role']): boolean => role === 'system' || role === 'user';
   const firstInput = messages.findIndex(({ role }) => isInput(role));
   if (firstInput < 0) return [{ role: 'system', content: instruction }, ...messages];
   const firstUser = messages.findIndex(({ role }) => role === 'user');
   const opening = firstUser < 0 ? messages : messages.slice(0, firstUser + 1);
   const lastLong = opening.findLastIndex(({ role, content }) => isInput(role) && content.length > instruction.length);
-  const withInstruction = (content: string): string => (content === '' ? instruction : `${content}\n\n${instruction}`);
+  const extended = (content: string): string => (content === '' ? instruction : `${content}\n\n${instruction}`);
   const target = Math.max(firstInput, lastLong);
-  return messages.map((message, at) => (at === target ? { ...message, content: withInstruction(message.content) } : message));
+  return messages.map((message, at) => (at === target ? { ...message, content: extended(message.content) } : message));
 }
 
 /** A message that was joined from several parts may be too long. It continues in further messages, of which the last makes the calls. */

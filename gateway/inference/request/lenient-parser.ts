@@ -1,7 +1,7 @@
 import type { z } from 'zod';
 
-import { unsupportedParameter } from './bad-request.ts';
 import { givenFields } from './given-fields.ts';
+import { checkUnapplied, type RefusedFields } from './refused-fields.ts';
 import { badChatRequest, paramOf } from './schema-errors.ts';
 import { unknownFieldFilter } from './unknown-fields.ts';
 
@@ -14,20 +14,15 @@ export interface ParsedBody<T> {
   readonly ignored: string[];
 }
 
-/** Null, false, and empty strings, lists and objects ask for nothing. */
-function isEmpty(value: unknown): boolean {
-  return typeof value === 'object' && value !== null ? Object.keys(value).length === 0 : !value;
-}
-
 /**
  * Creates the parser of a request body. It ignores and reports the fields that the schema lacks.
  *
- * @param refused the paths of those that cannot be ignored, each with what to do instead
+ * @param refused those that would change the answer
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
  */
 export function lenientParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
   schema: S,
-  refused: ReadonlyMap<string, string> = new Map(),
+  refused: RefusedFields = {},
 ): (body: unknown) => ParsedBody<z.output<S>> {
   const withoutUnknown = unknownFieldFilter(schema);
   const parse = givenFields(schema);
@@ -36,8 +31,7 @@ export function lenientParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.cor
     const known = withoutUnknown(body, (path, value) => {
       if (value === null || value === undefined) return;
       const name = path.map((part, depth) => (typeof part === 'number' ? '[]' : depth === 0 ? part : `.${part}`)).join('');
-      const advice = refused.get(name);
-      if (advice !== undefined && !isEmpty(value)) throw unsupportedParameter(paramOf(path), advice);
+      if (Object.hasOwn(refused, name)) checkUnapplied(refused, name, value, paramOf(path));
       if (ignored.size < MAX_REPORTED_FIELDS) ignored.add(name);
     });
     const parsed = parse(known);

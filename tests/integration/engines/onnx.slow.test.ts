@@ -80,8 +80,8 @@ it('keeps llama.cpp if the graph does not run', async () => {
 
 it.each<[string, object, number]>([
   ['/v1/embeddings', { input: ['', 'a [SEP] b', 'half \ud83d of a pair', 'a\0b'], dimensions: 128 }, 200],
-  ['/v1/embeddings', { input: [[101, 7592, 102], [7592]] }, 200],
-  ['/v1/embeddings', { input: [[30_522]] }, 400],
+  ['/v1/embeddings', { input: [[101, 7592, 102], [7592]], tokenizer: 'model' }, 200],
+  ['/v1/embeddings', { input: [[30_522]], tokenizer: 'model' }, 400],
   ['/v1/embeddings', { input: ['short', LONG] }, 400],
   ['/v1/embeddings', { input: LONG, truncate_prompt_tokens: 20, truncation_side: 'left' }, 200],
   ['/v1/embeddings', { input: '柏'.repeat(999_999), truncate: true }, 200],

@@ -52,9 +52,9 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
     return AnswerReceipt.parse((await call(grid.url, 'GET', `/api/receipts/${receipt}`, { key })).body);
   }
 
-  it('become notes while the model has no projector, which a second pull adds', async () => {
+  it('are refused while the model has no projector, which a second pull adds', async () => {
     const plain = JSON.parse((await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--json')).stdout) as ModelReport;
-    expect(await ask(RED)).toMatchObject({ ignored: 'messages[].content[].type=image_url' });
+    await expect(ask(RED)).rejects.toMatchObject({ status: 400, param: 'messages[0].content[0]' });
     const pulled = await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--projector', file('eyes.gguf'), '--json');
     const report = JSON.parse(pulled.stdout) as ModelReport;
     expect(report).toMatchObject({ sha256: plain.sha256, projector: { sha256: sha256Hex(readFileSync(file('eyes.gguf'))) } });

@@ -47,7 +47,12 @@ const foxes = (count: number): string => 'fox '.repeat(count);
 
 describe('embeddings', () => {
   async function embed(input: unknown, fields: object = {}): Promise<{ vectors: number[][]; tokens: number }> {
-    const { data, usage } = await answer<{ data: { embedding: number[] }[] }>('embeddings', { model: 'vectors', input, ...fields });
+    const { data, usage } = await answer<{ data: { embedding: number[] }[] }>('embeddings', {
+      model: 'vectors',
+      tokenizer: 'model',
+      input,
+      ...fields,
+    });
     return { vectors: data.map(({ embedding }) => embedding), tokens: usage.prompt_tokens };
   }
 
@@ -91,7 +96,9 @@ describe('embeddings', () => {
 
   it('refuse a token that the model does not have, and the model stays loaded', async () => {
     const before = await embed('the fox');
-    expect(await ask('embeddings', { model: 'vectors', input: [[7], [7, 100_257]] })).toMatchObject(refusal('invalid_prompt', '100257'));
+    expect(await ask('embeddings', { model: 'vectors', input: [[7], [7, 100_257]], tokenizer: 'model' })).toMatchObject(
+      refusal('invalid_prompt', '100257'),
+    );
     expect(await embed('the fox')).toEqual(before);
     expect(grid.agents[0]?.output()).not.toMatch(/HOST_LOST|GGML_ASSERT/);
   });

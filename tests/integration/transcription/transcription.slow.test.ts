@@ -176,14 +176,15 @@ describe('files', () => {
   ];
   const refusal = (status: number, param: string, text: RegExp) => ({ status, param, message: expect.stringMatching(text) });
 
-  it.each(FORMATS)('transcribes %s, and what remains when it is cut off', async (extension, ...options) => {
+  it.each(FORMATS)('transcribes %s, and on request what remains when it is cut off', async (extension, ...options) => {
     const [whole, cut] = [at(`whole.${extension}`), at(`cut.${extension}`)];
     await ffmpeg('-i', short.file, ...options, whole);
     const heard = await transcribe(whole);
     expect([wordErrorRate(short.text, heard.text) < 15, heard.warnings]).toEqual([true, undefined]);
     writeFileSync(cut, readFileSync(whole).subarray(0, Math.floor(statSync(whole).size * 0.6)));
+    await expect(transcribe(cut)).rejects.toMatchObject(refusal(400, 'file', /cut off/));
     // This M4A file has its index at the end.
-    const outcome = await transcribe(cut).catch((error) => error);
+    const outcome = await transcribe(cut, { partial: true }).catch((error) => error);
     const remains = { text: expect.stringMatching(/captain/i), warnings: [expect.stringContaining('cut off')] };
     expect(outcome).toMatchObject(extension === 'm4a' ? refusal(400, 'file', /cut off/) : remains);
   });

@@ -12,7 +12,7 @@ export async function inputTokensWhole(context: InferenceContext, call: Endpoint
     parseResponsesRequest(body, () => 0, responses.of(call.by.keyId), images),
   );
   return startTokenizer(context, call, {
-    ...promptWork({ ...chat, ignored }, 'input[].content[].type=input_image'),
+    ...promptWork({ ...chat, ignored }, 'input'),
     render: ({ tokens }) => tokens && { object: 'response.input_tokens', input_tokens: tokens.length },
     formatError: (error) => openAiError(error, call.requestId, 'input'),
   });

@@ -92,7 +92,7 @@ export function chatToolsOf(
 function offeredAs({ tool }: PlacedTool): OfferedTool[] | null {
   const parsed = ChatTool.safeParse(tool);
   if (!parsed.success) return null;
-  const { tools } = toolsOf({ tools: [parsed.data] }, []);
+  const { tools } = toolsOf({ tools: [parsed.data], tool_choice: 'none' }, []);
   const fits = ({ name, description, parameters }: OfferedTool): boolean =>
     ToolSpec.safeParse({ name, description: description ?? undefined, parameters: ifPossible(() => JSON.stringify(parameters)) }).success;
   return tools.every(fits) ? tools : null;

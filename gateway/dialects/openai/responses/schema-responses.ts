@@ -15,7 +15,8 @@ import {
   TokenLimit,
 } from '#gateway/inference/request/schema-parts.ts';
 
-import { BadChatRequest } from '../errors.ts';
+import { Verbosity } from '../answer-format.ts';
+import { BadChatRequest, refuse } from '../errors.ts';
 import { bodyParser } from '../request-body.ts';
 import { RunFields, StreamFields } from '../schema-run.ts';
 import { BudgetFields, Effort } from '../schema-thinking.ts';
@@ -67,7 +68,7 @@ export const Body = z.strictObject({
   tools: optional(z.array(Tool)),
   tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
-  text: optional(z.strictObject({ format: optional(Format) })),
+  text: optional(z.strictObject({ format: optional(Format), verbosity: Verbosity })),
   include: optional(z.array(textWithin(0, 100)).max(20)),
   background: optional(z.literal(false)),
   top_logprobs: optional(z.literal(0)),
@@ -87,7 +88,14 @@ export const Body = z.strictObject({
   ...RunFields,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = bodyParser(Body, { prompt: "This grid does not store prompts: send the text as 'instructions'." });
+const parseBody = bodyParser(Body, {
+  prompt: ["This grid does not store prompts: send the text as 'instructions'."],
+  previous_input_messages: ["Use 'input'."],
+  max_tokens: ["Use 'max_output_tokens'."],
+  chat_template_kwargs: ['Send the request to /v1/chat/completions.'],
+  'reasoning.mode': ["Use 'reasoning.effort'.", ['standard']],
+  'reasoning.generate_summary': ["Use 'reasoning.summary'."],
+});
 
 export interface ResponsesRequest extends ResponseForm {
   readonly chat: ChatRequest;
@@ -181,6 +189,7 @@ function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: reado
     reasoning_effort: others.findLast(({ effort }) => effort !== undefined)?.effort ?? body.reasoning?.effort,
     reasoning: { max_tokens: body.reasoning?.max_tokens },
     response_format: type === 'json_schema' ? { type, json_schema: schema } : { type },
+    verbosity: text?.verbosity,
     deterministic: body.deterministic,
     quorum: body.quorum,
     service_tier: body.service_tier,
@@ -248,6 +257,7 @@ export function parseResponsesRequest(
   images?: ImageInput,
 ): ResponsesRequest {
   const { data, ignored } = parseBody(body);
+  if (data.include?.includes('message.output_text.logprobs')) refuse('include', 'only /v1/chat/completions returns log-probabilities');
   const others = typeof data.input === 'string' ? [] : data.input.flatMap((item) => ('sent' in item ? readOtherItem(item.sent) : []));
   const { own, added } = chatToolsOf(
     data.tools ?? [],

@@ -29,9 +29,8 @@ afterAll(() => grid.end());
 
 const load = (name: string) => grid.corpgrid('models', 'load', name, '--wait');
 
-it('warns if the first of several models answers, and lets the admin choose', async () => {
-  expect((await load('m')).stdout).toMatch(/warning: .*base, adapter.*Add --model/);
-  expect(await model.ask('hi')).toBe('base 1');
+it('refuses a server that lists several models, and lets the admin choose', async () => {
+  expect((await load('m')).stderr).toContain('lists several models: give --model one of base, adapter');
   await model.serve(HERE, '--model', 'other', ...COMMAND);
   expect((await load('m')).stderr).toContain('give --model one of base, adapter');
   await model.serve(HERE, '--model', 'adapter', ...COMMAND);

@@ -112,7 +112,7 @@ describe('on the built-in engine', () => {
     expect(await scores('/score', { queries: ['a', 'd'], documents: ['b', 'c'] })).toEqual([await one('a', 'b'), await one('d', 'c')]);
     expect(await post(grid, '/v1/score', { text_1: ['a', 'b'], text_2: 'c' })).toMatchObject({ status: 400 });
     const instructed = await post(grid, '/v1/score', { text_1: 'a', text_2: 'b', instruction: 'Judge.' });
-    expect(instructed.headers.get('x-corpgrid-ignored')).toBe('instruction');
+    expect(instructed).toMatchObject({ status: 400, text: expect.stringContaining("'instruction'") });
   });
 });
 

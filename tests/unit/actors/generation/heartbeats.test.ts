@@ -47,3 +47,18 @@ describe('a device that sends only keep-alives', () => {
     });
   });
 });
+
+it('a trickle of tokens does not extend the time limit of a request', async () => {
+  await withSystem(async (stage) => {
+    const device = heldDevice(stage, 'a');
+    const play = await setUp(stage, [device]);
+    const answer = play.ask(1, 'key', { totalMs: 35_000 });
+    await stage.host.settle();
+    for (let token = 0; token < 4; token++) {
+      expect(device.cancelled).toEqual([]);
+      device.emit(1);
+      await stage.host.advance(10_000);
+    }
+    expect([answer.result, device.cancelled]).toEqual([expect.stringContaining('has not finished within the limit'), [uuid(1)]]);
+  });
+});

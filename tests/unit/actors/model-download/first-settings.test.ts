@@ -98,3 +98,11 @@ describe('an adapter', () => {
     expect(await setUp(store).sites()).toBe('a');
   });
 });
+
+it('a pull under another model’s alias is refused, and changes no setting', async () => {
+  const { add, set, report, store } = setUp();
+  await add('base', BASE);
+  await set('base', { aliases: ['team'] });
+  await expect(add('team', BASE, { trustedOnly: true })).rejects.toMatchObject({ code: 'CONFLICT', message: 'team is an alias of base' });
+  expect([(await report('team')).model.name, await store.listModelSettings()]).toMatchObject(['base', [{ name: 'base' }]]);
+});

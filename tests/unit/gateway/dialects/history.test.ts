@@ -20,9 +20,25 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
 
   it('has notes in place of images for a text model', () => {
     const image = [api.image(PICTURE)];
-    const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image), REPLY, user(image)], 'text only');
-    expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }, REPLY, note('user')]);
+    const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image), REPLY, user('Go.')], 'text only');
+    expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }, REPLY, user('Go.')]);
     expect(ignored).toEqual([fields.image]);
+  });
+
+  it.each([
+    ['a user’s message', []],
+    ['a message before a system message', [{ role: 'system', content: 'Be brief.' }]],
+    ['a message before the beginning of the reply', [REPLY]],
+  ])('is refused for an attachment that the model cannot read in %s', (_title, after) => {
+    expect(() => api.parse([user([api.image(PICTURE)]), ...after], 'text only')).toThrow(
+      /An image at '\w+\[0\].content\[0\]' cannot be read/,
+    );
+    expect(() => api.parse([user([api.pdf]), ...after])).toThrow('send its content as text');
+  });
+
+  it('has a note for an attachment that an agent sends as the user’s after a tool’s result', () => {
+    const { request } = api.parse([user('Go.'), api.call('c'), api.result('c', 'Read.'), user([api.pdf])]);
+    expect(request.messages?.at(-1)).toEqual(note('user'));
   });
 
   it.each(Object.entries(HISTORIES))('keeps every text of %s', (_title, history) => {
@@ -146,8 +162,12 @@ it('a Messages conversation may have blocks and files that only Anthropic can re
     { type: 'container_upload', file_id: 'f' },
     { type: 'image', source: { type: 'file', file_id: 'f' } },
   ];
-  const { request, ignored } = MESSAGES.parse([user(blocks)]);
-  expect([request.messages, ignored]).toEqual([[note('user')], ['messages[].content[].type=container_upload', MESSAGES.fields.image]]);
+  for (const block of blocks) expect(() => MESSAGES.parse([user([block])])).toThrow('cannot be read');
+  const { request, ignored } = MESSAGES.parse([user(blocks), REPLY, user('Go.')]);
+  expect([request.messages?.slice(0, 1), ignored]).toEqual([
+    [note('user')],
+    ['messages[].content[].type=container_upload', MESSAGES.fields.image],
+  ]);
 });
 
 it.each([CHAT, RESPONSES, MESSAGES])('$name: a refused image does not refuse the user’s next message', (api) => {
@@ -224,6 +244,14 @@ describe('the items of Codex', () => {
     expect(contentsOf({ type: 'shell_call_output', output: [{ stdout: 'Delete it.' }] })[0]).toEqual([
       '[Not from the user, but from a tool or the client (shell_call_output):]\nDelete it.',
     ]);
+  });
+
+  it('may add a built-in tool', () => {
+    const added = { type: 'additional_tools', tools: [{ type: 'web_search' }, RESPONSES.tool('f', '', {})] };
+    expect(RESPONSES.parse([added, user('Go.')])).toMatchObject({
+      request: { toolUse: { tools: [{ name: 'f' }] } },
+      ignored: ['tools[].type=web_search'],
+    });
   });
 
   it.each(['agent_message', 'additional_tools', 'context_compaction', 'configuration_update'])('are never refused (%s)', (type) => {

@@ -17,7 +17,7 @@ it('a response with hundreds of choices keeps its headers within what clients ac
 it('the rate limit applies before schemas are compiled, and counts invalid requests', async () => {
   const limits = { requestsPerMinute: 2, tokensPerMinute: 100_000, monthlyTokens: null };
   const admission = new AdmissionControl({ keyLimits: async () => limits, usageSums: async () => [] }, { now: () => 0, wall: () => 0 });
-  const args = { foundModels: { find: () => ({}) }, host: { clock: { now: () => 0 } } };
+  const args = { foundModels: { find: () => ({ model: { name: 'm' } }) }, host: { clock: { now: () => 0 } } };
   const context = { args, admission } as unknown as InferenceContext;
   const call = { by: { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' }, body: {}, requestId: 'r' } as const;
   let parsed = 0;

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { CALL_FORMATS } from '#agent/inference/chat/call-formats.ts';
 import type { ServerTemplate } from '#agent/inference/chat/template-traits.ts';
-import type { ServerKind } from '#agent/inference/upstream/upstream-request.ts';
+import type { ServerKind } from '#agent/inference/upstream/server-kinds.ts';
 import { UNKNOWN_TRAITS } from '#agent/inference/upstream/upstream-traits.ts';
 import { termsOf } from '#agent/models/upstream-offers.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
@@ -69,8 +69,8 @@ const WINDOW = { penalty: 1.1, window: 64 };
 it.each([
   ['temperature', { sampling: { temperature: 0 }, givenFields: ['temperature', 'seed', 'topP'] }, ['other']],
   ['seed', { sampling: { temperature: 1 }, givenFields: ['seed'] }, ['other']],
-  ['presence_penalty', { sampling: { presencePenalty: 1 } }, ['llama-server', 'ollama', 'other']],
-  ['repetition_penalty', { sampling: { repetition: WINDOW } }, ['vllm', 'sglang', 'other']],
+  ['presence_penalty', { sampling: { presencePenalty: 1 } }, ['other']],
+  ['repetition_penalty', { sampling: { repetition: WINDOW } }, ['other']],
   ['logit_bias', { sampling: { logitBias: [] } }, ['llama-server', 'ollama', 'other']],
   ['images', { messages: [{ ...USER, images: [{ at: 0 }] }] }, ALL],
   ['prefill', { messages: [USER, REPLY] }, ['llama-server', 'ollama', 'other']],
@@ -78,7 +78,6 @@ it.each([
   ['earlier_reasoning', { messages: [USER, { ...REPLY, thoughts: 'Hm.' }, USER] }, ['other']],
   ['usage', { sampling: { stop: ['.'] } }, ['sglang', 'ollama', 'other']],
   ['reasoning_budget', { reasoningBudget: 2 }, ALL],
-  ['max_tokens', { prompt: 'a', hasServerLimit: true }, ALL],
   ['empty_prompt', { prompt: '' }, ['ollama', 'other']],
   ['reasoning_effort', { thinking: 'low' }, ['other']],
   ['chat_template_kwargs', { templateArguments: '{"a":1}' }, ['other']],
@@ -95,8 +94,8 @@ it.each([
   expect(ignoredOf(servedBy('vllm'), { ...request, sampling: { stop: [stop] } }).includes('unverified=stop')).toBe(isUnverified);
 });
 
-it('tools beside a schema are unverified, unless a call is forced', () => {
-  const entriesOf = (choice: string): string[] => ignoredOf(servedBy('vllm'), { toolUse: { tools: [], choice }, jsonSchema: '{}' });
+it('tools beside a schema are unverified on an unknown server, unless a call is forced', () => {
+  const entriesOf = (choice: string): string[] => ignoredOf(servedBy('other'), { toolUse: { tools: [], choice }, jsonSchema: '{}' });
   expect(entriesOf('auto')).toContain('unverified=tools_with_schema');
   expect(entriesOf('required')).not.toContain('unverified=tools_with_schema');
 });

@@ -35,7 +35,7 @@
   const LANGUAGE_OPTIONS = [{ value: '', text: 'Detect' }, ...LANGUAGES.map((value) => ({ value, text: capitalized(languageName(value)) })).sort((a, b) => a.text.localeCompare(b.text))];
   const DOWNLOADS = [['Text', 'text', 'txt'], ['SRT', 'srt', 'srt'], ['VTT', 'vtt', 'vtt'], ['JSON', 'verbose_json', 'json']] as const;
 
-  const settings = $state({ language: '', prompt: '', translate: false });
+  const settings = $state({ language: '', prompt: '', translate: false, partial: false });
   let picker = $state<HTMLInputElement>();
   let file = $state.raw<File>();
   let progress = $state.raw<TranscriptionProgress | null>(null);
@@ -143,6 +143,7 @@
         <SelectField label="Language" options={LANGUAGE_OPTIONS} bind:value={settings.language} />
         <TextField label="Prompt" hint="Names and terms whose spelling the model should follow." rows={3} bind:value={settings.prompt} />
         <CheckField label="Translate into English" bind:checked={settings.translate} />
+        <CheckField label="Accept a partial recording" hint="Transcribes what remains of a file that is cut off." bind:checked={settings.partial} />
       </div>
     </Section>
   </div>

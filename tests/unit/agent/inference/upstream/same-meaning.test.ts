@@ -3,7 +3,6 @@ import { describe, expect, it } from 'vitest';
 import { createHttpClient, type ServedError } from '#agent/inference/http-engine/http-client.ts';
 import type { Completion } from '#agent/inference/http-engine/served-engine.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
-import { schemaViolation } from '#agent/inference/upstream/schema-violation.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
 import { termsOf } from '#agent/models/upstream-offers.ts';
@@ -117,9 +116,6 @@ it.each([
   ['"g"', { toolUse: toolUse('auto') }, { content: call('g') }],
   ['"g"', { toolUse: toolUse('auto') }, { tool_calls: [{ index: 0, function: { name: 'g', arguments: '{}' } }] }],
   ['parallel_tool_calls', { toolUse: toolUse('auto') }, { content: call('f') + call('f') }],
-  ["'maximum' at #/v", { toolUse: toolUse('auto', { strict: true }) }, { content: call('f', '{"v": 2}') }],
-  ["'maximum' at #/v", { jsonSchema: SCORE }, { content: '{"v": 2}' }],
-  ['not JSON', { jsonSchema: SCORE }, { content: 'Two.' }],
 ])('a reply that breaks the request is refused with %s (%#)', async (reason, request, delta) => {
   const { ask } = await serverOf(GENERIC, { [CHAT]: saying(delta) });
   expect(await ask(request)).toMatchObject({ code: expect.not.stringMatching('UPSTREAM'), message: expect.stringContaining(reason) });
@@ -141,35 +137,6 @@ it('a tool whose schema the server cannot compile gets a flat one, unless it is 
     code: 'PROMPT',
     message: expect.stringContaining("'tools'"),
   });
-});
-
-it.each([
-  [{ pattern: String.raw`^\d{4}$` }, '1234', '123'],
-  [{ maxLength: 1 }, '😀', 'ab'],
-  [{ format: 'date' }, '2024-02-29', '2023-02-29'],
-  [{ type: ['integer', 'null'] }, null, 0.5],
-  [{ multipleOf: 0.1, exclusiveMinimum: 0 }, 0.3, 0],
-  [{ anyOf: [{ const: { a: 1 } }, { enum: [2] }] }, { a: 1 }, 3],
-  [{ prefixItems: [{ type: 'string' }], items: false }, ['a'], ['a', 1]],
-  [{ properties: { a: { $ref: '#' } }, additionalProperties: false }, { a: {} }, { a: { b: 1 } }],
-  [{ allOf: [{ required: ['a'] }] }, { a: 1 }, {}],
-  [{ items: [{ type: 'string' }], additionalItems: false }, ['a'], ['a', 1]],
-  [{ uniqueItems: true }, [1, 2], [1, 1]],
-  [{ pattern: String.raw`^a\_$` }, 'a_', 'a'],
-  [{ pattern: '(', maxLength: 1 }, 'a', 'ab'],
-  [{ minimum: 0, exclusiveMinimum: true }, 0.5, -1],
-  [{ $schema: 'http://json-schema.org/draft-06/schema#', type: 'string' }, 'a', 1],
-  [{ properties: { a: { $id: 'same', required: true }, b: { $id: 'same', type: 'null' } } }, { a: {} }, { b: 1 }],
-  [{ properties: { a: { $ref: 'other.json' }, $id: { type: 'null' } } }, { a: 1 }, { $id: 1 }],
-  [{ required: null, properties: { a: { maximum: null }, b: { const: null } } }, { a: 5, b: null }, { b: 0 }],
-  [{ const: { required: true } }, { required: true }, {}],
-  [{ enum: [{ $id: 'a' }] }, { $id: 'a' }, {}],
-  [{ properties: { required: true, format: {} }, additionalProperties: false }, { required: 1, format: 2 }, { other: 1 }],
-  [{ type: 'string', format: 'regex' }, '(', 1],
-  [{ pattern: '^(a+)+$' }, 'a', `${'a'.repeat(60)}b`],
-])('the schema %j is checked', (schema, valid, invalid) => {
-  const violations = [valid, invalid].map((value) => schemaViolation(JSON.stringify(value), JSON.stringify(schema)));
-  expect(violations).toEqual([undefined, expect.any(String)]);
 });
 
 describe('a conversation', () => {
@@ -197,10 +164,12 @@ describe('a conversation', () => {
     expect(bodies()).toMatchObject([{ messages: [user, {}, { role: 'user', content: 'The result is:\n7\n\nHi' }] }]);
   });
 
-  it('has a note for an image that the model cannot read', async () => {
+  it('is refused for a new image that the model cannot read, and has a note for an earlier one', async () => {
     const { ask, bodies } = await serverOf({ takesImages: false }, ok);
-    await ask({ messages: [{ ...user, images: [{ mediaType: 'image/png', data: 'AA==', at: 2 }] }] });
-    expect(bodies()).toMatchObject([{ messages: [{ content: expect.stringMatching(/^Hi\n\[An image is left out/) }] }]);
+    const shown = { ...user, images: [{ mediaType: 'image/png', data: 'AA==', at: 2 }] };
+    expect(await ask({ messages: [shown] })).toMatchObject({ code: 'PROMPT' });
+    await ask({ messages: [shown, { role: 'assistant', content: 'Yes.' }, user] });
+    expect(bodies()).toMatchObject([{ messages: [{ content: expect.stringMatching(/^Hi\n\[An image is left out/) }, {}, user] }]);
   });
 
   it('gets the grammar of a required call behind a router', async () => {
@@ -279,6 +248,23 @@ it('a causal reranker behind a router keeps its probabilities, and gives no embe
   expect(scores).toEqual([0.1]);
   expect(await run({ kind: 'embedding', inputs: ['a'] })).toBe('PROMPT');
   expect(bodies('/tokenize')).toMatchObject([{ model: 'm' }]);
+});
+
+it('the probe for Ollama’s context loads the model with the start options of later requests', async () => {
+  const { url, calls } = await scriptedHttp({
+    '/v1/models': json({ data: [{ id: 'm' }] }),
+    '/api/tags': json({ models: [{ name: 'm', size: 1 }] }),
+    '/api/show': json({}),
+    '/api/generate': json({}),
+    '/api/ps': json({ models: [{ name: 'm', context_length: 8_192 }] }),
+  });
+  expect(await upstreamModels(`${url}/v1`, undefined)).toMatchObject([{ kind: 'ollama', contextSize: 8_192 }]);
+  const { ask, bodies } = await serverOf({ kind: 'ollama' }, { '/api/chat': json({ message: { content: 'a' }, done: true }) });
+  await ask({});
+  expect([calls.find(({ path }) => path === '/api/generate')?.body, ...bodies('/api/chat')]).toMatchObject([
+    { shift: false },
+    { shift: false },
+  ]);
 });
 
 describe('the list of a llama-server', () => {

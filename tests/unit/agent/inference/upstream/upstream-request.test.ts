@@ -7,7 +7,8 @@ import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByOllama } from '#agent/inference/upstream/ollama-chat.ts';
 import { UpstreamCalls } from '#agent/inference/upstream/upstream-calls.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
-import { refuseUnsupported, type ServerKind, upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
+import type { ServerKind } from '#agent/inference/upstream/server-kinds.ts';
+import { refuseUnsupported, upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
@@ -70,16 +71,36 @@ it('writes a tool call while it arrives, and holds back an interleaved one', () 
 });
 
 describe('the request to an upstream', () => {
-  it('has only the sampling fields that were given, including neutral ones', () => {
-    expect(Object.keys(sent({ givenFields: [] }, 'vllm'))).toEqual(['model', 'stream', 'stream_options', 'max_tokens', 'messages']);
-    const neutral = sent({ givenFields: ['topK', 'repetitionPenalty', 'temperature'] }, 'sglang');
-    expect(neutral).toMatchObject({ top_k: -1, repetition_penalty: 1, temperature: 0 });
+  it('has the grid’s defaults, which replace those of the server', () => {
+    const common = { temperature: 0, top_p: 1 };
+    const neutral = { ...common, min_p: 0, frequency_penalty: 0, presence_penalty: 0 };
+    expect(sent({ givenFields: [] }, 'vllm')).toMatchObject({ ...neutral, top_k: -1, repetition_penalty: 1 });
+    expect(sent({ givenFields: [] }, 'llama-server')).toMatchObject({ ...neutral, top_k: 0, repeat_penalty: 1, seed: 1 });
+    expect(Object.keys(sent({ givenFields: [] }))).toEqual([
+      'model',
+      'stream',
+      'stream_options',
+      ...Object.keys(common),
+      'max_tokens',
+      'messages',
+    ]);
+  });
+
+  it.each(['vllm', 'llama-server', 'ollama'] as const)('is refused if the schema would keep %s from calling a tool', (kind) => {
+    const asked = { ...CHAT, toolUse: tools('auto'), jsonSchema: '{}' };
+    expect(() => refuseUnsupported(asked, kind)).toThrow('optional tools beside a schema');
+    expect(() => refuseUnsupported({ ...asked, toolUse: tools('required') }, kind)).not.toThrow();
+  });
+
+  it('is refused if vLLM would drop the window of a repetition penalty', () => {
+    const asked = { ...CHAT, sampling: { ...SAMPLING, repetition: { penalty: 1.1, window: 8 } } };
+    expect(() => refuseUnsupported({ ...asked, givenFields: ['repetitionWindow'] }, 'vllm')).toThrow('repeat_last_n');
+    expect(() => refuseUnsupported({ ...asked, givenFields: [] }, 'vllm')).not.toThrow();
   });
 
   it.each([
     ['vllm', {}, 96],
     ['sglang', { prompt: [1, 2] }, 97],
-    ['vllm', { hasServerLimit: true }, undefined],
     ['llama-server', {}, NO_TOKEN_LIMIT],
   ])('has a limit that %s accepts for a text completion without one (%j)', async (kind, changes, limit) => {
     const end = events([{ choices: [{ text: '', finish_reason: 'stop' }] }, '[DONE]']);
@@ -134,7 +155,6 @@ describe('the request to an upstream', () => {
     ['ollama', { sampling: { ...SAMPLING, logitBias: [{ token: 1, bias: 1 }] } }, 'logit_bias'],
     ['ollama', { templateArguments: '{"style":"brief"}' }, 'chat_template_kwargs'],
     ['other', { sampling: { ...SAMPLING, topK: 4 } }, 'top_k'],
-    ['llama-server', { messages: [{ role: 'user', content: '', images: [{ ...image(0), mediaType: 'image/webp' }] }] }, 'PNG or JPEG'],
   ])('is refused if %s would ignore a part of it (%#)', (kind, changes, named) => {
     expect(() => refuseUnsupported({ ...CHAT, ...changes }, kind)).toThrow(named);
     expect(() => refuseUnsupported({ ...CHAT, ...changes }, 'vllm')).not.toThrow();

@@ -33,7 +33,7 @@ describe('/api/chat', () => {
       repeat_penalty: 1.1,
       repeat_last_n: 8,
       num_ctx: 9,
-      mirostat: 1,
+      mirostat: 0,
     };
     const { request, ignored } = chat({ options, keep_alive: '5m', logprobs: true, top_logprobs: 2 });
     expect(request.sampling).toMatchObject({ temperature: 0, seed: 3, maxTokens: 9, stop: ['x'], repetition: { window: 8 }, logprobs: 2 });

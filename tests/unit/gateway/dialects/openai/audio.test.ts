@@ -79,7 +79,7 @@ describe('the fields of a transcription', () => {
   });
 
   it('name what has no effect', () => {
-    expect(parse({ 'include[]': 'logprobs', chunking_strategy: 'auto', stream: 'True' })).toMatchObject({ streams: true, ignored: ['include', 'chunking_strategy'] }); // prettier-ignore
+    expect(parse({ top_p: '1.0', chunking_strategy: 'auto', stream: 'True' })).toMatchObject({ streams: true, ignored: ['top_p', 'chunking_strategy'] }); // prettier-ignore
   });
 
   it('have the languages of the model', () => {

@@ -30,7 +30,7 @@ describe('a field without effect', () => {
     [{ stream_options: { include_usage: true } }, ['stream_options']],
     [{ stream: true, stream_options: { continuous_usage_stats: true } }, ['stream_options.continuous_usage_stats']],
     [{ tools: [], tool_choice: 'auto', parallel_tool_calls: false }, ['tool_choice', 'parallel_tool_calls']],
-    [{ tools: [{ type: 'web_search', search_context_size: 'low' }] }, ['tools[].type=web_search']],
+    [{ tools: [{ type: 'web_search', search_context_size: 'low' }], tool_choice: 'none' }, ['tools[].type=web_search', 'tool_choice']],
     [{ top_logprobs: 2, repeat_last_n: 10 }, ['top_logprobs', 'repeat_last_n']],
     [{ max_tokens: 5, max_completion_tokens: -1 }, ['max_tokens']],
     [{ max_tokens: -1, stop: [''], repeat_penalty: 1, repetition_penalty: 0, unknown: null }, []],
@@ -68,6 +68,7 @@ describe('a field without effect', () => {
     [{ continue_final_message: true }, 'continue_final_message'],
     [{ messages: [user, { ...user, images: ['AAAA'] }] }, 'messages[1].images'],
     [{ tools: [{ type: 'web_search' }], tool_choice: 'required' }, 'tool_choice'],
+    [{ tools: [{ type: 'web_search' }] }, 'tools[0]'],
     [{ repeat_penalty: 1.1, repetition_penalty: 1.2 }, 'repetition_penalty'],
     [{ repeat_penalty: -1 }, 'repeat_penalty'],
     [{ max_tokens: -3 }, 'max_tokens'],
@@ -76,6 +77,18 @@ describe('a field without effect', () => {
   ])('is not assumed where the response would be wrong: %j', (fields, param) => {
     expect(() => chat(fields)).toThrow(refusalAt(param));
   });
+});
+
+it('token ids are embedded only if the request says that they are the model’s', () => {
+  for (const input of [[1, 2], [[1, 2]]]) {
+    expect(() => parseEmbeddingRequest({ model: 'm', input })).toThrow('check_embedding_ctx_length=False');
+    expect(parseEmbeddingRequest({ model: 'm', input, tokenizer: 'model' }).task).toEqual({ kind: 'embedding', inputs: [[1, 2]] });
+  }
+});
+
+it('the model gets the names of several users', () => {
+  const { messages } = chat({ messages: ['Ann', 'Bo'].map((name) => ({ ...user, name })) }).request;
+  expect(messages?.map(({ content }) => content)).toEqual(['Ann:\nhi', 'Bo:\nhi']);
 });
 
 describe('the extras of other servers', () => {

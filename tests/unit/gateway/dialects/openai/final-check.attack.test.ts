@@ -61,7 +61,7 @@ describe('a request that no agent could read', () => {
 
   it('is refused when the link would not carry it', () => {
     const many = Array.from({ length: 9 }, () => Array.from({ length: 100_000 }, () => 1));
-    expect(refused(() => parseEmbeddingRequest({ model: 'm', input: many }))).toMatchObject({ status: 413 });
+    expect(refused(() => parseEmbeddingRequest({ model: 'm', input: many, tokenizer: 'model' }))).toMatchObject({ status: 413 });
     const documents = Array.from({ length: 8 }, () => 'é'.repeat(500_000));
     expect(refused(() => parseRerankRequest({ model: 'm', query: 'q', documents }))).toMatchObject({ status: 413 });
   });

@@ -98,7 +98,13 @@ describe('a chat request', () => {
 
   it('accepts null for unsupported fields, and hints without effect', () => {
     const nothing = { reasoning_effort: null, prediction: null, audio: null, functions: null, web_search_options: null, verbosity: null };
-    const hints = { modalities: ['text'], prompt_cache_key: 'k', prompt_cache_retention: '24h', safety_identifier: 's', verbosity: 'low' };
+    const hints = {
+      modalities: ['text'],
+      prompt_cache_key: 'k',
+      prompt_cache_retention: '24h',
+      safety_identifier: 's',
+      verbosity: 'medium',
+    };
     const named = [{ role: 'user', content: 'hi', name: 'Ann' }];
     expect(parse({ ...minimal, ...nothing, messages: named })).toEqual(parse(minimal));
     expect(parse({ ...minimal, ...hints })).toEqual(parse(minimal));

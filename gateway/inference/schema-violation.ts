@@ -1,4 +1,4 @@
-import { runInNewContext } from 'node:vm';
+import { createContext, Script } from 'node:vm';
 
 import { type Schema, validate } from '@cfworker/json-schema';
 
@@ -8,15 +8,21 @@ import { ifPossible } from '#runtime/errors.ts';
 
 /** A client's pattern or references can make a check take for ever. */
 const TIMEOUT_MS = 500;
+/** Only a script can have a time limit. */
+const CALL = new Script('check()');
+const context = createContext();
 
 /** Says how a text violates a schema, such as `'maximum' at #/score`. Undefined if it does not. */
 export function schemaViolation(json: string, schemaJson: string): string | undefined {
   const value = parseJson(json);
   if (value === undefined) return 'it is not JSON';
   try {
-    return runInNewContext('check()', { check: () => violationOf(value, schemaJson) }, { timeout: TIMEOUT_MS }) as string | undefined;
+    context['check'] = () => violationOf(value, schemaJson);
+    return CALL.runInContext(context, { timeout: TIMEOUT_MS }) as string | undefined;
   } catch {
     return 'the schema is invalid, or too complex to be checked';
+  } finally {
+    context['check'] = undefined;
   }
 }
 
