@@ -12,7 +12,7 @@ import { commandHashOf, type ReusedShard, type ReusedVote } from '#store/reused-
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { modelChange } from './called-models.ts';
+import { modelChange } from './retry/called-models.ts';
 import { earlierRunOf } from './earlier-runs.ts';
 import { inheritableResults, lacksAttachment, missingOutputs, type ProvenResult, UNRELIABLE } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';

@@ -29,7 +29,7 @@ import { emptyTally } from '#store/job-tally.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 
-import { modelReplacement } from './called-models.ts';
+import { modelReplacement } from './retry/called-models.ts';
 import { TableRows } from './attempts/table-rows.ts';
 import { checkUses, loweredPriorityWarning } from './check-limits.ts';
 import { checkModules } from './check-module.ts';

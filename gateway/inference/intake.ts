@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Lane } from '#actors/generation/generation-args.ts';
-import { calledModel } from '#actors/job/called-models.ts';
+import { calledModel } from '#actors/job/retry/called-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';

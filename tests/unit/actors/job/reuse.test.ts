@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 
 import { PoolService } from '#actors/services/pools/pool-service.ts';
-import { calledModel } from '#actors/job/called-models.ts';
+import { calledModel } from '#actors/job/retry/called-models.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
