@@ -154,6 +154,20 @@ it('does not report success if --apply cannot delete a file that was not sent', 
   expect((await shell('corpgrid run --apply --input rate -- python3 go.py; ls')).stdout).toBe('go.py\nresults\n');
 });
 
+it('runs a job twice that searches its project and cannot be repaired', async () => {
+  const { shell } = await home({ 'project/go.sh': 'find . -name "*.out" -size +0; echo 1 > a.out' });
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  for (const flags of ['--allow-host localhost', '--allow-host localhost', '--local'])
+    expect(await shell(`corpgrid run ${flags} --exclude rate -- sh go.sh`)).toMatchObject({ code: 0, stdout: '' });
+});
+
+it('withholds a secret behind a link of the project, and fails', async () => {
+  const files = { 'app.env': 'PASSWORD=Made-up-4711\n', 'project/.env': '-> ../app.env', 'project/go.sh': 'cat .e$(echo nv); true' };
+  const { shell } = await home(files);
+  expect(await shell('corpgrid run -- sh go.sh')).toMatchObject({ code: 1, stdout: '', miss: expect.stringMatching(/Add --input .env$/) });
+  expect(await shell('corpgrid run --input .env -- sh go.sh')).toMatchObject({ code: 0, stdout: files['app.env'] });
+});
+
 it('does not send its own log to a shard', async () => {
   const { shell } = await home({ 'project/a.log': '1\n' });
   expect((await shell('corpgrid run -- sh -c "cat *.log" 2> err.log')).stdout).toBe('1\n');

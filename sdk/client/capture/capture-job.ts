@@ -21,10 +21,10 @@ import { CapturedFiles } from './captured-files.ts';
 import type { CheckedShard, Difference } from './checked-shard.ts';
 import { tryMarked } from './choose-repair.ts';
 import { withConsent, withMissed } from './consent.ts';
-import type { FirstUpload } from './first-upload.ts';
+import { type FirstUpload, trialObstacle } from './first-upload.ts';
 import { renewList } from './renew-list.ts';
 import { SecretFiles } from './secret-files.ts';
-import { TRIAL_SECONDS, trialObstacle, tryShard, tryToRepair } from './try-shard.ts';
+import { TRIAL_SECONDS, tryShard, tryToRepair } from './try-shard.ts';
 
 /** Adds what trials on this machine have used to a job, in advance or as a repair (decision 0113). */
 

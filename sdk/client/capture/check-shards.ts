@@ -187,7 +187,8 @@ export class ShardChecker {
     if ((kind === 'created' || kind === 'replaced') && isWritten) return undefined;
     if (kind !== 'unsent' && this.#isNew(stats)) return undefined;
     const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;
-    if (this.#secrets.hasAt(location)) return isInHome ? undefined : { kind: 'secret', location, named };
+    const target = stats.isSymbolicLink() ? this.disk.find(location)?.real : undefined;
+    if (this.#secrets.hasAt(target ?? location)) return isInHome ? undefined : { kind: 'secret', location, named };
     if (isInHome && kind === 'created' && stats.isDirectory() && this.disk.namesIn(location).length === 0) return undefined;
     const isUnreadable = stats.isFile() && ifPossible(() => (accessSync(location, constants.R_OK), true)) === undefined;
     return { kind: isUnreadable ? 'unreadable' : 'entry', location, named };

@@ -36,7 +36,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string, origin: J
 
 /** What else the user can do than to add the options that send it. */
 const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
-  software: 'If the command does not need that software, use --clean',
+  software: 'If the command does not need that software, use --clean, with --env for each of your variables that it needs',
   input: 'If the command needs no input, run it with < /dev/null',
   secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
   unreadable: '--exclude hides it from the command',

@@ -2,18 +2,19 @@ import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
 import type { Capture } from '#contract/environments/capture.ts';
+import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { sharedReason } from '../installed/installation-folder.ts';
-import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
+import { captureObstacle, isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { REASONS } from '../pack/left-out.ts';
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
-import type { Packing } from '../pack/packing.ts';
+import { ARCHIVE, type Packing } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 import { UserDisk } from './user-disk.ts';
 import type { UserSettings } from './user-settings.ts';
@@ -51,25 +52,35 @@ export function isOuterInput({ folder }: Packing, workdir: string, name: string)
   return real !== undefined && !(real === location && folder === workdir && pathBelow(folder, real));
 }
 
+type GivenUpload = Omit<FirstUpload, 'disk' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>;
+
+/** Why a trial would not show what the job's shards use. */
+export function trialObstacle({ packing, job, view, workdir, environment }: GivenUpload): string | undefined {
+  if (isCapturedInAdvance(job)) return undefined;
+  const isDeclared = (environment?.request ?? environment?.built) !== undefined && (job.environment || environment?.changes === undefined);
+  if (isDeclared) return 'a trial would lack the job’s environment';
+  if (job.workdir === false) return 'a trial would see the folder that the job leaves out';
+  if (ARCHIVE.test(String(job.workdir)) || (view.scope === 'user' && view.workdir !== workdir)) return `no trial can run in ${workdir}`;
+  return captureObstacle(packing, job);
+}
+
 /**
  * What shards do not see unless a trial has used it: the files that this run writes, such as its log, and for some jobs the earlier downloads.
- * Those would change the key of a job with `cache` at its second run, a job with `from` has them already, and nothing could send them to a
- * schedule or a job of the SDK. Other jobs get their names, like those of any unsent file.
+ * Those would change the key of a job with `cache` at its second run, and make a job fail that searches its project and cannot be repaired.
+ * Other jobs get their names, like those of any unsent file.
  */
-function hiddenPaths({
-  packing: { written, options },
-  job,
-  spec,
-  workdir,
-}: Pick<FirstUpload, 'packing' | 'job' | 'spec' | 'workdir'>): string[] {
-  const hidesDownloads = job.cache === true || spec.from !== undefined || options.isScheduled === true || options.captureHost === undefined;
+function hiddenPaths(given: GivenUpload): string[] {
+  const { packing, job, spec, workdir } = given;
+  const { written, options } = packing;
+  const isRepeatable = !hasEffects(spec) && job.notify === undefined && options.isScheduled !== true && options.isLocal !== true;
+  const hidesDownloads = job.cache === true || !isRepeatable || trialObstacle(given) !== undefined;
   return [...written].flatMap(([location, { destination, reason }]) => {
     if (reason === REASONS.written) return location;
     return hidesDownloads && (isCapturedInAdvance(job) ? location === destination : path.dirname(location) === workdir) ? location : [];
   });
 }
 
-export function firstUploadOf(given: Omit<FirstUpload, 'disk' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>): FirstUpload {
+export function firstUploadOf(given: GivenUpload): FirstUpload {
   const { packing, job, spec, workdir, home, shardFiles } = given;
   const isInPlace = (file: FoundFile): boolean => file.location === path.join(workdir, file.path);
   const own = new Set(shardFiles.map(({ location }) => location));

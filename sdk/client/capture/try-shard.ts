@@ -5,13 +5,12 @@ import { isSystemPath } from '#contract/environments/machine-paths.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { captureObstacle, isCapturedInAdvance } from '../pack/capture-obstacle.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import { ARCHIVE, type TrialOrder, type TrialResult } from '../pack/packing.ts';
+import type { TrialOrder, TrialResult } from '../pack/packing.ts';
 import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 import type { CheckedShard } from './checked-shard.ts';
-import type { FirstUpload } from './first-upload.ts';
 import { besideOriginal, movedFile } from './moved-files.ts';
 import { withFindings } from './trial-findings.ts';
 import { userSettings } from './user-settings.ts';
@@ -23,16 +22,6 @@ export const TRIAL_SECONDS = 60;
 /** The trial of a repair gets this many times as long as its shard has run, and a minute. */
 const REPAIR_TIME_FACTOR = 3;
 const CUT_REPAIR_SECONDS = 600;
-
-/** Why a trial would not show what the job's shards use. */
-export function trialObstacle({ packing, job, view, workdir, environment }: FirstUpload): string | undefined {
-  if (isCapturedInAdvance(job)) return undefined;
-  const isDeclared = (environment?.request ?? environment?.built) !== undefined && (job.environment || environment?.changes === undefined);
-  if (isDeclared) return 'a trial would lack the job’s environment';
-  if (job.workdir === false) return 'a trial would see the folder that the job leaves out';
-  if (ARCHIVE.test(String(job.workdir)) || (view.scope === 'user' && view.workdir !== workdir)) return `no trial can run in ${workdir}`;
-  return captureObstacle(packing, job);
-}
 
 /** A trial is a whole capture in any scope. Of the job's bundles it needs only inputs that have another path in a shard. */
 function trialSpec({ packing, job, spec, view, workdir, shardFiles, ownFiles }: CaptureBase): JobSpec {

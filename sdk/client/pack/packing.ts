@@ -80,6 +80,8 @@ export interface PackOptions {
   readonly labels?: FlagLabels;
   /** The job is for a schedule, which fills in `{date}` and sets the time zone. */
   readonly isScheduled?: boolean;
+  /** The job runs on this machine, where nothing repairs it. */
+  readonly isLocal?: boolean | undefined;
   /** No client follows the job's shards, as with a model server or an open job. */
   readonly isUnfollowed?: boolean;
   /** A program has passed the job as an object. */

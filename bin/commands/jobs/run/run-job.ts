@@ -118,6 +118,7 @@ export function packCommand(
           outFolders: writtenPaths(options),
           productsIn: options.apply && (await import('#sdk/client/sessions/applied-record.ts')).productsIn,
           fromFlags: true,
+          isLocal: options.local,
           ...kind,
           variables: process.env,
           builder: gridBuilder(options, endProgress),

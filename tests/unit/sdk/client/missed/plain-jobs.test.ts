@@ -95,7 +95,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
 
   it('has lacked a program of the user that its image does not have', async () => {
     const inImage = { software: 'image', declares: 'other', mayCapture: false };
-    expect(await judge([['unfound /usr/bin/env']], inImage)).toMatch(/ran in an image without \/usr\/bin\/env.*--clean$/);
+    expect(await judge([['unfound /usr/bin/env']], inImage)).toMatch(/ran in an image without \/usr\/bin\/env.*--clean/);
   });
 
   it('has not lacked the environment that was built in place of the active one', async () => {
