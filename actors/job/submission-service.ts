@@ -158,10 +158,10 @@ export async function admitSpec(
   return checked;
 }
 
-/** With `cache`, a result must not depend on the times of files. Call it before the spec is stored, because votes sign the times. */
+/** With `cache`, received files have no times, and so no file has. Call it before the spec is stored, because votes sign the times. */
 function withUsableFileTimes(spec: JobSpec): JobSpec {
   const { fileTimes: _fileTimes, ...without } = spec;
-  return spec.cache === true ? without : spec;
+  return spec.cache === true && spec.from !== undefined ? without : spec;
 }
 
 /** Records how a job's programs run, because a stored job may have run in another way. */

@@ -15,7 +15,17 @@ export const FileTimes = z.array(z.tuple([z.string(), z.number().int().nonnegati
 
 export const FileTimesRef = ObjectRef.refine(({ size }) => size <= MAX_FILE_TIMES_BYTES, `expected at most ${MAX_FILE_TIMES_BYTES} bytes`);
 
-/** Whether the CLI and the SDK send times. A cached result must not depend on them, and the votes of an open job do not sign them. */
-export function takesFileTimes({ cache, worker, open }: { cache?: unknown; worker?: unknown; open?: unknown }): boolean {
-  return cache !== true && worker === undefined && open === undefined;
+/** Whether the CLI and the SDK send times. A cached job receives files without times, and the votes of an open job do not sign them. */
+export function takesFileTimes({
+  cache,
+  from,
+  worker,
+  open,
+}: {
+  cache?: unknown;
+  from?: unknown;
+  worker?: unknown;
+  open?: unknown;
+}): boolean {
+  return (cache !== true || from === undefined) && worker === undefined && open === undefined;
 }

@@ -18,7 +18,10 @@ const REBUILDS = /\s(-s?Bs?|--always-make|--forceall|--build-all|clean|--clean-f
 
 function causeOf({ cache, fileTimes, received }: Pick<JobSpec, 'cache' | 'fileTimes' | 'received'>): string {
   if ((fileTimes ?? received?.times) !== undefined) return 'The outputs of one shard of an earlier job all have the same modification time';
-  const why = cache === true ? 'as always with --cache' : 'the job was submitted without file times, or has too many files';
+  const why =
+    cache === true
+      ? 'as with --cache in a job that uses earlier results'
+      : 'the job was submitted without file times, or has too many files';
   return `All files have the same modification time (${why})`;
 }
 

@@ -15,7 +15,6 @@ import { userFolder } from '#tests/support/user-folder.ts';
 
 const MAKEFILE = 'report.txt: data.txt\n\tcp data.txt report.txt\n';
 const MAKE = ['--output', 'report.txt', '--', 'make'];
-const UNCHANGED = /warning: .*"report\.txt" came back unchanged/;
 
 let grid: Grid;
 
@@ -33,13 +32,14 @@ describe('a grid of current agents', () => {
   });
   afterAll(() => endWithoutLeak(grid));
 
-  it('rebuilds a stale target with --local and from an archive, and warns with --cache', async () => {
+  it('rebuilds a stale target with --local, with --cache and from an archive', async () => {
     const { folder, corpgrid, read } = await staleFolder();
     expect((await corpgrid('run', '--local', ...MAKE)).stderr).not.toContain('warning');
     expect(await read()).toBe('new');
-    expect((await corpgrid('run', '--local', '--cache', ...MAKE)).stderr).toMatch(UNCHANGED);
-    expect((await corpgrid('run', '--cache', ...MAKE)).stderr).toMatch(UNCHANGED);
-    expect((await corpgrid('run', '--cache', ...MAKE)).stderr).toMatch(/1 result reused[^]*came back unchanged/);
+    for (const flags of [['--local'], [], []]) {
+      expect((await corpgrid('run', ...flags, '--cache', ...MAKE)).stderr).not.toContain('warning');
+      expect(await read()).toBe('new');
+    }
     execFileSync('tar', ['-cf', 'work.tar', 'Makefile', 'data.txt', 'report.txt'], { cwd: folder });
     await corpgrid('run', '--workdir', 'work.tar', ...MAKE);
     expect(await read()).toBe('new');
@@ -64,7 +64,8 @@ describe('a grid of current agents', () => {
     const reports = ['a', 'b'].map((name) => path.join(folder, 'results/p', name, 'report.txt'));
     expect(await Promise.all(reports.map((file) => readFile(file, 'utf8')))).toEqual(['data.txt', 'report.txt']);
     expect(new Set(await Promise.all(reports.map(async (file) => (await stat(file)).mtimeMs))).size).toBe(1);
-    expect((await corpgrid('run', '--cache', '--out', 'again', ...args)).stderr).toMatch(/came back unchanged/);
+    expect((await corpgrid('run', '--cache', '--out', 'again', ...args)).stderr).not.toContain('warning');
+    expect(await readFile(path.join(folder, 'again/p/a/report.txt'), 'utf8')).toBe('data.txt');
   });
 
   it('keeps the times of a shared input while another job mounts it with other times', async () => {

@@ -160,6 +160,7 @@ const WELL_FORMED_TEXTS = [
   'Sat-Sun 19:00-07:00',
   'a',
   '1',
+  '2.34',
   'ab'.repeat(32),
   'ab'.repeat(64),
   'c0ffee00-0000-4000-8000-000000000001',
