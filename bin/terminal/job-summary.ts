@@ -58,7 +58,6 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.repairOf === undefined ? [] : `it repeats the shards of job ${shortId(job.repairOf)} that lacked files`,
     job.repairedBy === undefined ? [] : `some shards lacked files; job ${shortId(job.repairedBy)} repeats them, and has the results`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
-    job.reused === undefined ? [] : 'with --cache, every input file has the time 2020-01-01, and a result is reused whatever times it saw',
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
     (job.notes ?? []).map((line) => onOneLine(line)),

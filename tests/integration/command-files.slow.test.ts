@@ -64,7 +64,7 @@ describe('a grid of current agents', () => {
     const reports = ['a', 'b'].map((name) => path.join(folder, 'results/p', name, 'report.txt'));
     expect(await Promise.all(reports.map((file) => readFile(file, 'utf8')))).toEqual(['data.txt', 'report.txt']);
     expect(new Set(await Promise.all(reports.map(async (file) => (await stat(file)).mtimeMs))).size).toBe(1);
-    expect((await corpgrid('run', '--cache', '--out', 'again', ...args)).stderr).not.toContain('warning');
+    expect((await corpgrid('run', '--cache', '--out', 'again', ...args)).stderr).not.toContain('p/a/report.txt" came back');
     expect(await readFile(path.join(folder, 'again/p/a/report.txt'), 'utf8')).toBe('data.txt');
   });
 

@@ -36,7 +36,6 @@
           <span>Submitted by {summary.submittedBy}, {clock(summary.submittedAt, now.current)}</span>
           {#if summary.schedule}<span>A run of <a href={scheduleHref(summary.schedule.name, summary.tenant)}>{summary.schedule.name}</a></span>{/if}
           {#if summary.reused}<span>{counted(summary.reused, 'result')} reused from earlier jobs</span>{/if}
-          {#if summary.reused !== undefined}<span>With cache, input files have the time 2020-01-01, and a result is reused whatever times it saw</span>{/if}
           {#if summary.inherited}<span>{counted(summary.inherited.shards, 'result')} inherited from <a href={jobHref(summary.inherited.job)}>the earlier run</a>{summary.inherited.beforeChange ? ', from before a change of files or limits' : ''}</span>{/if}
         </p>
       {/if}
