@@ -61,6 +61,8 @@ interface Entry {
   server?: ModelServerRow | undefined;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
+  /** What the upstreams reported about their files at the last offer. It outlasts their outages. */
+  weights?: string | undefined;
   /** The model's server has reported no context. */
   isContextAssumed?: true | undefined;
   /** The devices that offered the model with images, including those that have disconnected since. */
@@ -322,6 +324,8 @@ export class ModelCatalog {
       const entry = this.#entryOf(model);
       if (size === UPSTREAM_SIZE && !this.#firstUpstreams.has(name)) this.#firstUpstreams.set(name, sha256);
       entry.kind ??= kind;
+      const same = [...this.#offers.values()].flatMap(({ models }) => models.filter((one) => isServedBy(one, entry.model)));
+      entry.weights = variantsOf(same).weights.toSorted().join() || undefined;
       if (entry.model.contextSize === model.contextSize) entry.isContextAssumed = isContextAssumed;
       if (images === true) entry.offering.add(offer.device);
       else entry.offering.delete(offer.device);
@@ -393,6 +397,7 @@ export class ModelCatalog {
     const traits = {
       kind: own === 'text' && settings.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
+      weights: entry.weights,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),

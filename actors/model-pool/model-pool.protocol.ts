@@ -366,6 +366,8 @@ export interface FoundModel extends ServerAbilities<boolean> {
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   readonly variants?: ServerVariants | undefined;
+  /** Changes with the files that upstreams report for the model. */
+  readonly weights?: string | undefined;
   /** Set if the name is, or first was, also that of another upstream model. Requests must then use this name with a hash. */
   readonly fixedName?: string | undefined;
   /** The grid starts the model's server. */

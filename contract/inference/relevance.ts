@@ -16,8 +16,12 @@ export function logitOf(relevance: number): number {
   return Math.log(within) - Math.log1p(-within);
 }
 
-/** The scores of one request, from 0 to 1. Some servers return logits, which shows as soon as one lies outside that range. */
+/** Some servers return logits, which shows as soon as one lies outside the range from 0 to 1. */
+export function areLogits(scores: readonly number[]): boolean {
+  return scores.some((score) => score < 0 || score > 1);
+}
+
+/** The scores of one request or table, from 0 to 1. */
 export function asRelevances(scores: readonly number[]): number[] {
-  const areLogits = scores.some((score) => score < 0 || score > 1);
-  return scores.map((score) => (areLogits ? relevanceOf(score, '') : score));
+  return areLogits(scores) ? scores.map((score) => relevanceOf(score, '')) : [...scores];
 }

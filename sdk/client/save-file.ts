@@ -12,14 +12,15 @@ import { rename } from '#runtime/os/rename.ts';
  * A pipe, terminal or other device is written directly.
  *
  * @param option the option that named the file, for the error message
+ * @param allowed the permissions that the file has at most
  * @throws GridError BAD_REQUEST if the file cannot be written; a `Refusal` from `content` is passed on
  */
-export async function saveFile(file: string, content: string | AsyncIterable<Uint8Array>, option: string): Promise<void> {
+export async function saveFile(file: string, content: string | AsyncIterable<Uint8Array>, option: string, allowed = 0o777): Promise<void> {
   try {
     await mkdir(path.dirname(file), { recursive: true });
     const found = await stat(file).catch(nullIfMissing);
-    if (found === null) await replace(file, content);
-    else if (found.isFile()) await replace(await realpath(file), content, found.mode & 0o777);
+    if (found === null) await replace(file, content, 0o666 & allowed, true);
+    else if (found.isFile()) await replace(await realpath(file), content, found.mode & allowed, false);
     else await writeFile(file, content);
   } catch (cause) {
     if (Refusal.is(cause)) throw cause;
@@ -31,11 +32,11 @@ export async function saveFile(file: string, content: string | AsyncIterable<Uin
   }
 }
 
-async function replace(file: string, content: string | AsyncIterable<Uint8Array>, mode?: number): Promise<void> {
+async function replace(file: string, content: string | AsyncIterable<Uint8Array>, mode: number, usesUmask: boolean): Promise<void> {
   const part = `${file}.${randomUUID().slice(0, 8)}.part`;
   try {
     await writeFile(part, content, { mode });
-    if (mode !== undefined) await chmod(part, mode);
+    if (!usesUmask) await chmod(part, mode);
     await rename(part, file);
   } catch (error) {
     await rm(part, { force: true }).catch(() => undefined);

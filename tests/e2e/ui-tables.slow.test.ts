@@ -47,9 +47,12 @@ describeRealGridUi('tables and batches', (ui) => {
 
     const tabs = { name: 'more.txt', mimeType: 'text/plain', buffer: Buffer.from('id\tText\n1\ta\n2\tb\n3\tc\n') };
     await page.getByLabel('Files to add').setInputFiles(tabs);
+    await button('Download tickets-answers.csv').waitFor({ state: 'detached' });
     await button('Run').click();
-    await page.getByText('{{Text}} is not a placeholder').waitFor();
+    await page.getByText('tickets.csv is a table').waitFor();
     await page.reload();
+    await expect.poll(() => page.getByLabel('Prompt', { exact: true }).inputValue()).toBe('{{Text}}');
+    await page.getByLabel('Question', { exact: true }).fill('');
     await page.getByLabel('Files to add').setInputFiles(tabs);
     await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
     await page.getByLabel('This file is a table').check();
@@ -64,9 +67,11 @@ describeRealGridUi('tables and batches', (ui) => {
     const texts = { 'a.txt': 'a', 'desktop.ini': 'x', 'files-answers.csv': 'file,answer,error\r\na.txt,A,\r\n' };
     const selected = Object.entries(texts).map(([name, text]) => ({ name, mimeType: 'text/plain', buffer: Buffer.from(text) }));
     await page.getByLabel('Files to add').setInputFiles(selected);
+    await page.getByLabel('Prompt', { exact: true }).fill('');
+    await page.getByLabel('Each file is one row').check();
     await button('Run').click();
     await page.getByText('1 of 2 rows answered').waitFor();
-    await page.getByText('files-answers.csv: the file looks like an earlier result').waitFor();
+    await page.getByText('files-answers.csv: the file looks like an earlier result; to send it, add it').waitFor();
 
     await page.getByRole('main').getByRole('link', { name: 'Models', exact: true }).click();
     await page.getByRole('heading', { name: 'Models', exact: true }).waitFor();

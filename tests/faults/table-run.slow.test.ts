@@ -61,7 +61,8 @@ it('every row gets exactly one answer, although the client, a machine and the co
   // A trial keeps the other answers, and an empty row fails the command.
   await chmod(path.join(folder, 'out.csv'), 0o600);
   expect(await corpgrid(...COMMAND, '--limit', '2')).toMatchObject({ code: 0 });
-  expect((await stat(path.join(folder, 'out.csv'))).mode & 0o777).toBe(0o600);
+  for (const name of ['out.csv', 'out.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
+  expect(await readFile(path.join(folder, 'replaced-table/out.csv'), 'utf8')).toContain('\n119;');
   await appendFile(path.join(folder, 'in.csv'), '120;new\r\n121;\r\n');
   const again = await corpgrid(...COMMAND, '--json');
   expect(again).toMatchObject({ code: 1, stderr: expect.stringContaining('line 123: there is no text') });
@@ -73,10 +74,43 @@ it('every row gets exactly one answer, although the client, a machine and the co
   const { edited, ...counts } = JSON.parse((await corpgrid(...COMMAND, '--json')).stdout);
   expect(counts).toMatchObject({ reused: 121, sent: 0 });
   expect(await readFile(path.join(edited.folder, 'out.csv'), 'utf8')).toContain('my note');
-  expect((await readdir(folder)).filter((name) => name.startsWith('replaced'))).toEqual(['replaced-table']);
+  expect((await readdir(folder)).filter((name) => name.startsWith('replaced'))).toEqual(['replaced-table', 'replaced-table-2']);
 
   await grid.client.configureModel('echo', { system: 'Be brief.' });
   expect(JSON.parse((await corpgrid(...COMMAND, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });
+});
+
+it('a table keeps what is private or excluded, and another question does not cost the first', async () => {
+  const upstream = await echoUpstream(() => false);
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n', 'a.txt': 'a', 'b [1].txt': 'b', 'c.txt': 'c' });
+  await chmod(path.join(folder, 'in.csv'), 0o600);
+  for (const ask of ['team=Team?', 'urgent=Urgent?']) expect(await corpgrid(...COMMAND, '--ask', ask)).toMatchObject({ code: 0 });
+  expect(await readFile(path.join(folder, 'replaced-table/out.csv'), 'utf8')).toContain('id,Text,team,');
+  for (const name of ['out.csv', 'out.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
+
+  const { folder: outer } = await userFolder(grid, { 'd.txt': 'd' });
+  const excluded = ['b [1].txt', path.join(folder, 'c.txt'), path.join(outer, 'd.txt')].flatMap((file) => ['--exclude', file]);
+  const { stdout } = await corpgrid('batches', 'run', '--model', 'echo', '--each', '*.txt', '--each', `${outer}/*.txt`, ...excluded);
+  expect(stdout).toBe('file,answer,error\r\na.txt,A,\r\n');
+});
+
+it('the fingerprint follows the weights of an upstream and the length of truncated texts', async () => {
+  const upstream = await echoUpstream(() => false);
+  const grid = await startTestGrid();
+  Object.assign(upstream.card, { meta: { n_params: 1, size: 1 } });
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const fingerprint = async () => (await grid.client.callableModel('echo').catch(() => undefined))?.fingerprint;
+  await grid.client.configureModel('echo', { truncate: true });
+  for (const change of [{ meta: { n_params: 70, size: 70 } }, { max_model_len: 8_192 }]) {
+    const before = await fingerprint();
+    expect(before).toBeDefined();
+    Object.assign(upstream.card, change);
+    await waitUntil('the fingerprint has changed', async () => ((await fingerprint()) ?? before) !== before);
+  }
 });
 
 it('a model that is changed during a run gives no mixed table', async () => {

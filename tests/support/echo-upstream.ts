@@ -6,8 +6,9 @@ import { events, json, scriptedHttp } from './scripted-http.ts';
 export async function echoUpstream(holds: (prompt: string) => boolean) {
   const held: (() => void)[] = [];
   let isReleased = false;
+  const card = { id: 'echo', object: 'model', max_model_len: 4_096 };
   const { url } = await scriptedHttp({
-    '/v1/models': json({ data: [{ id: 'echo', object: 'model', max_model_len: 4_096 }] }),
+    '/v1/models': (response, call) => json({ data: [card] })(response, call),
     '/v1/chat/completions'(response, call) {
       const prompt = (call.body as { messages: { content: string }[] }).messages.at(-1)?.content ?? '';
       const choice = { index: 0, delta: { role: 'assistant', content: prompt.toUpperCase() }, finish_reason: 'stop' };
@@ -22,5 +23,5 @@ export async function echoUpstream(holds: (prompt: string) => boolean) {
     for (const answer of held.splice(0)) answer();
   }
   onTestFinished(release);
-  return { url: `${url}/v1`, held, release };
+  return { url: `${url}/v1`, card, held, release };
 }

@@ -57,6 +57,8 @@ export interface ListedModel extends UpstreamTraits {
   readonly id: string;
 }
 
+const weightsOf = (meta: Card['meta']): string | undefined => (meta?.size === undefined ? undefined : `${meta.n_params}/${meta.size}`);
+
 function chatOf(props: z.infer<typeof Props> | null): ModelChat | null {
   const { chat_template: source = '', bos_token: bos = '', eos_token: eos = '' } = props ?? {};
   return ModelChat.of(source, { controlNames: [], bos, eos, isSpaced: false });
@@ -94,7 +96,7 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
     takesImages: card.architecture?.input_modalities.includes('image') ?? props?.modalities?.vision,
     ...(continues && { continuesMessages: true }),
     vocabularySize: card.meta?.n_vocab,
-    weights: card.meta?.size === undefined ? undefined : `${card.meta.n_params}/${card.meta.size}`,
+    weights: weightsOf(card.meta),
     // The router does not reveal the vocabulary.
     ...((card.meta?.vocab_type ?? WORDPIECE) === WORDPIECE && { mayLoseTokenTypes: true }),
   }));
@@ -117,9 +119,10 @@ export async function describeCards(root: HttpClient, cards: readonly Card[]): P
   // Behind a router, the answer for one model says nothing of the others.
   const hasOneBase = new Set(cards.map(({ id, parent }) => parent ?? id)).size <= 1;
   const images = hasOneBase ? await observedImages(root, serverKind, cards[0]?.id, AbortSignal.timeout(QUERY_TIMEOUT_MS)) : undefined;
-  return cards.map(({ id, parent = id, kind, architecture, input_modalities: listed }) => ({
+  return cards.map(({ id, parent = id, kind, architecture, input_modalities: listed, meta }) => ({
     ...UNKNOWN_TRAITS,
     id,
+    ...(meta && { weights: weightsOf(meta) }),
     ...(kind && { modelKind: kind }),
     ...observed,
     kind: serverKind,

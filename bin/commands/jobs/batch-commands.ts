@@ -1,10 +1,11 @@
 import { createReadStream } from 'node:fs';
-import { realpath, rm, stat } from 'node:fs/promises';
+import { realpath, stat } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
+import { movedLines } from '#bin/terminal/job-summary.ts';
 import { EXIT, note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
 import { sizeText } from '#contract/data/size-text.ts';
@@ -27,7 +28,6 @@ import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { readLines } from '#sdk/client/pack/read-lines.ts';
 import { textAt } from '#sdk/client/problem.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
-import { saveFile } from '#sdk/client/save-file.ts';
 
 import type { TableOptions } from './batch-table.ts';
 import { once, repeated, withGrid } from './job-commands.ts';
@@ -97,7 +97,7 @@ export function batchCommands(program: Command): void {
     .option('--exclude <pattern>', 'omit these files of --each, as in .gitignore; repeatable', repeated)
     .option('--prompt <text>', 'what the model reads of a row, with placeholders such as {Text} (default for --each: {text})', once)
     .option('--ask <column=question>', 'question that follows the prompt, and the column of its answers; repeatable', repeated)
-    .option('--choices <column=a,b>', 'allowed answers of a column; repeatable', repeated)
+    .option('--choices <column=a,b>', 'allowed answers of a column, with double quotes around one that has a comma; repeatable', repeated)
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
@@ -107,7 +107,10 @@ export function batchCommands(program: Command): void {
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')
     .option('--endpoint <path>', 'endpoint of the requests (default: that of the first request)')
     .option('--out <dir>', OUT_HELP)
-    .option('--no-wait', 'return once the batch is submitted; later use `corpgrid batches results`, or repeat a command with --model')
+    .option(
+      '--no-wait',
+      'return once the batch is submitted; with --model, repeat the command later, and otherwise use `corpgrid batches results`',
+    )
     .action((file: string | undefined, options: RunOptions) => (file === undefined ? runModel(options) : run(file, options)));
 
   withGrid(batches.command('results').argument('<id>').description('download the responses of a finished batch'))
@@ -121,6 +124,7 @@ export function batchCommands(program: Command): void {
         });
       }
       await finish(client, batch, options);
+      if (batch.metadata?.['table'] !== undefined) note('these responses have no rows; for the table, repeat the command with --model');
     });
 
   withGrid(batches.command('cancel').argument('<id>').description('cancel a batch; completed responses stay available')).action(
@@ -239,9 +243,13 @@ async function cutJson(client: GridClient, batch: Batch): Promise<Failure[]> {
 
 async function saveAnswers(client: GridClient, { output_file_id: output, error_file_id: errors }: Batch, folder: string): Promise<void> {
   const files = responseFilesIn(folder);
-  // The file of an earlier batch would seem to belong to this one.
-  const save = async (file: string, id: string | null): Promise<void> =>
-    id === null ? rm(file, { force: true }) : saveFile(file, bytesOf(await client.openFile(id)), '--out');
+  const { removeTable, saveTable } = await import('./write-table.ts');
+  const { signal } = new AbortController();
+  async function save(file: string, id: string | null): Promise<void> {
+    // The file of an earlier batch would seem to belong to this one.
+    const moved = id === null ? removeTable(file) : saveTable(file, bytesOf(await client.openFile(id)), signal, { option: '--out' });
+    for (const line of movedLines(await moved)) note(line);
+  }
   await save(files.output, output);
   await save(files.errors, errors);
 }

@@ -16,6 +16,7 @@ import { counted } from '#sdk/client/pack/amounts.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 import { readLines } from '#sdk/client/pack/read-lines.ts';
 import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
+import { excludesOfFlag } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
@@ -30,6 +31,12 @@ export interface TableOptions extends GridOptions, TableFlags {
   readonly table?: string | undefined;
   readonly exclude?: readonly string[] | undefined;
   readonly wait: boolean;
+}
+
+/** With the added columns and the number of answered rows of the table beside it. */
+interface AnswersFile extends StoredAnswers {
+  readonly columns?: readonly string[];
+  readonly answered?: number;
 }
 
 function formatOf({ table = TO_STDOUT, jsonl }: TableOptions): TableFormat {
@@ -56,9 +63,9 @@ function answersFileOf({ table = TO_STDOUT, csv, jsonl, json }: TableOptions): s
 }
 
 /** The first line of the file has all but the answers, and each other line has an id and its answer. */
-async function readAnswers(file: string | null): Promise<StoredAnswers> {
+async function readAnswers(file: string | null): Promise<AnswersFile> {
   const answers = new Map<string, string>();
-  let head: Omit<StoredAnswers, 'answers'> | undefined;
+  let head: Omit<AnswersFile, 'answers'> | undefined;
   try {
     for await (const lines of file === null || !existsSync(file)
       ? []
@@ -66,19 +73,19 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
       for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
     }
-    return { batches: head === undefined ? [] : [...head.batches], answers };
+    return { ...head, batches: head === undefined ? [] : [...head.batches], answers };
   } catch {
     throw badFlag('--table', `${file} does not have the answers of an earlier run`, 'move it away, or name another table');
   }
 }
 
-async function saveAnswers(file: string | null, { answers, ...head }: StoredAnswers): Promise<void> {
+async function saveAnswers(file: string | null, { answers, ...head }: AnswersFile, allowed: number): Promise<void> {
   async function* blocks(): AsyncGenerator<Uint8Array> {
     const lines = [JSON.stringify(head)];
     for (const entry of answers) if (lines.push(JSON.stringify(entry)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
     if (lines.length > 0) yield Buffer.from(`${lines.join('\n')}\n`);
   }
-  if (file !== null) await saveFile(file, blocks(), '--table');
+  if (file !== null) await saveFile(file, blocks(), '--table', allowed);
 }
 
 export async function runOnTable(options: TableOptions): Promise<void> {
@@ -87,13 +94,16 @@ export async function runOnTable(options: TableOptions): Promise<void> {
   const format = formatOf(options);
   const answersFile = answersFileOf(options);
   const stored = await readAnswers(answersFile);
+  // The answers are as private as their table, and a new table is as private as its input.
+  const original = [table, options.csv, options.jsonl, ...(options.each ?? [])].find((file) => file !== undefined && existsSync(file));
+  const allowed = original === undefined ? 0o777 : (statSync(original).mode & 0o777) | 0o600;
   const api = clientOf(options);
   const folder = realpathSync('.');
   // A pattern of `--each` may match the files that this command writes.
   const own = [...(answersFile === null ? [] : [table]), ...[1, 2].flatMap(redirectionOf)]
     .map((file) => path.relative(folder, file).replaceAll(path.sep, '/'))
     .map((file) => (file.startsWith('../') ? '' : '/') + escapeGlob(file));
-  const packing = new Packing(folder, { fromFlags: true, exclude: [...exclude, ...own] });
+  const packing = new Packing(folder, { fromFlags: true, exclude: [...exclude.flatMap((pattern) => excludesOfFlag(pattern)), ...own] });
   await interruptible(async (signal) => {
     const run = await withProgress(async (progress) => {
       const { onProgress: _onState, ...listener } = listenerOf(progress, String);
@@ -105,7 +115,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       const planned = await planTable(host, packing, options);
       for (const warning of packing.warnings) note(`warning: ${warning}`);
       // A folder that cannot be written must fail before the work.
-      if (stored.answers.size === 0) await saveAnswers(answersFile, stored);
+      if (stored.answers.size === 0) await saveAnswers(answersFile, stored, allowed);
       try {
         await planned.start(stored);
         if (options.wait) await planned.finish();
@@ -119,8 +129,13 @@ export async function runOnTable(options: TableOptions): Promise<void> {
     if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run));
     // A trial on the first rows must not drop the answers of the others.
     const kept = limit === undefined ? run.stored : { ...stored, answers: new Map([...stored.answers, ...run.stored.answers]) };
-    await saveAnswers(answersFile, kept);
-    const saved = await saveTable(table, Readable.from(run.bytes(format)), signal);
+    const columns = run.addedNames();
+    const answered = run.rows - run.failures().length;
+    // An input may lose rows, but a trial, a failure or another question must not cost the earlier table.
+    const hasFewer = (limit !== undefined || answered < run.rows) && answered < (stored.answered ?? 0);
+    const keepsEarlier = hasFewer || stored.columns?.some((name) => !columns.includes(name)) === true;
+    await saveAnswers(answersFile, { ...kept, columns, answered }, allowed);
+    const saved = await saveTable(table, Readable.from(run.bytes(format)), signal, { allowed, keepsEarlier });
     report(run, options, saved);
   });
 }

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { closeSync, createReadStream, openSync, readSync, realpathSync, statSync } from 'node:fs';
+import { closeSync, createReadStream, lstatSync, openSync, readSync, realpathSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
@@ -52,34 +52,48 @@ export function checkTableFile(file: string): void {
     throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, 'move it away, or name another file');
 }
 
+const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
+
 /**
- * Writes a table of any command. As in a results folder, the file in its place moves aside unless it is known to be unedited. The client's
- * cache has the hash of what was last written there, so a lost record costs only a spare copy.
+ * As in a results folder, a file moves aside unless it is known to be unedited, or has the hash `next`. The client's cache has the hash of
+ * what was last written there, so a lost record costs only a spare copy.
  */
+async function makeRoom(file: string, next?: string, keepsEarlier = false): Promise<MovedAside> {
+  const found = statSync(file, { throwIfNoEntry: false });
+  if (found?.isFile() !== true || found.size === 0) return {};
+  const { AsideFolders, versionAt } = await import('#sdk/client/results/earlier-results.ts');
+  const { dir, base } = path.parse(realpathSync(file));
+  if ([keepsEarlier ? null : readScan(recordOf(file)), next].includes(await versionAt(path.join(dir, base)))) return {};
+  return { edited: { files: 1, folder: path.join(dir, await new AsideFolders(dir, []).move(base, 'replaced', 'table')) } };
+}
+
+/** Deletes what `saveTable` has written. Any other file moves aside. */
+export async function removeTable(file: string): Promise<MovedAside> {
+  const moved = lstatSync(file, { throwIfNoEntry: false })?.isFile() === true ? await makeRoom(file) : {};
+  rmSync(file, { force: true });
+  return moved;
+}
+
+/** Writes a table of any command. With `keepsEarlier`, an unedited one moves aside too. The other options are those of `saveFile`. */
 export async function saveTable(
   file: string,
   chunks: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
+  { option = '--table', allowed = 0o777, keepsEarlier = false } = {},
 ): Promise<MovedAside & { file: string }> {
   if (file === TO_STDOUT) return writeToStdout(chunks, signal).then(() => ({ file }));
-  const { AsideFolders, versionAt } = await import('#sdk/client/results/earlier-results.ts');
-  const record = (): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
   const hash = createHash('sha256');
-  const moved: MovedAside = {};
+  let moved: MovedAside = {};
   async function* content(): AsyncGenerator<Uint8Array> {
     for await (const chunk of chunks) {
       hash.update(chunk);
       yield chunk;
     }
     // The new table is complete now, and about to take the place.
-    const found = statSync(file, { throwIfNoEntry: false });
-    if (found?.isFile() !== true || found.size === 0) return;
-    const { dir, base } = path.parse(realpathSync(file));
-    if ([readScan(record()), hash.copy().digest('hex')].includes(await versionAt(path.join(dir, base)))) return;
-    moved.edited = { files: 1, folder: path.join(dir, await new AsideFolders(dir, []).move(base, 'replaced', 'table')) };
+    moved = await makeRoom(file, hash.copy().digest('hex'), keepsEarlier);
   }
-  await saveFile(file, content(), '--table');
-  if (statSync(file).isFile()) writeScan(record(), hash.digest('hex'));
+  await saveFile(file, content(), option, allowed);
+  if (statSync(file).isFile()) writeScan(recordOf(file), hash.digest('hex'));
   return { file: path.resolve(file), ...moved };
 }
 

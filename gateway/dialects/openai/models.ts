@@ -21,9 +21,10 @@ export interface ModelObject {
   readonly input_modalities: readonly ('text' | 'image' | 'audio')[];
 }
 
-export function fingerprintOf({ model, settings }: Pick<FoundModel, 'model' | 'settings'>): string {
+export function fingerprintOf({ model, settings, weights }: Pick<FoundModel, 'model' | 'settings' | 'weights'>): string {
   const { kvCache, sampling, system, effort, template, templateVariables } = settings;
-  const traits = { model: model.sha256, kvCache, sampling, system, effort, template, templateVariables };
+  const truncatedAt = settings.truncate && model.contextSize;
+  const traits = { model: model.sha256, weights, kvCache, sampling, system, effort, template, templateVariables, truncatedAt };
   return sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16);
 }
 

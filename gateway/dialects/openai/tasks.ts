@@ -1,6 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
-import { asRelevances, isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
+import { areLogits, asRelevances, isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
 import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type EndpointCall, type InferenceContext, nowInSeconds, requireModel } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
@@ -83,7 +83,8 @@ export async function rerankWhole(context: InferenceContext, call: EndpointCall)
         ...(returnDocuments && { document: { text } }),
       }));
       const usage = { prompt_tokens: promptTokens, total_tokens: promptTokens };
-      return { status: 200, body: { id: `rerank-${context.args.randomId()}`, object: 'list', model, results, usage } };
+      const scale = areLogits(scores) && { converted_logits: true };
+      return { status: 200, body: { id: `rerank-${context.args.randomId()}`, object: 'list', model, results, usage, ...scale } };
     },
     formatError: (error) => openAiError(error, call.requestId, field, OR_TRUNCATE),
   });

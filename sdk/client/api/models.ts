@@ -31,6 +31,7 @@ export interface CallableModel {
   readonly id: string;
   readonly kind: ModelKind | null;
   readonly fingerprint: string;
+  readonly context_length: number | null;
 }
 
 const batch = (id: string): string => `/v1/batches/${encodeURIComponent(id)}`;

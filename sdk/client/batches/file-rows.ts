@@ -1,7 +1,7 @@
 import { MAX_BATCH_LINE_BYTES } from '#contract/inference/batch-limits.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { isUtf8, path, readChunks, realpathSync } from '#runtime/files/file-platform.ts';
+import { isUtf8, path, readChunks, realpathSync, system } from '#runtime/files/file-platform.ts';
 
 import { sizeText } from '../pack/amounts.ts';
 import { findEach, placeOf } from '../pack/find-inputs.ts';
@@ -11,15 +11,16 @@ import { readWhole } from '../pack/read-lines.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { withholdSecrets } from '../pack/workdir/withhold.ts';
 import type { InputRow } from './input-row.ts';
-import { ANSWERS_SUFFIX, SIDE_FILE } from './side-files.ts';
+import { ANSWERS_SUFFIX, HIDDEN_DOCUMENT, SIDE_FILE } from './side-files.ts';
 
 /** The rows of `--each`. A file that may or may not be meant is not sent, and its row gets an error. */
 
 /** The first line of a table about files, as CSV or JSONL, or of a job's table. */
 const RESULT_HEADER = /^("?file"?[,;\t].*[,;\t]"?error"?|\{"file":".*,"error":(null|".*")\}|.*exit_code.(run\.)*seconds\W.*error)\r?\n/;
-/** A hidden name with an extension. Other hidden files are settings, and hidden folders are caches. */
-const HIDDEN_DOCUMENT = /(^|\/)\.(?!env\.)[^/]+\.[^/]+$/;
-const DECIDE = 'to send it, give it by its name; to omit it, remove it or add --exclude';
+const SEND = system === 'browser' ? 'add it as a text file outside a folder' : 'give it by its name';
+const OMIT = `to omit it, remove it${system === 'browser' ? '' : ' or add --exclude'}`;
+const DECIDE = `to send it, ${SEND}; ${OMIT}`;
+const SENT_IF_NAMED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.letterCase, REASONS.link]);
 
 /** @throws GridError BAD_SPEC if no file matches */
 export async function readFileRows(packing: Packing, given: readonly string[]): Promise<InputRow[]> {
@@ -37,7 +38,8 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
     (reason === REASONS.hidden ? HIDDEN_DOCUMENT.test(file) : reason !== REASONS.folder) && !isSideFile(file) && !packing.excludes(file);
   const missed = packing.leftOut
     .filter(mayBeMeant)
-    .map(({ path: file, reason }) => ({ ...rowOf(file), problem: `the file ${reason}; ${DECIDE}` }));
+    .filter(({ path: file, reason }) => reason !== REASONS.link || !found.some((each) => each.path.startsWith(`${file}/`)))
+    .map(({ path: file, reason }) => ({ ...rowOf(file), problem: `the file ${reason}; ${SENT_IF_NAMED.has(reason) ? DECIDE : OMIT}` }));
   const matched = found.filter((file) => !named.has(file.path));
   const secrets = await withholdSecrets(packing, matched);
   const rows: InputRow[] = [];
@@ -66,7 +68,7 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
   if (rows.length === 0)
     throw new GridError('BAD_SPEC', 'only earlier tables and files of other programs match', {
       path: '--each',
-      fix: 'give a file by its name',
+      fix: `to send a file, ${SEND}`,
     });
   return [...rows, ...missed];
 }

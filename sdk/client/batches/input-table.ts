@@ -49,7 +49,9 @@ export async function readInputTable(packing: Packing, { csv, jsonl, each }: Tab
 export async function sourceOf(packing: Packing, name: string, flag: string): Promise<TextSource> {
   const location = path.resolve(packing.folder, name);
   packing.locations.push(location);
-  const bytes = await joinChunks(readChunks(location)).catch((error: unknown) => Promise.reject(packing.unreadable(name, flag, error)));
+  const bytes = await joinChunks(readChunks(location)).catch((error: unknown) =>
+    Promise.reject(error instanceof GridError ? error : packing.unreadable(name, flag, error)),
+  );
   return { name, bytes: [bytes], warn: (text) => void packing.warnings.push(text) };
 }
 

@@ -39,7 +39,9 @@ function* csvLines(table: InputTable, names: readonly string[], added: AddedCell
   const { columns, rows } = table;
   const csv = format === 'tsv' && table.csv?.delimiter !== '\t' ? undefined : table.csv;
   const { delimiter = format === 'tsv' ? '\t' : ',', lineEnd = '\r\n' } = csv ?? {};
-  const joined = (cells: readonly string[]): string => columns.map((_, at) => quotedCell(cells[at] ?? '', delimiter)).join(delimiter);
+  // Only the cells of a CSV file were meant for a spreadsheet.
+  const ownCell = table.csv === undefined ? answerCell : quotedCell;
+  const joined = (cells: readonly string[]): string => columns.map((_, at) => ownCell(cells[at] ?? '', delimiter)).join(delimiter);
   const line = (own: string, texts: readonly string[]): string =>
     [own, ...texts.map((text) => answerCell(text, delimiter))].join(delimiter) + lineEnd;
   yield line(csv?.head ?? joined(columns), names);

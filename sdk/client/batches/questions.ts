@@ -1,3 +1,6 @@
+import { parse } from 'csv-parse/sync';
+
+import { logitOf } from '#contract/inference/relevance.ts';
 import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { isRecord, parseJson } from '#contract/json-value.ts';
 import { parseSpelled } from '#contract/spelled-json.ts';
@@ -111,7 +114,9 @@ function pairOf(text: string, flag: string, example: string): [column: string, v
 }
 
 function choiceSchema(column: string, list: string): object {
-  const values = [...new Set(list.split(',').map((value) => value.trim()))].filter((value) => value !== '');
+  const records = ifPossible(() => parse(list, { trim: true, relax_quotes: true, relax_column_count: true }));
+  if (records === undefined) throw badFlag('--choices', `"${column}" has a stray or unclosed quote`, 'write it like "Food, drink",Travel');
+  const values = [...new Set(records.flat())].filter((value) => value !== '');
   if (values.length < 2) throw badFlag('--choices', `"${column}" has fewer than two choices`, 'separate them with commas');
   return { type: 'object', properties: { [column]: { type: 'string', enum: values } }, required: [column], additionalProperties: false };
 }
@@ -127,8 +132,20 @@ function textQuestion(template: string, column: string, kind?: CallableModel['ki
   };
 }
 
+/** The top-level fields of a schema, with those of the schemas that it combines or refers to. */
+function fieldsOf(root: unknown): string[] {
+  const parts = new Set([root]);
+  const memberOf = (value: unknown, key: string): unknown => (isRecord(value) ? value[key] : undefined);
+  for (const part of parts) {
+    const ref = memberOf(part, '$ref');
+    if (typeof ref === 'string') parts.add(ref.split('/').slice(1).reduce(memberOf, root));
+    for (const other of ['allOf', 'anyOf', 'oneOf'].flatMap((key) => memberOf(part, key))) parts.add(other);
+  }
+  return [...new Set([...parts].flatMap((part) => Object.keys(memberOf(part, 'properties') ?? {})))];
+}
+
 function schemaQuestion(template: string, schema: unknown): Question {
-  const columns = isRecord(schema) && isRecord(schema['properties']) ? Object.keys(schema['properties']) : [];
+  const columns = fieldsOf(schema);
   if (columns.length === 0)
     throw badFlag('--schema', 'this is not the JSON Schema of an object with fields', 'write {"type": "object", "properties": {…}}');
   const format = { type: 'json_schema', json_schema: { name: 'answer', schema, strict: true } };
@@ -137,7 +154,7 @@ function schemaQuestion(template: string, schema: unknown): Question {
     body: (fill) => ({ ...textQuestion(template, '').body(fill), response_format: format }),
     cells(answer) {
       const record = ifPossible(() => parseSpelled(answer));
-      if (!isRecord(record)) return undefined;
+      if (!isRecord(record) || Object.keys(record).some((field) => !columns.includes(field))) return undefined;
       const values = columns.map((column) => (Object.hasOwn(record, column) ? record[column] : null));
       return values.map((value) => ({ text: cellOf(value), json: cellOf([value]).slice(1, -1) }));
     },
@@ -162,8 +179,10 @@ export function answerOf(body: ResponseBody, { limits }: Questions): string | Om
   if (isCut(body) && hasTokensLeft) return { reason: 'the answer was cut at the end of the context; ask for a shorter one' };
   if (isCut(body)) return { code: CUT, reason: 'the answer was cut at the limit of tokens' };
   const [choice] = body.choices ?? [];
-  const answer =
-    (choice?.message?.content ?? choice?.text)?.trim() ?? body.data?.[0]?.embedding ?? body.results?.[0]?.relevance_score ?? '';
+  const score = body.results?.[0]?.relevance_score;
+  // The server's own output is stored, because only the whole table shows whether one from 0 to 1 is a logit.
+  const output = score !== undefined && body.converted_logits === true ? logitOf(score) : score;
+  const answer = (choice?.message?.content ?? choice?.text)?.trim() ?? body.data?.[0]?.embedding ?? output ?? '';
   return answer === '' ? { reason: 'the answer is empty' } : String(answer);
 }
 
@@ -179,9 +198,13 @@ export function placeholdersOf(flags: QuestionFlags): string[] {
 /**
  * Returns a function that gives the filler of a row's placeholders. That returns '' if the row has no text for a template.
  *
- * @throws GridError BAD_CONFIGURATION if a placeholder is unknown, or none is used
+ * @throws GridError BAD_CONFIGURATION if a placeholder is unknown, or a question has none of a row's contents
  */
-export function rowFiller({ names, labels = [], rows }: InputTable, flags: QuestionFlags): (row: number) => (text: string) => string {
+export function rowFiller(
+  { names, labels = [], rows }: InputTable,
+  flags: QuestionFlags,
+  questions: Questions,
+): (row: number) => (text: string) => string {
   const all = [...names, 'shard', 'shards'];
   const resolve = resolverOf(all);
   // For files, `{Text}` more likely means a column of a table that was not read as one.
@@ -200,14 +223,20 @@ export function rowFiller({ names, labels = [], rows }: InputTable, flags: Quest
       .map(positionOf)
       .filter((at) => names[at] !== undefined);
   const inPrompt = positionsIn(flags.prompt);
-  if (!placeholdersOf(flags).some((name) => names[positionOf(name)] !== undefined))
-    throw badFlag('--prompt', 'the prompt has no placeholder, so the model would see nothing of a row', fix);
+  const isContent = (at: number): boolean => !labels.includes(names[at] ?? '');
+  for (const question of questions.all) {
+    const templates: string[] = [];
+    question.body((template) => (templates[templates.length] = template));
+    if (templates.flatMap(positionsIn).some(isContent)) continue;
+    const problem = `the prompt for "${question.columns[0]}" has no placeholder for a row's contents, so the model would not see them`;
+    throw badFlag('--prompt', problem, labels.length > 0 ? 'add {text}' : fix);
+  }
   return (row) => {
     const values = [...names.map((_, at) => rows[row]?.values[at] ?? ''), String(row), String(rows.length)];
     const filled = (whole: string, escaped?: string, doubled?: string, single?: string): string =>
       escaped ?? values[positionOf(doubled ?? single ?? whole)] ?? whole;
     function isEmpty(positions: readonly number[]): boolean {
-      const contents = positions.filter((at) => !labels.includes(names[at] ?? ''));
+      const contents = positions.filter(isContent);
       return contents.length > 0 && contents.every((at) => values[at]?.trim() === '');
     }
     return (template) => (isEmpty(inPrompt) || isEmpty(positionsIn(template)) ? '' : template.replaceAll(BRACES, filled));

@@ -18,6 +18,7 @@ export interface ResponseBody {
   readonly incomplete_details?: { readonly reason: string } | null;
   readonly data?: readonly { readonly embedding: string }[];
   readonly results?: readonly { readonly relevance_score: number }[];
+  readonly converted_logits?: true;
 }
 
 /** A line of an output file or an error file. A request that never ran has no `response`. */

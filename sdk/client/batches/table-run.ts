@@ -1,8 +1,9 @@
 import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
+import { asRelevances } from '#contract/inference/relevance.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
-import type { Batch, CallableModel } from '../api/models.ts';
+import { type Batch, BATCH_ENDPOINTS, type CallableModel } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
 import { counted, listed, sizeText } from '../pack/amounts.ts';
 import type { Packing } from '../pack/packing.ts';
@@ -73,14 +74,15 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     model: model.id,
     name: name.slice(0, 200),
   };
-  const fillerOf = rowFiller(table, flags);
+  const fillerOf = rowFiller(table, flags, questions);
   return new TableRun(host, {
     model,
     questions,
     table: { ...table, rows: table.rows.slice(0, limit) },
     fillerOf,
     metadata,
-    revision: given.revision ?? '',
+    // The context decides where a text is truncated.
+    revision: `${given.revision ?? ''}${given.truncate === true ? `\n${model.context_length}` : ''}`,
   });
 }
 
@@ -201,7 +203,7 @@ export class TableRun {
     if (notes.length === 0) return [];
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
-    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
+    notes.push(`the column "${this.addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
     if (
       kind === null &&
       this.batches.length > 0 &&
@@ -215,10 +217,12 @@ export class TableRun {
   /** The table with a column for each answer, and `error`. */
   bytes(format: TableFormat): Generator<Uint8Array> {
     const { table, questions } = this.#plan;
-    return tableBytes(table, format, this.#addedNames(), (row) => {
+    const scores = questions.endpoint === BATCH_ENDPOINTS.rerank && asRelevances(Array.from(this.#answers.values(), Number));
+    const answers = scores ? new Map(Array.from(this.#answers.keys(), (id, at) => [id, String(scores[at])])) : this.#answers;
+    return tableBytes(table, format, this.addedNames(), (row) => {
       const ids = this.#rows[row];
       const cells = questions.all.flatMap((question, at) => {
-        const answer = typeof ids === 'object' ? this.#answers.get(ids[at] ?? '') : undefined;
+        const answer = typeof ids === 'object' ? answers.get(ids[at] ?? '') : undefined;
         return (answer === undefined ? undefined : question.cells(answer)) ?? question.columns.map(() => null);
       });
       const text = this.#problemOf(row)?.reason;
@@ -226,7 +230,8 @@ export class TableRun {
     });
   }
 
-  #addedNames(): string[] {
+  /** The columns that `bytes` adds. */
+  addedNames(): string[] {
     const { table, questions } = this.#plan;
     return freeNames([...questions.all.flatMap(({ columns }) => columns), 'error'], table);
   }
@@ -263,7 +268,8 @@ export class TableRun {
         ? { reason: 'the model or its settings were changed during the run' }
         : answerOf(response?.body ?? {}, this.#plan.questions);
       if (typeof answer !== 'string') this.#problems.set(id, answer);
-      else if (question.cells(answer) === undefined) this.#problems.set(id, { reason: 'the answer is not a JSON object' });
+      else if (question.cells(answer) === undefined)
+        this.#problems.set(id, { reason: 'the answer is not a JSON object with only the fields of the schema' });
       else this.#answers.set(id, answer);
     }
     if (!hasOthers && hasEnded(batch)) this.#collected.add(batch.id);

@@ -60,8 +60,12 @@ export function layoutOf(lines: readonly string[], wanted: readonly string[]): C
   });
   const [best] = readings.toSorted((a, b) => b.rank.map((value, n) => value - (a.rank[n] ?? 0)).find((gap) => gap !== 0) ?? 0);
   if (best === undefined) return null;
-  const isPadded = best.header.cells.slice(1, best.header.extent).some((cell) => cell.startsWith(' ') && cell.trim() !== '');
+  const isPadded = hasPadding(best.header);
   return { delimiter: best.delimiter, skip: start + best.header.line, titles: best.titles.map(({ line }) => start + line + 1), isPadded };
+}
+
+function hasPadding({ cells }: Row): boolean {
+  return cells.slice(1).some((cell) => cell.startsWith(' ') && cell.trim() !== '');
 }
 
 /** The rows that have text. Tolerant, because the sample may end inside a quoted value and the delimiter may be wrong. */
@@ -92,9 +96,10 @@ function findHeader(rows: readonly Row[], wanted: readonly string[]): { readonly
   });
   const matches = Math.max(0, ...matchesOf);
   if (matches > 0) {
-    // A title may consist of one column's name.
-    const widths = candidates.map(({ filled }, at) => (matchesOf[at] === matches ? Math.min(filled, 2) : 0));
-    return { at: widths.indexOf(Math.max(...widths)), matches };
+    // A title may consist of one column's name. But a sentence further down may also start with that name and a comma.
+    const first = matchesOf.indexOf(matches);
+    const wide = candidates.findIndex((row, at) => matchesOf[at] === matches && row.filled > 1 && (at <= first + 1 || !hasPadding(row)));
+    return { at: Math.max(first, wide), matches };
   }
 
   const byExtent = [...Map.groupBy(rows, ({ extent }) => extent)];

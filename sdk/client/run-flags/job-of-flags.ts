@@ -9,10 +9,11 @@ import { MAX_RESOURCE_COUNT, ResourceName, type System, Systems } from '#contrac
 import { MAX_SHARDS, MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { existsSync, path } from '#runtime/files/file-platform.ts';
+import { escapeGlob } from '#runtime/files/glob.ts';
 
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import { parsePortMapping } from '../publish/port-mapping.ts';
-import { pathBelow } from '../pack/find-inputs.ts';
+import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { type FlagLabels, flagName, flagValues } from './flag-labels.ts';
 import type { JobFlags } from './job-flags.ts';
 import { badFlag, parseMiB, parsePriority, parseSeconds, parseWhole } from './units.ts';
@@ -125,7 +126,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags, labels
     shards: shardsOf(options),
     workdir: options.workdir,
     inputs: options.input,
-    exclude: options.exclude?.map((pattern) => excludeOfFlag(pattern, options.workdir || '.')),
+    exclude: options.exclude?.flatMap((pattern) => excludesOfFlag(pattern, options.workdir || '.')),
     stdin: options.stdin === true ? OWN_STDIN : undefined,
     from: options.from,
     // In a pattern, a backslash would escape the next character.
@@ -203,10 +204,18 @@ function itemsOf(values: readonly string[]): string[] {
 }
 
 /** A shell gives paths from the current folder or from the root, but a pattern starts in the working directory. */
-function excludeOfFlag(pattern: string, workdir: string): string {
-  const isPath = path.isAbsolute(pattern) || workdir !== '.';
-  const below = isPath ? pathBelow(path.resolve(workdir), path.resolve(pattern)) : null;
-  return below ? `/${below}` : pattern.replaceAll(path.sep, '/');
+export function excludesOfFlag(pattern: string, workdir = '.'): string[] {
+  const location = path.resolve(pattern);
+  const real = withRealParent(location);
+  const isPath = path.isAbsolute(pattern) || workdir !== '.' || pattern.includes(`..${path.sep}`);
+  const below = isPath ? (pathBelow(path.resolve(workdir), location) ?? pathBelow(path.resolve(workdir), real)) : null;
+  // `/a/b` may be a pattern from the top of the working directory, or the path of an input outside it.
+  const isOuter = isPath && pathBelow(path.resolve('.'), real) === null && /[^/][/\\]./.test(pattern);
+  const forms = below ? [`/${below}`] : [pattern, ...(isOuter ? [path.relative(path.resolve('.'), real)] : [])];
+  const patterns = forms.map((form) => form.replaceAll(path.sep, '/'));
+  // A name such as `a [1].txt` does not match itself.
+  const isLiteral = pattern.includes('[') && existsSync(location);
+  return [...new Set([...patterns, ...(isLiteral ? patterns.map(escapeGlob) : [])])];
 }
 
 function systemsOfFlag(values: readonly string[]): System[] {

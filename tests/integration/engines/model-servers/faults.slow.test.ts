@@ -61,7 +61,7 @@ it('lists no context or kind that nobody has reported or set', async () => {
 it('does not take the logits of an unknown server for scores', async () => {
   const body = { model: 'm', query: 'q', documents: ['-9', '0.5', '-1.5'], raw_scores: true };
   const results = [0.5, -1.5, -9].map((logit) => ({ relevance_score: expect.closeTo(logit) }));
-  expect(await grid.client.post('/v1/rerank', body)).toMatchObject({ results });
+  expect(await grid.client.post('/v1/rerank', body)).toMatchObject({ results, converted_logits: true });
 });
 
 it('shortens a chat of Ollama for a server that cannot count tokens', async () => {

@@ -84,6 +84,15 @@ it('a batch without errors removes the error file of the previous batch', async 
   expect(await readdir(folder)).toEqual([]);
 });
 
+it('--out neither overwrites nor deletes the user’s own files', async () => {
+  const folder = await temporaryFolder('batch');
+  for (const name of ['output.jsonl', 'errors.jsonl']) await writeFile(path.join(folder, name), 'mine');
+  const batches = await gridWith({ well: { status: 'completed', output: answer('new') } });
+  expect(await batches('results', 'well', '--out', folder)).toMatchObject({ code: 0, stderr: expect.stringContaining('moved') });
+  for (const name of ['replaced-table/output.jsonl', 'replaced-table-2/errors.jsonl'])
+    expect(await readFile(path.join(folder, name), 'utf8')).toBe('mine');
+});
+
 it('a batch without an answer removes the output of the previous batch, and says why its lines failed', async () => {
   const folder = await temporaryFolder('batch');
   const batches = await gridWith({

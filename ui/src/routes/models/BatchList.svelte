@@ -20,13 +20,16 @@
   const { names }: { names?: readonly string[] } = $props();
   const { http } = useSession();
   const now = useNow();
-  const LIMIT = 30;
+  const LIMIT = 100;
+  /** Older ones are shown only while they run. */
+  const SHOWN = 30;
   const POLL_MS = 2_000;
   const list = usePolled(http.batches, () => [LIMIT], POLL_MS);
   const download = new Action();
   let cancellation: Confirm;
 
-  const batches = $derived((list.value?.data ?? []).filter(({ metadata }) => names?.includes(metadata?.['model'] ?? '') ?? true));
+  const matching = $derived((list.value?.data ?? []).filter(({ metadata }) => names?.includes(metadata?.['model'] ?? '') ?? true));
+  const batches = $derived(matching.filter((batch, at) => at < SHOWN || !hasEnded(batch)));
   const nameOf = ({ id, metadata }: Batch): string => metadata?.['name'] ?? id;
 
   function glyphOf(batch: Batch): CellKind {

@@ -1,10 +1,11 @@
 <script lang="ts">
   import { proxy } from 'comlink';
-  import { onDestroy } from 'svelte';
+  import { onDestroy, onMount } from 'svelte';
 
   import { generatesText, type ModelKind } from '#contract/inference/model-kind.ts';
+  import { ifPossible } from '#runtime/errors.ts';
   import type { TableSource } from '#sdk/client/batches/input-table.ts';
-  import { ANSWERS_SUFFIX, SIDE_FILE } from '#sdk/client/batches/side-files.ts';
+  import { ANSWERS_SUFFIX, HIDDEN_DOCUMENT, SIDE_FILE } from '#sdk/client/batches/side-files.ts';
   import type { TableFlags } from '#sdk/client/batches/table-run.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -33,21 +34,30 @@
   const TABLE = /\.([ct]sv|jsonl|ndjson)$/i;
 
   let files = $state.raw<readonly DroppedFile[]>([]);
-  const form = $state({ prompt: '', query: '', schema: '', isTable: false, truncate: false, limit: null as number | null, maxTokens: null as number | null });
+  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, limit: null as number | null, maxTokens: null as number | null });
   const questions = $state([{ column: '', text: '', choices: '' }]);
+  // A run continues only with the same texts, so they last as long as the tab.
+  const draftName = $derived(`corpgrid.table.${key.slice(-6)}.${model}`);
+  onMount(() => {
+    const [savedForm, savedQuestions] = ifPossible(() => JSON.parse(sessionStorage.getItem(draftName) ?? '') as unknown[]) ?? [];
+    Object.assign(form, savedForm, { isTable: false, areDocuments: false });
+    Object.assign(questions, savedQuestions);
+  });
   let step = $state<string | null>(null);
-  let result = $state.raw<(AnsweredTable & { name: string }) | null>(null);
+  let result = $state.raw<(AnsweredTable & { name: string; input: typeof files }) | null>(null);
   let task: UploadTask<TableRunner> | null = null;
   onDestroy(() => task?.close());
 
   const refusal = (message: string): GridProblem => new GridProblem({ code: 'BAD_REQUEST', message });
 
-  const shown = $derived(files.map(({ path }) => path).filter((path) => !/(^|\/)\./.test(path) && !SIDE_FILE.test(path) && !path.endsWith(ANSWERS_SUFFIX)));
+  const isHidden = (path: string): boolean => /(^|\/)\./.test(path) && (path.includes('/') || !HIDDEN_DOCUMENT.test(path));
+  const shown = $derived(files.map(({ path }) => path).filter((path) => !isHidden(path) && !SIDE_FILE.test(path) && !path.endsWith(ANSWERS_SUFFIX)));
+  const tableAmongOthers = $derived(shown.length > 1 ? shown.find((path) => TABLE.test(path)) : undefined);
 
   function sourceOf(): TableSource {
     const [first] = shown;
     if (first === undefined) throw refusal('Add a table or some text files first.');
-    if (shown.length > 1 && shown.every((path) => TABLE.test(path))) throw refusal('Add one table at a time, and remove the others.');
+    if (tableAmongOthers !== undefined && !form.areDocuments) throw refusal(`${tableAmongOthers} is a table. Add it without other files, or choose "Each file is one row".`);
     if (shown.length === 1 && (form.isTable || TABLE.test(first))) return /\.(jsonl|ndjson)$/i.test(first) ? { jsonl: first } : { csv: first };
     // A named file is sent without a check, and a table among documents may be an earlier result.
     return { each: ['**', ...shown.filter((path) => !path.includes('/') && !TABLE.test(path))] };
@@ -70,12 +80,14 @@
     const format = 'jsonl' in source || kind === 'embeddings' ? 'jsonl' : 'csv';
     const name = `${only.replace(/^.*\/|\.\w+$/g, '') || 'files'}-answers.${format === 'csv' && /\.tsv$/i.test(only) ? 'tsv' : format}`;
     const all = form.schema.trim() ? [...files, { path: SCHEMA_FILE, file: new File([form.schema], SCHEMA_FILE) }] : files;
+    const input = files;
+    ifPossible(() => sessionStorage.setItem(draftName, JSON.stringify([form, questions])));
     result = null;
     step = 'reading the files';
     task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
-      result = { name, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
+      result = { name, input, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
     } finally {
@@ -87,9 +99,11 @@
 
 <Section title="Run on a table" hint="The same table comes back with the answers. A second run sends only new and failed rows.">
   <Form submit="Run" onsubmit={run}>
-    <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each." onchange={(next) => (files = next)} />
+    <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each. Add them again after a change." onchange={(next) => (files = next)} />
     {#if shown.length === 1 && !TABLE.test(shown[0] ?? '')}
       <CheckField label="This file is a table with a header" hint="Otherwise the whole file is one row." bind:checked={form.isTable} />
+    {:else if tableAmongOthers !== undefined}
+      <CheckField label="Each file is one row" hint="A table is then one text too." bind:checked={form.areDocuments} />
     {/if}
     <TextField label="Prompt" rows={2} bind:value={form.prompt} hint={'What the model reads of a row. {Text} stands for the column Text, and {text} for the text of a file. \\{ is a plain brace.'} />
     {#if generatesText(kind)}
@@ -121,7 +135,7 @@
         <p>{step}</p>
         <p class="quiet">If you leave, the batch continues. Run the same form again to get its table.</p>
       </Notice>
-    {:else if result !== null}
+    {:else if result !== null && result.input === files}
       {const { name, content, rows, failed, reused, notes } = $derived(result)}
       <Notice tone={failed === 0 ? 'good' : 'bad'} role="status">
         <p><b>{count(rows - failed)} of {counted(rows, 'row')} answered</b>{reused === 0 ? '' : ` (${counted(reused, 'answer')} reused)`}</p>

@@ -1,7 +1,10 @@
+import { symlink } from 'node:fs/promises';
+
 import { describe, expect, it } from 'vitest';
 
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
+import { asRelevances } from '#contract/inference/relevance.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
@@ -21,11 +24,11 @@ const promptOf = (body: Body): string => body.messages?.[0]?.content ?? '';
 function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind | null = 'chat') {
   const files: string[] = [];
   const batches: Batch[] = [];
-  const grid = { fingerprint: 'one', losesResponse: false, reply, files, batches, sent: [] as Body[] };
+  const grid = { fingerprint: 'one', context: 256, losesResponse: false, reply, files, batches, sent: [] as Body[] };
   const store = (lines: object[]): string | null =>
     lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
   const api: TableHost['api'] = {
-    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint }),
+    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context }),
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
     openFile: async (id) => new Response(files[Number(id)]),
     batches: async () => ({ data: batches.toReversed() }),
@@ -50,8 +53,8 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
   };
   const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {} };
 
-  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>) {
-    const folder = await temporaryFolder('table');
+  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>, place?: string) {
+    const folder = place ?? (await temporaryFolder('table'));
     await writeFiles(folder, given);
     const source = 't.csv' in given ? { csv: 't.csv', prompt: '{text}' } : 't.jsonl' in given && { jsonl: 't.jsonl', prompt: '{text}' };
     return planTable(host, new Packing(folder), { model: 'm', ...source, ...flags });
@@ -61,8 +64,9 @@ function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).
     flags: Partial<TableFlags> = {},
     format: TableFormat = 'csv',
     stored?: StoredAnswers,
+    place?: string,
   ) {
-    const planned = await plan(given, flags);
+    const planned = await plan(given, flags, place);
     await planned.start(stored);
     await planned.finish();
     const bytes = Buffer.concat([...planned.bytes(format)]);
@@ -157,6 +161,53 @@ describe('the table that comes back', () => {
     expect(reranker.sent).toEqual([{ model: 'm', query: 'q', documents: ['a'] }]);
   });
 
+  it.each([[[0.95, 2, 0.1, -0.2]], [[0.95, 0.1]]])('has scores on one scale for the outputs %j', async (outputs) => {
+    const grid = fakeGrid(({ documents: [text] }) => {
+      const [score] = asRelevances([Number(text)]);
+      return { results: [{ relevance_score: score }], converted_logits: score !== Number(text) || undefined };
+    }, 'rerank');
+    const files = { 't.csv': `text\n${outputs.join('\n')}\n` };
+    const { stored } = await grid.run(files, { query: 'q', limit: 1 });
+    const { text } = await grid.run(files, { query: 'q' }, 'jsonl', stored);
+    const scores = text
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line).score);
+    expect(scores).toEqual(asRelevances(outputs).map((score) => expect.closeTo(score, 9)));
+  });
+
+  it('has no truncated vector from a shorter context', async () => {
+    const grid = fakeGrid(() => ({ data: [{ embedding: 'AAAAAA==' }] }), 'embeddings');
+    for (grid.context of [256, 256, 1024]) await grid.run({ 't.csv': 'n,text\n1,a\n' }, { truncate: true });
+    expect(grid.sent).toHaveLength(2);
+  });
+
+  it('has no formula from a JSONL file or the name of a file', async () => {
+    expect((await fakeGrid().run({ 't.jsonl': '{"n":-1,"f":"=1+1","text":"a"}' })).text).toContain("-1,'=1+1,a,A,");
+    expect((await fakeGrid().run({ '=1.txt': 'a' }, { each: ['*'] })).text).toContain("'=1.txt,A,");
+  });
+
+  it('has the fields of combined schemas, and drops no other field silently', async () => {
+    const $defs = { more: { properties: { b: {} }, anyOf: [{ $ref: '#' }, { properties: { c: {} } }] } };
+    const schema = JSON.stringify({ properties: { a: {} }, allOf: [{ $ref: '#/$defs/more' }], $defs });
+    const files = { 't.csv': 'n,text\n1,b\n2,d\n', 's.json': schema };
+    const { text } = await fakeGrid((body) => said(`{"a":1,"${promptOf(body)}":2}`)).run(files, { schema: 's.json' });
+    expect(text).toMatch(/^n,text,a,b,c,error\n1,b,1,2,,\n2,d,,,,the answer is not/);
+  });
+
+  it('has a choice with a comma as one value', async () => {
+    const grid = fakeGrid();
+    await grid.run({ 't.csv': 'n,text\n1,a\n' }, { choices: ['c="Food, drink", 5" disk , "a"'] });
+    expect(grid.sent[0].response_format.json_schema.schema.properties.c.enum).toEqual(['Food, drink', '5" disk', 'a']);
+  });
+
+  it('has the rows above a sentence that starts with the name of the column', async () => {
+    const grid = fakeGrid();
+    const rows = ['How?', 'Where?', 'Text, can I get a refund?', 'Thanks, bye'];
+    await grid.run({ 't.csv': `Text\n${rows.join('\n')}\n` });
+    expect(grid.sent.map(promptOf)).toEqual(rows);
+  });
+
   it('has the vector of a long text after the advice was followed', async () => {
     const tooLong = { error: { code: 'context_length_exceeded', message: 'too long' } };
     const grid = fakeGrid((body) => (body.truncate ? { data: [{ embedding: 'AAAAAA==' }] } : tooLong), 'embeddings');
@@ -198,7 +249,19 @@ describe('the rows of files', () => {
   const rowsOf = async (files: Record<string, string>, ...each: string[]) =>
     (await fakeGrid().run(files, { each })).text.split('\r\n').slice(1, -1);
   const earlier = { 'd/old.csv': 'n,answer,error\n', 'd/old.csv.answers': '{"batches":[]}\n', 'd/replaced-table-2/old.csv': 'x' };
-  const litter = ['desktop.ini', 'Thumbs.db', '~$a.docx', '._a.txt', '.DS_Store', '.env', 'a.txt~', '.git/a.txt', '__MACOSX/a.txt'];
+  const litter = [
+    'desktop.ini',
+    'Thumbs.db',
+    '~$a.docx',
+    '._a.txt',
+    '.DS_Store',
+    '.env',
+    '.markdownlint.json',
+    '#a.txt#',
+    'a.txt~',
+    '.git/a.txt',
+    '__MACOSX/a.txt',
+  ];
 
   it.each(['d', 'd/', './d', 'd/*', 'd/**', '*/', '.'])('of %s are neither earlier results nor files of other programs', async (each) => {
     const files = { 'd/a.txt': 'a', 'd/a.txt.answers': 'b', ...earlier, ...Object.fromEntries(litter.map((name) => [`d/${name}`, 'x'])) };
@@ -223,6 +286,15 @@ describe('the rows of files', () => {
   it('include an earlier table only by its name', async () => {
     await expect(rowsOf(earlier, 'd')).rejects.toThrow('only earlier tables');
     expect(await rowsOf(earlier, 'd/old.csv')).toEqual(['d/old.csv,"N,ANSWER,ERROR",']);
+  });
+
+  it('have no error for a linked folder once it is named', async () => {
+    const folder = await temporaryFolder('links');
+    await writeFiles(folder, { 'd/a.txt': 'a', 'other/b.txt': 'b' });
+    await symlink('../other', `${folder}/d/link`);
+    const failuresOf = async (...each: string[]) => (await fakeGrid().run({}, { each }, 'csv', undefined, folder)).failures;
+    expect(await failuresOf('d')).toEqual([{ where: 'd/link', reason: expect.stringContaining('by its name') }]);
+    expect(await failuresOf('d', 'd/link')).toEqual([]);
   });
 
   it('do not include the schema', async () => {
@@ -276,6 +348,9 @@ it.each<[string, Partial<TableFlags>, string]>([
   ['n,text\n1,a\n', { schema: 't.csv' }, 'not the JSON Schema'],
   ['n,text\n1,a\n2,b,c\n', {}, 'line 3 of t.csv has 3 fields'],
   ['n,text\n', {}, 'has no rows'],
+  ['n,text\n1,a\n', { prompt: undefined, ask: ['a=Who? {text}', 'b=Urgent?'] }, 'for "b" has no placeholder'],
+  ['n,text\n1,a\n', { csv: undefined, each: ['*'], prompt: 'Summarize {file}' }, 'has no placeholder'],
+  ['n,text\n1,a\n', { choices: ['x="a,b'] }, 'unclosed quote'],
 ])('refuses %j with %j before it uploads', async (csv, flags, message) => {
   const grid = fakeGrid();
   await expect(grid.run({ 't.csv': csv }, flags)).rejects.toThrow(message);
