@@ -207,7 +207,7 @@ export class TableRun {
     if (
       kind === null &&
       this.batches.length > 0 &&
-      this.batches.every(({ output_file_id: file }) => file === null) &&
+      this.batches.every(({ status, output_file_id: file }) => status === 'completed' && file === null) &&
       this.#answers.size === 0
     )
       notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);

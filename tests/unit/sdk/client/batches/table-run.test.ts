@@ -226,6 +226,15 @@ describe('the table that comes back', () => {
     expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes.at(-1)).toContain('models set m --kind embeddings');
   });
 
+  it('has no advice about the kind of the model after a cancellation', async () => {
+    const grid = fakeGrid(undefined, null);
+    grid.api.batch = async () => ({ ...grid.batches[0], status: 'cancelled' });
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes).toEqual([
+      expect.stringContaining('cancelled'),
+      expect.stringContaining('A second run'),
+    ]);
+  });
+
   it('tells an answer that the context has cut from one that needs more tokens', async () => {
     const grid = fakeGrid((body) => ({ ...said('half', 'length'), usage: { completion_tokens: Number(promptOf(body)) } }));
     const { failures } = await grid.run({ 't.csv': 'n,text\na,10\nb,7\n' }, { maxTokens: 10 });
