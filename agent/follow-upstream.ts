@@ -63,10 +63,14 @@ export async function followUpstream(
     };
   }
 
+  function versionOf(cards: Awaited<ReturnType<typeof modelCards>>): string {
+    return JSON.stringify(models[0]?.kind === 'ollama' ? cards : cards.map(({ created: _created, ...card }) => card));
+  }
+
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
     unreached = 0;
-    if (JSON.stringify(cards) === listed) return;
+    if (versionOf(cards) === listed) return;
     const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
     const isFinal = isComplete || queries === MAX_QUERIES - 1;
     models = described.map((model) => {
@@ -74,7 +78,7 @@ export async function followUpstream(
       return isFinal && (stopped.signal.aborted || !differsByLoad(before, model)) ? model : before;
     });
     queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
-    listed = queries === 0 ? JSON.stringify(cards) : '';
+    listed = queries === 0 ? versionOf(cards) : '';
     // Only a withdrawal makes the grid load a changed model again.
     const kept = stopped.signal.aborted ? [] : models.flatMap((model) => known.get(JSON.stringify(model)) ?? []);
     if (kept.length < known.size) offers.set(url, kept.filter(hasValidName));

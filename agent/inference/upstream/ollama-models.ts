@@ -14,7 +14,9 @@ const QUERY_TIMEOUT_MS = 10_000;
 /** The total time for loading models to find the server's default context. */
 const LOAD_TIMEOUT_MS = 60_000;
 
-const Tags = z.object({ models: z.array(z.object({ name: z.string(), size: z.number() })).max(10_000) });
+const Tags = z.object({
+  models: z.array(z.object({ name: z.string(), size: z.number(), digest: z.string().max(100).optional() })).max(10_000),
+});
 const Running = z.object({ models: z.array(z.object({ name: z.string(), context_length: z.number().int().optional() })) });
 const Shown = z.object({
   parameters: z.string().default(''),
@@ -26,6 +28,7 @@ const Shown = z.object({
 interface Model {
   readonly name: string;
   readonly size: number;
+  readonly digest?: string | undefined;
   readonly trained: number;
   /** Undefined if the server's default applies. */
   readonly configured: number | undefined;
@@ -33,7 +36,7 @@ interface Model {
   readonly listsCapabilities: boolean;
 }
 
-async function show(http: HttpClient, { name, size }: Pick<Model, 'name' | 'size'>): Promise<Model> {
+async function show(http: HttpClient, { name, size, digest }: Pick<Model, 'name' | 'size' | 'digest'>): Promise<Model> {
   const shown = await http.post('/api/show', { model: name }, Shown, AbortSignal.timeout(QUERY_TIMEOUT_MS));
   const info = shown.model_info ?? {};
   const length = info[`${String(info['general.architecture'])}.context_length`];
@@ -42,7 +45,15 @@ async function show(http: HttpClient, { name, size }: Pick<Model, 'name' | 'size
   // A cloud model runs with its full context.
   const remote = shown.remote_host !== undefined && trained < Infinity ? trained : undefined;
   const can = (capability: string): boolean => shown.capabilities?.includes(capability) ?? true;
-  return { name, size, trained, configured: parameter > 0 ? parameter : remote, can, listsCapabilities: shown.capabilities !== undefined };
+  return {
+    name,
+    size,
+    digest,
+    trained,
+    configured: parameter > 0 ? parameter : remote,
+    can,
+    listsCapabilities: shown.capabilities !== undefined,
+  };
 }
 
 /** Loads as few and as small models as possible. The result is a lower bound if no model exceeds the default, or a load fails. */
@@ -94,10 +105,11 @@ export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string
     );
   const fallback = await defaultContext(http, models);
   return new Map(
-    models.map(({ name, trained, configured = fallback, can, listsCapabilities }) => [
+    models.map(({ name, digest, trained, configured = fallback, can, listsCapabilities }) => [
       name,
       {
         kind: 'ollama',
+        weights: digest,
         contextSize: Math.min(configured, trained),
         takesImages: listsCapabilities ? can('vision') : undefined,
         canReason: can('thinking'),

@@ -20,6 +20,8 @@ const Tokens = z.int().positive().optional().catch(undefined);
 const Card = z.object({
   id: z.string().min(1).max(200),
   owned_by: z.string().optional().catch(undefined),
+  /** When Ollama last changed the model. Other servers give the time of the request. */
+  created: z.number().optional().catch(undefined),
   /** The context size in vLLM and SGLang. A LoRA adapter has none, and names its base model as `parent`. */
   max_model_len: Tokens,
   parent: z.string().optional().catch(undefined),

@@ -90,3 +90,21 @@ it('ends the replicas of an upstream that has stopped, and offers its models aga
   expect(await after(hangUp)).toEqual([1, true]);
   expect(await after(listing)).toEqual([1, false]);
 });
+
+it('notices that Ollama has another model under the same name', async () => {
+  const version = (created: number) => ({
+    '/v1/models': json({ data: [{ id: 'a', created }] }),
+    '/api/tags': json({ models: [{ name: 'a', size: 1, digest: `digest ${created}` }] }),
+  });
+  const replies = { ...version(1), '/api/show': json({ parameters: 'num_ctx 64' }), '/api/ps': json({ models: [] }) };
+  const { url } = await scriptedHttp(replies);
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
+  expect(offers.reports).toMatchObject([{ weights: 'digest 1' }]);
+  Object.assign(replies, version(2));
+  timers.pop()?.();
+  await vi.waitUntil(() => timers.length > 0, 30_000);
+  expect(offers.reports).toMatchObject([{ weights: 'digest 2' }]);
+});

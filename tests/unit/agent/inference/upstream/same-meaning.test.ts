@@ -253,12 +253,12 @@ it('a causal reranker behind a router keeps its probabilities, and gives no embe
 it('the probe for Ollama’s context loads the model with the start options of later requests', async () => {
   const { url, calls } = await scriptedHttp({
     '/v1/models': json({ data: [{ id: 'm' }] }),
-    '/api/tags': json({ models: [{ name: 'm', size: 1 }] }),
+    '/api/tags': json({ models: [{ name: 'm', size: 1, digest: 'abc' }] }),
     '/api/show': json({}),
     '/api/generate': json({}),
     '/api/ps': json({ models: [{ name: 'm', context_length: 8_192 }] }),
   });
-  expect(await upstreamModels(`${url}/v1`, undefined)).toMatchObject([{ kind: 'ollama', contextSize: 8_192 }]);
+  expect(await upstreamModels(`${url}/v1`, undefined)).toMatchObject([{ kind: 'ollama', contextSize: 8_192, weights: 'abc' }]);
   const { ask, bodies } = await serverOf({ kind: 'ollama' }, { '/api/chat': json({ message: { content: 'a' }, done: true }) });
   await ask({});
   expect([calls.find(({ path }) => path === '/api/generate')?.body, ...bodies('/api/chat')]).toMatchObject([
